@@ -1,8 +1,6 @@
 //! Walks through the model of announce, through its twins that have one protection less, and through what is known not to hold,
 //! with and without what would mend it. Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
-mod common;
-
 use surehook_models::announce::truth::{
     ALL_TOLD, GUESSED, INVENTED, LOST, MADE_GOOD, NUMBERS, TOLD_AGAIN, VERDICT, nothing_is_lost,
 };
@@ -16,11 +14,11 @@ fn with(change: impl Fn(&mut Announce)) -> Announce {
 }
 
 fn holds(run: &str, states_min: usize, reached: &[&str], change: impl Fn(&mut Announce)) {
-    common::holds(run, with(change), states_min, reached);
+    crate::common::holds(run, with(change), states_min, reached);
 }
 
 fn breaks(run: &str, property: &'static str, change: impl Fn(&mut Announce)) {
-    common::breaks(run, with(change), property);
+    crate::common::breaks(run, with(change), property);
 }
 
 #[test]

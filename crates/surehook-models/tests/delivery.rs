@@ -1,8 +1,6 @@
 //! Walks through the model of delivery, through its twins that have one protection less, and through what is known not to hold,
 //! with and without what would mend it. Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
-mod common;
-
 use surehook_models::delivery::truth::{
     CHANGED_MIND, DISCARDED, FINISHED, IN_HAND, INNOCENT, NO_LOSS, ONE, ORDER, RECOVERS, REPEAT, TAKEOVER,
 };
@@ -15,14 +13,14 @@ fn with(change: impl Fn(&mut Bounds)) -> Bounds {
 }
 
 fn holds(run: &str, bounds: Bounds, states_min: usize, reached: &[&str]) {
-    common::holds(run, Delivery::new(bounds), states_min, reached);
+    crate::common::holds(run, Delivery::new(bounds), states_min, reached);
 }
 
 /// Without one protection the property is broken.
 fn breaks(run: &str, property: &'static str, bounds: Bounds, without: impl Fn(&mut Guards)) {
     let mut guards = Guards::ALL;
     without(&mut guards);
-    common::breaks(run, Delivery { guards, ..Delivery::new(bounds) }, property);
+    crate::common::breaks(run, Delivery { guards, ..Delivery::new(bounds) }, property);
 }
 
 const ALL: [&str; 4] = [TAKEOVER, DISCARDED, REPEAT, FINISHED];
@@ -192,5 +190,5 @@ fn gap_the_counter_alone_can_hide_a_death() {
     let bounds = with(|b| (b.deliveries, b.stops, b.lost_answers, b.lease) = (1, 1, 1, 5));
     breaks("deaths by the counter alone", ONE, bounds, |_| ());
     let mended = Delivery { mends: Mends { deaths_told: true }, ..Delivery::new(bounds) };
-    common::holds("deaths are told", mended, 1_500_000, &[TAKEOVER, FINISHED]);
+    crate::common::holds("deaths are told", mended, 1_500_000, &[TAKEOVER, FINISHED]);
 }

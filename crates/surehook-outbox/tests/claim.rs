@@ -1,16 +1,9 @@
 //! Claims take exactly what they may; dead workers are taken over; a stop loses and charges nothing.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::collections::HashSet;
 use std::time::Duration;
 
-use common::{Outbox, SOON, is_pooled, settings};
+use crate::common::{Outbox, SOON, is_pooled, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::retry::{Head, Outcome};
 use surehook_outbox::store::claim::{self, ClaimedLane, Quota, Reading};

@@ -1,14 +1,11 @@
 //! Deliveries as they should be: signed, in order, once, from any number of workers.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL directly")]
-
-mod common;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use common::{Outbox, SECRET, SOON, settings};
+use crate::common::{Outbox, SECRET, SOON, settings};
 use surehook_outbox::{KeptWorker, Loops, WorkerSettings};
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::secret::Secret;

@@ -1,11 +1,8 @@
 //! Endpoints and what may be saved of them, against a real PostgreSQL.
-#![expect(clippy::disallowed_methods, reason = "what the suites share speaks SQL directly")]
-
-mod common;
 
 use std::collections::BTreeMap;
 
-use common::Outbox;
+use crate::common::Outbox;
 use surehook_outbox::endpoint::{EndpointChange, EndpointState, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
 

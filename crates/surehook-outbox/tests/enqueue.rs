@@ -1,9 +1,6 @@
 //! Recording events: with the caller's transaction or not at all, without gaps, without deadlocks, once per key.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL directly")]
 
-mod common;
-
-use common::Outbox;
+use crate::common::Outbox;
 use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
 use surehook_outbox::store::migrate::{Migrated, OUTBOX, migrate};
 use surehook_outbox::{Database, DatabaseError, Enqueued, NewEvent, Rendering, enqueue, enqueue_many};

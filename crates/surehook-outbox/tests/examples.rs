@@ -1,7 +1,4 @@
 //! The examples run, and do what they say.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL directly")]
-
-mod common;
 
 #[expect(dead_code, reason = "its main is for people")]
 #[path = "../examples/cache_invalidation.rs"]
@@ -16,7 +13,7 @@ mod order_service;
 #[path = "../examples/order_service_sqlx.rs"]
 mod order_service_sqlx;
 
-use common::Outbox;
+use crate::common::Outbox;
 use surehook_testkit::receiver::Receiver;
 
 #[tokio::test]

@@ -1,15 +1,8 @@
 //! Receivers that fail in every way, and what becomes of the deliveries.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::time::{Duration, Instant};
 
-use common::{Outbox, SOON, settings};
+use crate::common::{Outbox, SOON, settings};
 use surehook_outbox::{NewEvent, Rendering, WorkerSettings, enqueue_many};
 use surehook_testkit::receiver::{Answer, Receiver};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -1,16 +1,9 @@
 //! What is enqueued in the process of a worker: its lanes are claimed by the producer's transaction, and nothing is lost,
 //! held up or told too early, however that ends.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::time::Duration;
 
-use common::{Outbox, settings};
+use crate::common::{Outbox, settings};
 use surehook_outbox::{Enqueued, NewEvent, Session, Transaction, Worker, WorkerSettings, enqueue};
 use surehook_testkit::receiver::{Answer, Receiver};
 use uuid::Uuid;
@@ -147,7 +140,7 @@ async fn what_is_committed_while_the_worker_stops_is_free_for_others() {
     let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
     let committing = async {
         // The claim loop gives nothing out any more as soon as nothing can be handed over.
-        surehook_testkit::eventually(common::SOON, async || {
+        surehook_testkit::eventually(crate::common::SOON, async || {
             let mut other = outbox.database.session().await.unwrap();
             let probe = other.transaction().await.unwrap();
             let (_, _handover) = outbox.wake.enqueue(&probe, &event("probe")).await.unwrap();
@@ -174,7 +167,7 @@ async fn a_producer_that_hangs_does_not_keep_the_worker_from_stopping() {
     let transaction = session.transaction().await.unwrap();
     let (_, _handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
     assert_eq!(claimed(&transaction).await, 1);
-    let stopped = tokio::time::timeout(common::SOON, worker.stop()).await;
+    let stopped = tokio::time::timeout(crate::common::SOON, worker.stop()).await;
     assert!(stopped.is_ok(), "the worker waits for somebody who does not come");
 }
 

@@ -1,11 +1,8 @@
 //! Jobs: replays of many dead letters, worked on step by step by one process or several. And whom jobs wait for.
-#![expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests speak SQL directly")]
-
-mod common;
 
 use std::collections::BTreeMap;
 
-use common::{Outbox, SOON};
+use crate::common::{Outbox, SOON};
 use jiff::Timestamp;
 use surehook_outbox::endpoint::Scope;
 use surehook_outbox::jobs::{self, JobSettings};

@@ -1,19 +1,12 @@
 //! The connection breaks after PostgreSQL has committed and before its answer arrives, or nothing more comes over it and it stays
 //! open. A proxy between worker and database does that, the first to one kind of statement, of its choice.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use common::{Outbox, SOON, settings};
+use crate::common::{Outbox, SOON, settings};
 use surehook_outbox::news::{self, NewsSeen};
 use surehook_outbox::{Database, Sessions, Worker, WorkerSettings};
 use surehook_testkit::eventually;

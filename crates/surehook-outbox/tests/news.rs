@@ -1,18 +1,11 @@
 //! News between processes: it makes things sooner, and nothing relies on it. Each node here has a pool, a wake-up and a listener of
 //! its own; the one that delivers would look by itself only after ten minutes.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL and start tasks, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use common::{Outbox, SOON, settings};
+use crate::common::{Outbox, SOON, settings};
 use surehook_outbox::news::{self, NewsSeen};
 use surehook_outbox::{Database, NewEvent, Pooler, Wake, Worker, WorkerSettings, enqueue};
 use surehook_testkit::eventually;

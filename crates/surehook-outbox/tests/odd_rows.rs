@@ -1,9 +1,6 @@
 //! The database is not as it was left: rows are gone, or lie elsewhere, or are from the future, or are not taken.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL directly")]
 
-mod common;
-
-use common::Outbox;
+use crate::common::Outbox;
 use surehook_outbox::store::operate::{OnHead, skip};
 use surehook_testkit::receiver::{Answer, Receiver};
 

@@ -1,7 +1,4 @@
 //! Endpoints and what an operator does, against a real PostgreSQL.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test makes its rows by SQL")]
-
-mod common;
 
 use surehook_outbox::endpoint::{EndpointState, OnDead, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
@@ -28,8 +25,8 @@ async fn world() -> World {
         database.close().await;
     })
     .await;
-    let pooler = common::pooler().await;
-    let database = common::connect(&test_database, pooler.as_ref(), 4);
+    let pooler = crate::common::pooler().await;
+    let database = crate::common::connect(&test_database, pooler.as_ref(), 4);
     let session = database.session().await.unwrap();
     World { database, session, _pooler: pooler, _dropped_last: test_database }
 }
@@ -388,7 +385,7 @@ async fn a_newer_message_counts_however_it_came_after_the_older_one() {
     let commit = async {
         let waits =
             "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        surehook_testkit::eventually(common::SOON, async || {
+        surehook_testkit::eventually(crate::common::SOON, async || {
             world.session.query_one(waits, &[]).await.unwrap().get::<_, bool>(0).then_some(())
         })
         .await;

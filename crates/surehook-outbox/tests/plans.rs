@@ -1,15 +1,8 @@
 //! The hot statements read by their indexes, and no more than they need, whatever waits and whatever is done.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::time::Duration;
 
-use common::{Outbox, settings};
+use crate::common::{Outbox, settings};
 use jiff::Timestamp;
 use surehook_outbox::store::SETTINGS;
 use surehook_outbox::store::claim::{self, CLAIM, CLAIM_NATIVE, Quota, READ, READ_NATIVE, Reading, SCENE};
@@ -251,7 +244,7 @@ async fn what_was_planned_while_all_was_empty_is_planned_again() {
     outbox.wake.wake();
     outbox.drained().await;
     let mut seen: Vec<(i64, i64)> = Vec::new();
-    surehook_testkit::eventually(common::SOON, async || {
+    surehook_testkit::eventually(crate::common::SOON, async || {
         for lane in 0..20 {
             outbox.tell(&format!("later-{lane}"), "{}").await;
             outbox.drained().await;

@@ -1,42 +1,4 @@
-//! The suites of what producers, workers, operators and jobs do once more, through a pgbouncer in transaction mode that has several
-//! server sessions and takes turns with them; and what is said to those who do not name theirs.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    clippy::duplicate_mod,
-    reason = "tests panic where they cannot go on; each suite brings what it shares with the others"
-)]
-
-#[path = "backfill/main.rs"]
-mod backfill;
-#[path = "claim.rs"]
-mod claim;
-#[path = "deliver.rs"]
-mod deliver;
-#[path = "endpoints.rs"]
-mod endpoints;
-#[path = "enqueue.rs"]
-mod enqueue;
-#[path = "faults.rs"]
-mod faults;
-#[path = "handover.rs"]
-mod handover;
-#[path = "jobs.rs"]
-mod jobs;
-#[path = "odd_rows.rs"]
-mod odd_rows;
-#[path = "operate.rs"]
-mod operate;
-#[path = "removal.rs"]
-mod removal;
-#[path = "replay.rs"]
-mod replay;
-#[path = "retention/main.rs"]
-mod retention;
-#[path = "subscribers.rs"]
-mod subscribers;
-#[path = "windows.rs"]
-mod windows;
+//! Migrations through pgbouncer, and the errors for a pooler that was not declared.
 
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, DatabaseError, Pooler};

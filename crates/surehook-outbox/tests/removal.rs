@@ -1,11 +1,8 @@
 //! An endpoint is removed while deliveries to it wait and others are in flight.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL directly")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::{Outbox, settings};
+use crate::common::{Outbox, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::operate::{

@@ -1,11 +1,8 @@
 //! What an operator does, with a worker that runs and a receiver that answers.
-#![expect(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests speak SQL directly")]
-
-mod common;
 
 use std::time::Duration;
 
-use common::{Outbox, SOON, settings};
+use crate::common::{Outbox, SOON, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::store::operate::{
     DeadLetterState, HowToReplay, OnHead, Replayed, replay, retry_now, show_dead_letter, skip,

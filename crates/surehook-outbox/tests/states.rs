@@ -1,11 +1,8 @@
 //! `docs/delivery-states.md`, the enums of the code and the CHECK constraints of the schema name the same states.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL directly")]
-
-mod common;
 
 use std::collections::BTreeSet;
 
-use common::Outbox;
+use crate::common::Outbox;
 use surehook_outbox::endpoint::EndpointState;
 use surehook_outbox::retry::{DeathReason, Outcome};
 use surehook_outbox::store::jobs::JobState;

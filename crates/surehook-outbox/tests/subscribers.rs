@@ -1,16 +1,9 @@
 //! Subscribers within the process: the rules of every delivery, without HTTP.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use common::{Outbox, settings};
+use crate::common::{Outbox, settings};
 use surehook_outbox::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
 use surehook_outbox::subscriber::{Subscriber, Told};
@@ -138,7 +131,7 @@ async fn what_a_stopped_worker_had_in_hand_is_handled_by_the_next() {
         begun.send(()).unwrap();
         std::future::pending()
     });
-    tokio::time::timeout(common::SOON, has_begun.recv()).await.unwrap().unwrap();
+    tokio::time::timeout(crate::common::SOON, has_begun.recv()).await.unwrap().unwrap();
     first.stop_now().await;
     let heard = Heard::default();
     let noting = heard.clone();

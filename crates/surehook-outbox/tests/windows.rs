@@ -1,18 +1,11 @@
 //! Windows over sockets: the concurrency that a receiver bears is found, a silent one is left in peace and comes back by itself.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::unwrap_used,
-    reason = "tests speak SQL directly, and panic where they cannot go on"
-)]
-
-mod common;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{Outbox, SOON};
+use crate::common::{Outbox, SOON};
 use surehook_testkit::receiver::{Answer, Receiver};
 
 /// Texts of the form key/number arrive in the order of their numbers, first arrivals counted.

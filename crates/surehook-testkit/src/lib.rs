@@ -8,6 +8,7 @@ pub mod fault_proxy;
 pub mod git;
 pub mod ledger;
 pub mod postgres;
+pub mod prerequisite;
 pub mod pusher;
 pub mod receiver;
 pub mod sshd;

@@ -1,5 +1,4 @@
 //! The fault proxy does what Toxiproxy would do, to the calls that Toxiproxy would take.
-#![expect(clippy::unwrap_used, reason = "a test panics where it cannot go on")]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! The test databases themselves, on a real PostgreSQL.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,5 +1,4 @@
 //! The memory of ids in PostgreSQL: once means once, and only what is committed counts.
-#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and speak SQL")]
 
 use surehook_testkit::postgres::{TestDatabase, database};
 use surehook_webhook::store::postgres::{MIGRATION, PostgresSeen};

@@ -1,6 +1,4 @@
 //! Works with a library of the Standard Webhooks specification that is not ours, in both directions.
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic")]
-#![expect(clippy::disallowed_methods, reason = "the other library reads the system's clock, so the test must too")]
 
 use surehook_webhook::{Secret, Secrets, Verifier, envelope, signature};
 use uuid::Uuid;

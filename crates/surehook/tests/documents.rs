@@ -1,6 +1,5 @@
 //! What the documents say is tried: the checks for receivers run, and the settings shown are the defaults.
 //! Needs sh, curl and openssl, and python3 for one of them; a check whose tools are missing says so and passes.
-#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic and start programs")]
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -129,7 +128,7 @@ fn each_kind_of_alert_has_a_section_of_the_runbook_and_its_commands_are_there() 
         for command in text.split("surehook ").skip(1) {
             let is_word = |word: &&str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase());
             let words: Vec<&str> = command.split([' ', ':', '.', ',']).take(2).take_while(is_word).collect();
-            let output = Command::new(env!("CARGO_BIN_EXE_surehook")).args(&words).arg("--help").output().unwrap();
+            let output = Command::new(crate::world::program()).args(&words).arg("--help").output().unwrap();
             let help = String::from_utf8_lossy(&output.stdout);
             assert!(output.status.success(), "{text}: surehook {words:?}");
             for option in command.split_whitespace().filter(|word| word.starts_with("--")) {

@@ -1,6 +1,4 @@
 //! surehook's own PostgreSQL, with the real programs: started, shared, handed on, killed, found again.
-#![expect(clippy::disallowed_methods, reason = "tests speak SQL and start processes")]
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -116,7 +114,7 @@ async fn short_commands_that_come_and_go_at_once_all_get_their_answer() {
 #[tokio::test]
 async fn a_command_that_is_interrupted_leaves_no_server_behind() {
     let (_folder, data) = place("data");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_surehook"));
+    let mut command = Command::new(crate::world::program());
     // It waits for the secret, with the database open.
     let arguments = ["endpoint", "add", "ci", "--repo", "*", "--url", "https://ci.example.com/", "--secret-file", "-"];
     command.args(arguments).arg("--data").arg(&data).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -259,7 +257,9 @@ impl Helper {
         let copied = Command::new("cp").arg(std::env::current_exe().unwrap()).arg(&program).status().unwrap();
         assert!(copied.success());
         let mut command = Command::new(&program);
-        command.args(["--ignored", "--exact", "another_process", "--nocapture"]).env("SUREHOOK_TEST_DATA", data);
+        command
+            .args(["--ignored", "--exact", "embedded::another_process", "--nocapture"])
+            .env("SUREHOOK_TEST_DATA", data);
         command.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::piped());
         if let Some(user) = user {
             command.uid(user).gid(user);

@@ -1,12 +1,9 @@
 //! The receiver with real HTTP, a real PostgreSQL and real builds.
-#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests may panic, look at the clock and speak SQL")]
-
-mod receiver_world;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use receiver_world::{COMMIT, PATIENCE, Request, World, ZEROS, body, push};
+use crate::receiver_world::{COMMIT, PATIENCE, Request, World, ZEROS, body, push};
 use surehook::receive::{Receiver, ReceiverError};
 use surehook::store::inbox;
 use surehook_testkit::eventually;

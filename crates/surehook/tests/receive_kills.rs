@@ -1,15 +1,8 @@
 //! `surehook receive` as a process, killed at random moments while deliveries come in and builds run: alone, so that its
 //! runners go on and the next receiver adopts them, or with all that it has started. Each push ends in one result; a build
 //! that was killed too is run again, and says so. `SUREHOOK_SEED` repeats a run as far as moments can be repeated.
-#![expect(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    reason = "tests may panic, start programs and look at the clock"
-)]
 
 #[expect(dead_code, reason = "shared with the tests that need all of it")]
-mod receiver_world;
-
 use std::collections::HashMap;
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
@@ -18,7 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use receiver_world::{PATIENCE, Request, SECRET, World, body, push};
+use crate::receiver_world::{PATIENCE, Request, SECRET, World, body, push};
 use surehook::receive::receiver_id;
 use surehook::store::inbox::{self, Changed};
 use surehook_testkit::eventually;
@@ -59,7 +52,7 @@ struct Receiving {
 }
 
 fn start(world: &World) -> Receiving {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_surehook"))
+    let mut child = Command::new(crate::world::program())
         .args(["receive", "--listen", "127.0.0.1:0", "--secret", SECRET])
         .arg(format!("--jobs={JOBS}"))
         .args(["--exec", &BUILD.replace("$HERE", &world.folder.path().display().to_string())])

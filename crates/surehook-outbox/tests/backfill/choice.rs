@@ -7,8 +7,8 @@ use surehook_outbox::store::jobs::{
 };
 use uuid::Uuid;
 
-use super::common::{Outbox, SOON};
 use super::ground::{RATE, all, new_endpoint};
+use crate::common::{Outbox, SOON};
 
 const EVER: Timestamp = Timestamp::UNIX_EPOCH;
 
@@ -116,7 +116,7 @@ async fn what_cannot_be_done_is_refused_and_changes_nothing() {
 /// The count of what is missing reads all of it, once; a step reads by indexes what it enqueues.
 #[tokio::test]
 async fn a_step_reads_no_table_as_a_whole() {
-    if super::common::is_pooled() {
+    if crate::common::is_pooled() {
         // The sessions of a pooler outlive their clients, and tell what they counted when they end.
         return;
     }

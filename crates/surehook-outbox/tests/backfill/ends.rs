@@ -5,8 +5,8 @@ use surehook_outbox::store::endpoints;
 use surehook_outbox::store::jobs::{Backfill, Job, JobState, OnJob, Stepped, cancel, create_backfill, resume};
 use uuid::Uuid;
 
-use super::common::{Outbox, SOON};
 use super::ground::all;
+use crate::common::{Outbox, SOON};
 
 const EVER: Timestamp = Timestamp::UNIX_EPOCH;
 

@@ -10,7 +10,7 @@ use surehook_outbox::store::jobs::{Backfill, Job, Stepped, count_backfill, creat
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::common::{Outbox, SOON};
+use crate::common::{Outbox, SOON};
 
 /// Nobody waits for the rate.
 pub(crate) const RATE: i32 = 100_000;

@@ -9,8 +9,8 @@ use surehook_outbox::{NewEvent, enqueue, enqueue_many};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::common::{Outbox, SOON};
 use super::ground::{RATE, all, by_aggregate, new_endpoint};
+use crate::common::{Outbox, SOON};
 
 const EVER: Timestamp = Timestamp::UNIX_EPOCH;
 

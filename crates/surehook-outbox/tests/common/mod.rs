@@ -1,6 +1,5 @@
 //! What the outbox's tests share: a database with the schema, endpoints, a worker.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part of it")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use std::time::Duration;
 
@@ -22,9 +21,9 @@ pub struct Outbox {
     pub pooler: Option<Pgbouncer>,
 }
 
-/// Whether these tests are run as part of `pooled.rs`: then everything that is tested goes through a pooler.
+/// Whether the code under test connects through pgbouncer, as it does in `./test --long pooled`.
 pub fn is_pooled() -> bool {
-    module_path!().starts_with("pooled::")
+    std::env::var_os("TEST_POOLED").is_some()
 }
 
 /// Sessions that the pooler has for all that the tests do at once.

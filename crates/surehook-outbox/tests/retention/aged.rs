@@ -8,7 +8,7 @@ use surehook_outbox::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::common::Outbox;
+use crate::common::Outbox;
 
 /// How a delivery is made to stand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use surehook_outbox::store::jobs::{
 use uuid::Uuid;
 
 use super::aged::Made;
-use super::common::{Outbox, SOON};
+use crate::common::{Outbox, SOON};
 
 async fn weeks_ago(outbox: &Outbox, weeks: i64) -> Timestamp {
     let now: Timestamp = outbox.sql.query_one("SELECT clock_timestamp()", &[]).await.unwrap().get(0);

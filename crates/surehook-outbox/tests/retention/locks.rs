@@ -8,7 +8,7 @@ use surehook_outbox::store::Pooler;
 use surehook_testkit::receiver::Receiver;
 
 use super::aged::{Made, turn};
-use super::common::Outbox;
+use crate::common::Outbox;
 
 /// The database of an outbox, reached as it would be behind a pooler in transaction mode.
 fn pooled(outbox: &Outbox) -> Database {
@@ -67,7 +67,7 @@ async fn inserts_and_deliveries_go_on_beside_a_reader_that_stays() {
 
 #[tokio::test]
 async fn a_removal_that_was_cut_off_is_finished_by_the_next_turn() {
-    for behind_pooler in [super::common::is_pooled(), true] {
+    for behind_pooler in [crate::common::is_pooled(), true] {
         let outbox = Outbox::new().await;
         let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
         for ago in [20, 21] {

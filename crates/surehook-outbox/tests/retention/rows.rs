@@ -1,7 +1,7 @@
 //! What goes row by row.
 
 use super::aged::Made;
-use super::common::Outbox;
+use crate::common::Outbox;
 
 #[tokio::test]
 async fn used_keys_idle_lanes_and_workers_of_the_past_go() {

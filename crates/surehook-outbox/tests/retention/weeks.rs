@@ -8,7 +8,7 @@ use surehook_outbox::store::operate::{DeliveryFilter, DeliveryStatus, list_deliv
 use uuid::Uuid;
 
 use super::aged::Made;
-use super::common::Outbox;
+use crate::common::Outbox;
 
 #[tokio::test]
 async fn of_every_state_only_what_has_ended_goes() {
@@ -187,7 +187,7 @@ async fn a_week_is_judged_without_being_read() {
 
 #[tokio::test]
 async fn what_was_skipped_is_listed_without_reading_what_was_not() {
-    if super::common::is_pooled() {
+    if crate::common::is_pooled() {
         // The sessions of a pooler outlive their clients, and tell what they counted when they end.
         return;
     }

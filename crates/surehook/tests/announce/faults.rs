@@ -7,7 +7,7 @@ use surehook::capture::announce::{AnnounceError, Announced, Announcer};
 use surehook::payload::native::event_id;
 use surehook::store::repositories::RepositoryState;
 
-use crate::support::{World, ZEROS, step};
+use super::support::{World, ZEROS, step};
 
 fn must_be_send<T: Send>(value: T) -> T {
     value

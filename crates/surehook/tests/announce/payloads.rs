@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use surehook::capture::folder;
 use surehook::payload::{objects::Objects, range::range};
 
-use crate::support::{Event, World, ZEROS, feed, step};
+use super::support::{Event, World, ZEROS, feed, step};
 
 /// A linear history for fast-import: `count` commits on main, each with its own file content.
 fn history(count: usize) -> String {

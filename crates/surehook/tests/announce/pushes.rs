@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use surehook::capture::announce::Baseline;
 
-use crate::support::{Event, World, ZEROS, exists, feed, step, write_hook};
+use super::support::{Event, World, ZEROS, exists, feed, step, write_hook};
 
 #[tokio::test]
 async fn a_push_is_one_event_and_a_repeated_announce_none() {

@@ -24,7 +24,7 @@ pub(crate) async fn world() -> World {
 }
 
 pub(crate) fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_surehook"));
+    let mut command = Command::new(crate::world::program());
     for name in ["SUREHOOK_DATA", "SUREHOOK_DATABASE_URL", "SUREHOOK_SECRET", "RUST_BACKTRACE"] {
         command.env_remove(name);
     }

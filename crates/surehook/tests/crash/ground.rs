@@ -9,7 +9,7 @@ use surehook_testkit::ledger::{self, Tries};
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::{eventually, try_eventually};
 
-use super::world::{Running, SECRET, SOON, World, script};
+use crate::world::{Running, SECRET, SOON, World, script};
 
 /// The repository whose pushes arrive.
 pub(crate) const APP: &str = "app";

@@ -5,7 +5,7 @@ use std::path::Path;
 use surehook_testkit::git::Checkout;
 use surehook_testkit::try_eventually;
 
-use super::world::{SOON, World};
+use crate::world::{SOON, World};
 
 /// The open alerts, as kinds. These tests change what is on the disk themselves, so that drift is no surprise.
 async fn alerts(world: &World) -> Vec<String> {

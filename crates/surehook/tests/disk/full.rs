@@ -6,7 +6,7 @@ use std::process::Command;
 use surehook_testkit::try_eventually;
 
 use super::locks::leftovers;
-use super::world::{SOON, World};
+use crate::world::{SOON, World};
 
 /// A small file system of its own; gone at the end.
 struct Small<'a>(&'a Path);

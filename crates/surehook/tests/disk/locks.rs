@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use surehook_testkit::git::Checkout;
 use surehook_testkit::{eventually, try_eventually};
 
-use super::world::{Running, SOON, World};
+use crate::world::{Running, SOON, World};
 
 /// Refs that one push moves: enough for a kill to fall among them.
 const REFS: usize = 12;
@@ -176,7 +176,7 @@ fn hold_transactions(bare: &Path) {
     let text = "[ \"$1\" = prepared ] && grep -q refs/heads/foreign && touch \"$GIT_DIR/held\" && \
                 while [ -e \"$GIT_DIR/held\" ]; do sleep 0.02; done; exit 0";
     std::fs::create_dir_all(bare.join("hooks")).unwrap();
-    super::world::script(&bare.join("hooks"), "reference-transaction", &format!("#!/bin/sh\n{text}\n"));
+    crate::world::script(&bare.join("hooks"), "reference-transaction", &format!("#!/bin/sh\n{text}\n"));
 }
 
 async fn held(bare: &Path) {

@@ -8,7 +8,7 @@ use surehook_testkit::{eventually, try_eventually};
 use tokio_util::sync::CancellationToken;
 
 use super::locks::{descendants, kill};
-use super::world::{Running, SOON, World, script};
+use crate::world::{Running, SOON, World, script};
 
 fn serve(world: &World, upkeep: &str) -> Running {
     let config = world.data().join("upkeep.toml");

@@ -3,8 +3,8 @@
 use surehook::git::backend::ObjectFormat;
 use surehook_testkit::git::Sandbox;
 
-use crate::raw::{feed, gzip, plain, post, push_body};
-use crate::server::Server;
+use super::raw::{feed, gzip, plain, post, push_body};
+use super::server::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn push_clone_and_fetch_in_each_protocol_version() {
@@ -129,7 +129,7 @@ async fn who_may_do_what() {
     work.commit("file", "text").await;
     for (url, says) in [
         (server.url_for("ada", "wrong", "x"), "Authentication failed"),
-        (server.url_for("reader", crate::server::PASSWORD, "x"), "remote: this token does not allow that"),
+        (server.url_for("reader", super::server::PASSWORD, "x"), "remote: this token does not allow that"),
         (server.url("nothing/here"), "remote: there is no such repository"),
         (server.open_url("x"), "could not read Username"),
     ] {

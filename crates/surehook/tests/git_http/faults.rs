@@ -7,11 +7,11 @@ use surehook::git::pktline::{FLUSH, packet};
 use surehook_testkit::git::Sandbox;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::raw::{
+use super::raw::{
     SIDE_BAND, WAITING_HOOK, begin, hook, hook_begun, is_used_by_a_process, let_hook_go, noise, processes_using,
     push_body, read_all, read_until,
 };
-use crate::server::{Behaviour, PATIENCE, Server};
+use super::server::{Behaviour, PATIENCE, Server};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_client_leaves_in_the_middle_of_the_pack() {

@@ -7,11 +7,11 @@ use surehook::git::pktline::{FLUSH, packet};
 use surehook_testkit::git::{Checkout, Sandbox};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::raw::{
+use super::raw::{
     SIDE_BAND, WAITING_HOOK, ZEROS, begin, gzip, hook, hook_begun, let_hook_go, noise, post, push_body, read_all,
     read_until,
 };
-use crate::server::Server;
+use super::server::Server;
 
 async fn commit_noise(work: &Checkout<'_>, bytes: usize) -> String {
     std::fs::write(work.path().join("noise"), noise(bytes)).unwrap();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 use surehook_testkit::git::Sandbox;
 
-use crate::raw::{SIDE_BAND, begin, hook, push_body, read_all, read_until};
-use crate::server::{Behaviour, Server};
+use super::raw::{SIDE_BAND, begin, hook, push_body, read_all, read_until};
+use super::server::{Behaviour, Server};
 use tokio::io::AsyncWriteExt as _;
 
 fn messages(output: &std::process::Output) -> String {

@@ -9,7 +9,7 @@ use surehook_testkit::git::Checkout;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::server::{PASSWORD, PATIENCE, Server};
+use super::server::{PASSWORD, PATIENCE, Server};
 
 pub(crate) const ZEROS: &str = "0000000000000000000000000000000000000000";
 pub(crate) const SIDE_BAND: &str = " report-status side-band-64k agent=by-hand";

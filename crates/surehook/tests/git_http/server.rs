@@ -1,5 +1,4 @@
 //! A Git server of the test's own, with a backend that remembers what it was told.
-#![expect(clippy::disallowed_methods, reason = "the test's server is a task of its own")]
 
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};

@@ -3,7 +3,7 @@
 use surehook_testkit::eventually;
 
 use super::support::{Elsewhere, settings_of, zeros};
-use super::world::{SOON, script};
+use crate::world::{SOON, script};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_there_is_the_state_that_nothing_is_told_of() {

@@ -71,7 +71,7 @@ async fn with_the_server_or_the_program_away_the_push_goes_on_and_is_told_at_the
     drop(server);
     // The program is gone.
     let hook = bare.path().join("hooks/post-receive");
-    let text = std::fs::read_to_string(&hook).unwrap().replace(env!("CARGO_BIN_EXE_surehook"), "/none/surehook");
+    let text = std::fs::read_to_string(&hook).unwrap().replace(crate::world::program(), "/none/surehook");
     std::fs::write(&hook, &text).unwrap();
     assert!(text.contains("/none/surehook"));
     let pushed = work.run(["push", "--quiet", "origin", "main:refs/heads/b3"]).await;

@@ -17,7 +17,7 @@ use surehook_testkit::try_eventually;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
 use super::support::Elsewhere;
-use super::world::Running;
+use crate::world::Running;
 
 const CLIENTS: usize = 4;
 /// After so many kills the owner looks after his repository: nothing of the dead stays locked for ever.

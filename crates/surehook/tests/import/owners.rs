@@ -13,7 +13,7 @@ use surehook::importing::ImportError;
 use surehook_testkit::eventually;
 
 use super::support::{Elsewhere, Steps, everything, zeros};
-use super::world::SOON;
+use crate::world::SOON;
 
 /// An account that nobody has, and another one.
 const OWNER: u32 = 54_321;

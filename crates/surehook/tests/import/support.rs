@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use surehook_testkit::git::Checkout;
 
-use super::world::{Running, World};
+use crate::world::{Running, World};
 
 /// A scan so rare that only a ring can be the reason of an event.
 const NO_SCAN: &str = "[stop]\ngrace_s = 2\n[scan]\nevery_s = 3600\n[worker]\npoll_ms = 100\n";

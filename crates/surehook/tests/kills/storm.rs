@@ -15,7 +15,7 @@ use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_testkit::{eventually, try_eventually};
 use tokio::sync::RwLockReadGuard;
 
-use super::world::{Running, World, script};
+use crate::world::{Running, World, script};
 
 const REPOSITORIES: [&str; 2] = ["left", "right"];
 const CLIENTS_PER_REPOSITORY: usize = 3;

@@ -99,7 +99,7 @@ impl World {
                 body_bytes_max: BODY_BYTES_MAX,
                 timeout: None,
                 log_bytes_max: LOG_BYTES_MAX,
-                runner: RunnerCommand::new(env!("CARGO_BIN_EXE_surehook")),
+                runner: RunnerCommand::new(crate::world::program()),
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use surehook_testkit::try_eventually;
 
-use super::world::{SOON, World};
+use crate::world::{SOON, World};
 
 #[tokio::test]
 async fn each_refusal_has_its_status_and_git_ends_by_itself() {

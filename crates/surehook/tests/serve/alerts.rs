@@ -5,7 +5,7 @@ use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver, Request};
 
 use super::pager::{ROUTING_KEY, objections};
-use super::world::{SOON, World, payloads};
+use crate::world::{SOON, World, payloads};
 
 fn pager(world: &World, receiver: &Receiver) {
     world.run(&[

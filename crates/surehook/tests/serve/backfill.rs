@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::{Running, SECRET, World};
+use crate::world::{Running, SECRET, World};
 
 const LANES: i64 = 5;
 

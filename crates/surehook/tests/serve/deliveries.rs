@@ -11,7 +11,7 @@ use surehook_webhook::signature::x_signature;
 use surehook_webhook::{Secret, Secrets, envelope};
 use tokio::io::AsyncWriteExt as _;
 
-use super::world::{SECRET, SOON, World, payloads, script};
+use crate::world::{SECRET, SOON, World, payloads, script};
 
 #[tokio::test]
 async fn a_push_is_built_once_and_its_repeat_is_answered_409() {

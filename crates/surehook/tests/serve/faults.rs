@@ -8,7 +8,7 @@ use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::{SOON, World, payloads};
+use crate::world::{SOON, World, payloads};
 
 #[tokio::test]
 async fn a_stop_in_the_middle_charges_nothing_and_the_restart_goes_on() {

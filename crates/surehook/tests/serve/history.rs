@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use surehook_testkit::receiver::Receiver;
 
-use super::world::{World, payloads};
+use crate::world::{World, payloads};
 
 const COMMITS: usize = 3000;
 const BRANCHES: usize = 30;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_testkit::try_eventually;
 
-use super::world::{Running, SECRET, SOON, World};
+use crate::world::{Running, SECRET, SOON, World};
 
 const LETTERS: i64 = 120;
 

@@ -8,7 +8,7 @@ use surehook::store::alerts::KINDS;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::Receiver;
 
-use super::world::{SOON, World};
+use crate::world::{SOON, World};
 
 const RULES: &str = include_str!("../../../../deploy/prometheus-rules.yml");
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana-dashboard.json");

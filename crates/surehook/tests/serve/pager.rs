@@ -5,7 +5,7 @@ use serde_json::Value;
 use surehook_testkit::receiver::{Answer, Receiver, Request};
 use surehook_testkit::try_eventually;
 
-use super::world::{SOON, World};
+use crate::world::{SOON, World};
 
 pub(crate) const ROUTING_KEY: &str = "0123456789abcdef0123456789abcdef";
 

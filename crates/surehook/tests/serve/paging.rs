@@ -10,7 +10,7 @@ use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
 use super::pager::Pager;
-use super::world::{Running, SOON, World};
+use crate::world::{Running, SOON, World};
 
 /// Settings under which alerts come soon. `more` goes on where the section `alerts` ends.
 fn config(world: &World, more: &str) -> PathBuf {

@@ -11,7 +11,7 @@ use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::try_eventually;
 
-use super::world::{Running, SOON, World};
+use crate::world::{Running, SOON, World};
 
 /// A restored data directory and database.
 struct Restored {

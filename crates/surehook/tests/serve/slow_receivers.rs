@@ -2,7 +2,7 @@
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::World;
+use crate::world::World;
 
 const RECEIVERS: usize = 50;
 const SESSIONS_MAX: i64 = 5;

@@ -9,7 +9,7 @@ use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::{SOON, World, payloads, script};
+use crate::world::{SOON, World, payloads, script};
 
 const CLIENTS: usize = 4;
 

@@ -9,7 +9,7 @@ use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
 use super::pager::{Pager, ROUTING_KEY, objections};
-use super::world::{Running, SECRET, World, payloads};
+use crate::world::{Running, SECRET, World, payloads};
 
 const KEY: &str = "surehook:watchdog:";
 

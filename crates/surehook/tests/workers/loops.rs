@@ -6,8 +6,8 @@ use std::time::Duration;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::{Running, SOON};
 use super::yard::{Yard, arrivals};
+use crate::world::{Running, SOON};
 
 /// A worker whose crash points lie in a folder of its own, and whose loops stand still after a second.
 fn worker(yard: &Yard) -> (Running, PathBuf) {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::{Running, SOON};
 use super::yard::Yard;
+use crate::world::{Running, SOON};
 
 /// The one delivery that has not ended.
 async fn pending(yard: &Yard) -> String {

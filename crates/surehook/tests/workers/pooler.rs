@@ -5,8 +5,8 @@ use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Pgbouncer};
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::{SOON, World, payloads};
 use super::yard::{Yard, arrivals, in_order};
+use crate::world::{SOON, World, payloads};
 
 /// Server sessions for all programs of a test together; each of them has more than that of its own.
 const SERVER_SESSIONS: u32 = 4;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use surehook_testkit::postgres;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::SOON;
 use super::yard::{Yard, arrivals, in_order};
+use crate::world::SOON;
 
 const LANES: i32 = 50;
 const EACH: i32 = 10;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::SOON;
 use super::yard::{Yard, arrivals, in_order};
+use crate::world::SOON;
 
 const LANES: i32 = 40;
 const A_TURN: i32 = 5;

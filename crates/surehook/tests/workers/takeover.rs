@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::world::SOON;
 use super::yard::{Yard, arrivals, in_order};
+use crate::world::SOON;
 
 const HELD: &str = "SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL";
 

@@ -8,7 +8,7 @@ use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::receiver::Request;
 
-use super::world::{Running, SECRET, SOON, World};
+use crate::world::{Running, SECRET, SOON, World};
 
 pub(crate) struct Yard {
     pub(crate) world: World,

@@ -19,6 +19,13 @@ pub(crate) const SECRET: &str = "s3cret";
 const OURS: &str =
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'surehook'";
 
+/// The binary under test. `TEST_SUREHOOK` names another one, to check that a regression test fails on a release.
+pub(crate) fn program() -> &'static str {
+    static OTHER: std::sync::LazyLock<Option<String>> =
+        std::sync::LazyLock::new(|| std::env::var("TEST_SUREHOOK").ok());
+    OTHER.as_deref().unwrap_or(env!("CARGO_BIN_EXE_surehook"))
+}
+
 pub(crate) struct World {
     /// Where the program's database is: `database`, unless a test has a cluster of its own.
     pub(crate) database_url: String,
@@ -60,7 +67,7 @@ impl World {
     }
 
     pub(crate) fn command(&self, url: &str, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_surehook"));
+        let mut command = Command::new(program());
         for name in ["SUREHOOK_SECRET", "SUREHOOK_LOG", "RUST_BACKTRACE"] {
             command.env_remove(name);
         }

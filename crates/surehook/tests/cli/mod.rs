@@ -1,5 +1,4 @@
 //! The command line as people and programs use it: the real binary against a real PostgreSQL.
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test starts the program and makes rows by SQL")]
 
 mod backfills;
 mod endpoints;
@@ -262,13 +261,11 @@ async fn doctor_names_who_holds_old_weeks() {
 async fn a_reader_that_goes_away_is_no_error() {
     let world = world().await;
     let script = r#""$0" token list --json --database-url "$1" | true; exit "${PIPESTATUS[0]}""#;
-    let output = Command::new("bash")
-        .args(["-c", script, env!("CARGO_BIN_EXE_surehook"), world.database.url()])
-        .output()
-        .unwrap();
+    let output =
+        Command::new("bash").args(["-c", script, crate::world::program(), world.database.url()]).output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
     let output = Command::new("bash")
-        .args(["-c", r#""$0" --help | true; exit "${PIPESTATUS[0]}""#, env!("CARGO_BIN_EXE_surehook")])
+        .args(["-c", r#""$0" --help | true; exit "${PIPESTATUS[0]}""#, crate::world::program()])
         .output()
         .unwrap();
     assert!(output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -1,0 +1,25 @@
+//! The integration tests of this crate, in one binary so that they link once and run concurrently.
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests run programs and SQL, and fail by panicking")]
+
+mod backfill;
+mod claim;
+mod common;
+mod deliver;
+mod endpoints;
+mod enqueue;
+mod examples;
+mod faults;
+mod handover;
+mod jobs;
+mod lost_answers;
+mod news;
+mod odd_rows;
+mod operate;
+mod plans;
+mod pooled;
+mod removal;
+mod replay;
+mod retention;
+mod states;
+mod subscribers;
+mod windows;

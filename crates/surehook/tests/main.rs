@@ -1,0 +1,19 @@
+//! The integration tests of this crate, in one binary so that they link once and run concurrently.
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests run programs and SQL, and fail by panicking")]
+
+mod announce;
+mod cli;
+#[cfg(feature = "crash-points")]
+mod crash;
+mod disk;
+mod documents;
+mod embedded;
+mod git_http;
+mod import;
+mod kills;
+mod receive;
+mod receive_kills;
+mod receiver_world;
+mod serve;
+mod workers;
+mod world;
