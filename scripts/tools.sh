@@ -1,0 +1,68 @@
+# shellcheck shell=sh
+# Installs tools that only the tests need. Source scripts/prepare.sh first.
+
+# Outside the home directory, because root runs PostgreSQL and Gitea under another account.
+if [ "$(id -u)" = 0 ]; then
+    tools=${SUREHOOK_TOOLS:-/var/tmp/surehook-tools}
+else
+    tools=${SUREHOOK_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/surehook/tools}
+fi
+mkdir -p "$tools"
+if [ "$(stat -c %u "$tools")" != "$(id -u)" ]; then
+    say "$tools belongs to another user; set SUREHOOK_TOOLS to a directory of your own"
+    exit 1
+fi
+
+# skip NAME NEEDS: reports a check that cannot run here. Fails if CI=true.
+skip() {
+    printf 'SKIPPED %s: needs %s\n' "$1" "$2" >&2
+    [ "${CI:-}" != true ]
+}
+
+# apt_tools PACKAGE...: installs missing Debian packages without starting their services. Fails if it cannot.
+apt_tools() (
+    have apt-get || exit 1
+    for package; do
+        shift
+        dpkg-query -s "$package" 2>/dev/null | grep -q '^Status: .* installed' || set -- "$@" "$package"
+    done
+    [ $# -gt 0 ] || exit 0
+    if [ "$(id -u)" != 0 ]; then
+        say "to install the missing test tools: sudo apt-get install --no-install-recommends $*"
+        exit 1
+    fi
+    policy=/usr/sbin/policy-rc.d
+    if [ ! -e "$policy" ]; then
+        trap 'rm -f "$policy"' EXIT
+        trap 'exit 1' INT TERM HUP
+        printf '#!/bin/sh\nexit 101\n' >"$policy"
+        chmod 755 "$policy"
+    fi
+    install_with_apt "$@"
+)
+
+# conda_tools NAME PACKAGE...: installs conda-forge packages once, and prints their bin directory. Needs micromamba.
+conda_tools() (
+    prefix=$tools/$1
+    shift
+    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
+        have micromamba || exit 1
+        action=create
+        [ ! -d "$prefix/conda-meta" ] || action=install
+        micromamba "$action" --quiet --yes --prefix "$prefix" --override-channels --channel conda-forge "$@" >&2 || exit 1
+        echo "$*" >"$prefix/.installed"
+    fi
+    echo "$prefix/bin"
+)
+
+# python_tools NAME REQUIREMENT...: installs Python packages once in a virtual environment, and prints its bin directory.
+python_tools() (
+    prefix=$tools/$1
+    shift
+    if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
+        python3 -m venv "$prefix" >&2 || exit 1
+        "$prefix/bin/pip" install --quiet --disable-pip-version-check "$@" >&2 || exit 1
+        echo "$*" >"$prefix/.installed"
+    fi
+    echo "$prefix/bin"
+)
