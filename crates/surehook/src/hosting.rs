@@ -123,6 +123,11 @@ impl Storage {
         Self { storage_id, root, hosted, database: database.clone() }
     }
 
+    /// Uses this git instead of the default one.
+    pub(crate) fn with_git(self, git: Git) -> Self {
+        Self { hosted: HostedRepositories::new(self.root.clone(), git), ..self }
+    }
+
     /// Whether the folder is the storage that it should be. Err says in words what is there instead.
     pub fn check(&self) -> Result<(), String> {
         storage::check(&self.root, self.storage_id)

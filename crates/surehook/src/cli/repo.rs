@@ -4,7 +4,7 @@
 use std::io::{BufRead, IsTerminal};
 use std::process::ExitCode;
 
-use clap::Subcommand;
+use clap::{ArgGroup, Args, Subcommand};
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::Database;
@@ -19,10 +19,12 @@ use super::output::{Out, cell, count, properties, table, when, when_or};
 use super::values::ask;
 use super::{CliError, Globals};
 use crate::capture::announce::{AnnounceError, Announcer};
+use crate::config::urls;
 use crate::git::backend::ObjectFormat;
 use crate::git::name::RepoName;
 use crate::hosting::{HostingError, Storage};
 use crate::importing::Importer;
+use crate::store::identity::{self, Overrides, RepositoryIdentity};
 use crate::store::repositories::{self, Repository, RepositoryState};
 
 /// Repositories.
@@ -63,6 +65,12 @@ pub enum RepoCommand {
         /// Its name
         name: String,
     },
+    /// Change a repository's default branch, or the URLs and id that its payloads report
+    #[command(after_help = "Examples:\n  \
+        surehook repo set team/app --default-branch develop\n  \
+        surehook repo set team/app --web-url https://git.example.com/team/app --forge-id 42\n\n\
+        An empty value (--web-url '') restores the default. Changes apply to later events.")]
+    Set(SetArgs),
     /// Confirm that the refs that are gone from a held repository are meant to be gone
     #[command(after_help = "Example:\n  surehook repo confirm team/app\n\n\
         A repository is held when more than half of its refs (of 20 or more) vanish at once. Their deletion is told when \
@@ -81,6 +89,46 @@ pub enum RepoCommand {
         #[arg(long)]
         yes: bool,
     },
+}
+
+/// Options of `repo set`.
+#[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+#[non_exhaustive]
+pub struct SetArgs {
+    /// The repository
+    pub name: String,
+    /// Its web page; Jenkins and Argo CD match on this [default: PUBLIC_URL/NAME]
+    #[arg(long, value_name = "URL", group = "change", value_parser = urls::web_url)]
+    pub web_url: Option<String>,
+    /// Where receivers clone it [default: PUBLIC_URL/NAME.git]
+    #[arg(long, value_name = "URL", group = "change", value_parser = urls::clone_url)]
+    pub clone_url: Option<String>,
+    /// Where receivers clone it over SSH
+    #[arg(long, value_name = "URL", group = "change", value_parser = urls::ssh_url)]
+    pub ssh_url: Option<String>,
+    /// Its numeric id on the forge; Woodpecker matches on this [default: assigned by surehook]
+    #[arg(long, value_name = "NUMBER", group = "change", value_parser = parse_forge_id)]
+    pub forge_id: Option<i64>,
+}
+
+/// Empty input gives 0, which restores the default.
+fn parse_forge_id(text: &str) -> Result<i64, &'static str> {
+    match text.trim() {
+        "" => Ok(0),
+        digits => digits.parse().ok().filter(|id| *id > 0).ok_or("expected a positive integer"),
+    }
+}
+
+/// A repository with the identity that its payloads report.
+#[derive(Serialize)]
+struct Details {
+    #[serde(flatten)]
+    shown: Shown,
+    web_url: String,
+    clone_url: String,
+    ssh_url: Option<String>,
+    forge_id: i64,
 }
 
 /// A row of `repositories`, with the names of its columns.
@@ -148,10 +196,12 @@ pub(super) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Re
             import::detach(&Importer { storage: &storage, database }, &repository, out).await
         }
         RepoCommand::List => list(database, out).await,
-        RepoCommand::Show { name } => {
-            let shown = Shown::from(find(database, &name).await?);
-            let now = database_time(database).await?;
-            out.one(&shown, || words(&shown, now))
+        RepoCommand::Show { name } => show(database, &name, out).await,
+        RepoCommand::Set(SetArgs { name, web_url, clone_url, ssh_url, forge_id }) => {
+            let repository = find(database, &name).await?;
+            let changes = Overrides { web_url, clone_url, ssh_url, forge_id };
+            identity::update(database, repository.repository_id, &changes).await?;
+            show(database, &name, out).await
         }
         RepoCommand::Confirm { name } => confirm(globals, database, &name, out).await,
         RepoCommand::Delete { name, yes } => {
@@ -291,13 +341,33 @@ async fn list(database: &Database, out: Out) -> Result<(), CliError> {
     })
 }
 
-fn words(shown: &Shown, now: Timestamp) -> String {
+async fn details(database: &Database, name: &str) -> Result<Details, CliError> {
+    let repository = find(database, name).await?;
+    let identity = identity::resolve(&database.session().await?, repository.repository_id).await?;
+    let Some(RepositoryIdentity { web_url, clone_url, ssh_url, forge_id, .. }) = identity else {
+        return Err(unknown_repository(database, name).await?);
+    };
+    Ok(Details { shown: repository.into(), web_url, clone_url, ssh_url, forge_id })
+}
+
+async fn show(database: &Database, name: &str, out: Out) -> Result<(), CliError> {
+    let details = details(database, name).await?;
+    let now = database_time(database).await?;
+    out.one(&details, || words(&details, now))
+}
+
+fn words(details: &Details, now: Timestamp) -> String {
+    let shown = &details.shown;
     let mut rows = vec![
         ("name", shown.name.clone()),
         ("id", shown.repository_id.to_string()),
         ("state", shown.state.to_owned()),
         ("origin", shown.origin.to_owned()),
         ("path", cell(&shown.path, 300)),
+        ("web URL", details.web_url.clone()),
+        ("clone URL", details.clone_url.clone()),
+        ("SSH URL", details.ssh_url.clone().unwrap_or_else(|| "-".into())),
+        ("forge id", details.forge_id.to_string()),
         ("object ids", shown.object_format.clone()),
         ("last push", when_or(shown.last_pushed_at, now, "never")),
         ("last commit", shown.last_commit_sha.clone().unwrap_or_else(|| "-".into())),

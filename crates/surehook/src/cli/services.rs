@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use futures_util::future::OptionFuture;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connect::{connect_service, data_dir};
 use super::failure::chain;
@@ -25,6 +27,9 @@ pub struct ServeArgs {
     /// Where to listen; port 0 takes a free one
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
     pub listen: SocketAddr,
+    /// The base URL at which clients reach this server, for the URLs in payloads [default: the listen address]
+    #[arg(long, value_name = "URL", env = "SUREHOOK_PUBLIC_URL", value_parser = crate::config::urls::public_url)]
+    pub public_url: Option<String>,
     /// Remove what was delivered longer ago than this; what is not delivered, or dead, stays [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     pub retention_days: Option<u16>,
@@ -64,8 +69,11 @@ pub struct DemoArgs {
 
 pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode, CliError> {
     start_logs(&globals)?;
-    let config = settings(args.config.as_deref(), args.retention_days)?;
-    let signals = Signals::listen()?;
+    let mut config = settings(args.config.as_deref(), args.retention_days)?;
+    if let Some(url) = args.public_url.filter(|url| !url.is_empty()) {
+        config.public_url = url;
+    }
+    let signals = Signals::for_service()?;
     let connected = connect_service(&globals, &config.database).await?;
     let watchdog = match watchdog(&connected, &config) {
         Ok(watchdog) => watchdog,
@@ -96,7 +104,7 @@ pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCod
     }
     start_logs(&globals)?;
     let config = settings(args.config.as_deref(), args.retention_days)?;
-    let signals = Signals::listen()?;
+    let signals = Signals::for_service()?;
     let connected = connect_service(&globals, &config.database).await?;
     let watchdog = match watchdog(&connected, &config) {
         Ok(watchdog) => watchdog,
@@ -151,30 +159,42 @@ async fn until_stopped(mut server: Server, connected: Connected, mut signals: Si
 
 /// SIGTERM and SIGINT.
 pub(super) struct Signals {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Option<Signal>,
 }
 
 impl Signals {
     /// From now on these signals end nothing by themselves.
     pub(super) fn listen() -> Result<Self, CliError> {
-        use tokio::signal::unix::{SignalKind, signal};
-        let failed = |error: std::io::Error| {
-            CliError::new(format!("Signals cannot be listened for: {error}."), "Please report this.")
-        };
         Ok(Self {
-            terminate: signal(SignalKind::terminate()).map_err(failed)?,
-            interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
+            terminate: handle(SignalKind::terminate())?,
+            interrupt: handle(SignalKind::interrupt())?,
+            hangup: None,
         })
     }
 
-    /// Waits for the next one.
+    /// Also ignores SIGHUP, which log rotation, service reloads and closing terminals send.
+    pub(super) fn for_service() -> Result<Self, CliError> {
+        Ok(Self { hangup: Some(handle(SignalKind::hangup())?), ..Self::listen()? })
+    }
+
+    /// Waits for the next request to stop.
     pub(super) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
+        loop {
+            tokio::select! {
+                _ = self.terminate.recv() => return,
+                _ = self.interrupt.recv() => return,
+                Some(Some(())) = OptionFuture::from(self.hangup.as_mut().map(Signal::recv)) => {
+                    tracing::info!("ignoring SIGHUP; restart to apply configuration changes");
+                }
+            }
         }
     }
+}
+
+fn handle(kind: SignalKind) -> Result<Signal, CliError> {
+    signal(kind).map_err(|error| CliError::new(format!("Cannot handle signals: {error}."), "Please report this."))
 }
 
 /// Starts logging as the options say.
@@ -221,9 +241,10 @@ impl From<ServeError> for CliError {
                 format!("{error}."),
                 "Is another server there? Choose another address with --listen; port 0 takes a free one.",
             ),
-            ServeError::Git(_) => {
-                Self::new(format!("{}.", chain(&error)), "Install git (Debian, Ubuntu: apt-get install git).")
-            }
+            ServeError::Git(_) => Self::new(
+                format!("{}.", chain(&error)),
+                "Install git (Debian, Ubuntu: apt-get install git), or correct SUREHOOK_GIT or git.program.",
+            ),
             ServeError::Watchdog(_) => Self::new(format!("{error}."), "Can this account start another thread?"),
             ServeError::Metrics(_) => Self::new(format!("{}.", chain(&error)), "Please report this."),
         }

@@ -11,6 +11,7 @@ use super::connect::with_database;
 use super::output::{Out, cell, properties, table, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
+use crate::store::scopes;
 use crate::store::tokens::{self, NewToken, Revoked, Token};
 
 /// Access tokens.
@@ -66,6 +67,10 @@ pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> R
         TokenCommand::Create { push, read, admin, note } => {
             let new = NewToken { note, is_admin: admin, push, read };
             let (token, text) = tokens::create(database, new).await?;
+            // The token exists by now, so a failed check must not keep it from being shown.
+            for grant in scopes::unmatched_grants(database, token.token_id).await.unwrap_or_default() {
+                eprintln!("warning: the grant {grant} matches nothing yet. Check the name with: surehook repo list");
+            }
             out.one(&Created { token: &token, text: &text }, || {
                 format!(
                     "{}\n\nThis is the only time that the token is shown. Use it as the password; any user name will do.",

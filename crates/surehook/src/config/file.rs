@@ -16,6 +16,8 @@ use crate::store::alerts::AlertKind;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
+    /// The base URL at which clients reach this server, for the URLs in payloads. Empty: the listen address.
+    pub public_url: String,
     /// The delivery workers.
     pub worker: WorkerConfig,
     /// Git over HTTP.
@@ -62,6 +64,8 @@ pub struct WorkerConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GitConfig {
+    /// The git program: a path, or a name to look up in `PATH`. `SUREHOOK_GIT` takes precedence.
+    pub program: String,
     /// git processes for clones and fetches at once.
     pub fetches_max: usize,
     /// git processes for pushes at once.
@@ -184,7 +188,13 @@ impl Default for WorkerConfig {
 
 impl Default for GitConfig {
     fn default() -> Self {
-        Self { fetches_max: 32, pushes_max: 32, pack_bytes_max: 10 * 1024 * 1024 * 1024, hold_max_s: 20 }
+        Self {
+            program: "git".into(),
+            fetches_max: 32,
+            pushes_max: 32,
+            pack_bytes_max: 10 * 1024 * 1024 * 1024,
+            hold_max_s: 20,
+        }
     }
 }
 
@@ -279,7 +289,9 @@ pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
     let Some(path) = path else { return Ok(Config::default()) };
     let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     let wrong = |message: String| ConfigError::Wrong { path: path.to_owned(), message };
-    let config: Config = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    let mut config: Config = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    config.public_url =
+        super::urls::public_url(&config.public_url).map_err(|reason| wrong(format!("public_url: {reason}")))?;
     check(&config).map_err(|message| wrong(message.to_owned()))?;
     Ok(config)
 }

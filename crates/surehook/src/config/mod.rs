@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "this is the door for the environment")]
 
 pub mod file;
+pub(crate) mod urls;
 mod watchdog;
 
 use std::path::PathBuf;
@@ -42,4 +43,22 @@ pub fn crash_points() -> Option<PathBuf> {
 /// Where programs are looked for, for a git that acts for the person at the terminal.
 pub fn search_path() -> std::ffi::OsString {
     std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into())
+}
+
+/// The git program to run: `SUREHOOK_GIT`, else `configured` unless it is empty, else `git`.
+pub(crate) fn git_program(configured: &str) -> PathBuf {
+    let choices = [std::env::var_os("SUREHOOK_GIT").unwrap_or_default(), configured.into()];
+    let program = PathBuf::from(choices.into_iter().find(|choice| !choice.is_empty()).unwrap_or_else(|| "git".into()));
+    // git starts in `/`, so a relative path is resolved here. A bare name is looked up in `PATH`.
+    if program.components().count() > 1 { std::path::absolute(&program).unwrap_or(program) } else { program }
+}
+
+/// `PATH` for git and its hooks: that of this process, then the system directories.
+///
+/// Relative entries are dropped, because hooks run inside the repository.
+pub(crate) fn git_search_path() -> std::ffi::OsString {
+    const SYSTEM: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    let inherited = search_path();
+    let directories = std::env::split_paths(&inherited).chain(std::env::split_paths(SYSTEM));
+    std::env::join_paths(directories.filter(|directory| directory.is_absolute())).unwrap_or_else(|_| SYSTEM.into())
 }

@@ -174,10 +174,11 @@ impl Server {
     /// Starts Git over HTTP, capture and delivery. Ok: it answers. Err: nothing is left running.
     pub async fn start(settings: ServeSettings) -> Result<Self, ServeError> {
         let ServeSettings { listen, database, data, watchdog, config } = settings;
-        let git = Git::new(GitSettings::default());
+        let program = crate::config::git_program(&config.git.program);
+        let git = Git::new(GitSettings { program, ..GitSettings::default() });
         let version = git.version().await?;
         store::prepare(&database).await?;
-        let storage = Storage::open(&data, &database).await?;
+        let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let finished = storage.finish_leftovers().await?;
         if finished != Default::default() {
             tracing::info!(
@@ -187,6 +188,11 @@ impl Server {
             );
         }
         let listener = bind(listen).await?;
+        let public_url = match config.public_url.as_str() {
+            "" => crate::config::urls::default_public_url(listener.local_addr().unwrap_or(listen)),
+            configured => configured.to_owned(),
+        };
+        store::identity::record_public_url(&database, storage.storage_id, &public_url).await?;
         let engine = Engine::start(&database, &config, watchdog)?;
         let wake = engine.wake.clone();
         let announcer = Arc::new(Announcer::new(
@@ -199,14 +205,14 @@ impl Server {
         let backend =
             backend::Backend::new(database.clone(), &storage, Arc::clone(&announcer), give_way.clone(), drift.clone());
         let backend = Arc::new(backend);
-        let service = GitService::new(git, backend, git_settings(&config));
-        let upkeep = upkeep(&database, &storage, &config, &engine, give_way);
+        let service = GitService::new(git.clone(), backend, git_settings(&config));
+        let upkeep = upkeep(&database, &storage, &config, &engine, git, give_way);
         let pulse = engine.pulse.of("scan");
         let scan = Scan { announcer, storage: storage.clone(), database: database.clone(), drift, pulse };
         engine.keeper.keep_storage(&config, scan, upkeep);
         let router = health::router(&database, &engine).merge(service.router());
         let server = Self::listen(listener, database, engine, Some(service), Some(router), config.grace())?;
-        tracing::info!(address = %server.address, storage = %storage.root.display(), git = %version, "serving");
+        tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
         Ok(server)
     }
 
@@ -308,13 +314,20 @@ async fn serve_http(listener: std::io::Result<std::net::TcpListener>, router: Ro
     }
 }
 
-fn upkeep(database: &Database, storage: &Storage, config: &Config, engine: &Engine, give_way: GiveWay) -> Upkeep {
+fn upkeep(
+    database: &Database,
+    storage: &Storage,
+    config: &Config,
+    engine: &Engine,
+    git: Git,
+    give_way: GiveWay,
+) -> Upkeep {
     let observed = engine.metrics.clone();
     Upkeep {
         database: database.clone(),
         storage_id: storage.storage_id,
         storage_root: storage.root.clone(),
-        git: Git::new(GitSettings::default()),
+        git,
         config: config.upkeep.clone(),
         give_way,
         observer: Arc::new(move |task, ended| observed.observe_upkeep(task, ended)),

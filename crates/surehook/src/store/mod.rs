@@ -3,9 +3,11 @@
 
 pub mod alerts;
 pub mod announce;
+pub(crate) mod identity;
 pub mod lookup;
 pub mod pushes;
 pub mod repositories;
+pub(crate) mod scopes;
 pub mod tokens;
 pub mod watch;
 
@@ -22,6 +24,10 @@ pub const REPOSITORIES: &[Migration] = &[
     Migration { name: "20261202_alerts", sql: include_str!("../../migrations/20261202_alerts.sql") },
     Migration { name: "20261222_alerts_muted", sql: include_str!("../../migrations/20261222_alerts_muted.sql") },
     Migration { name: "20261222_pushes", sql: include_str!("../../migrations/20261222_pushes.sql") },
+    Migration {
+        name: "20261225_repository_settings",
+        sql: include_str!("../../migrations/20261225_repository_settings.sql"),
+    },
 ];
 
 /// Brings the outbox and the repositories to this program's schema. May be repeated. Err: what was applied stays, each migration whole.

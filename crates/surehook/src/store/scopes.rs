@@ -1,0 +1,90 @@
+//! Finds endpoint scopes and token grants that match no repository.
+
+use std::fmt;
+
+use surehook_outbox::store::{Database, DatabaseError};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// An endpoint that no push can reach.
+#[derive(Clone, Debug)]
+pub(crate) struct UnmatchedEndpoint {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) name: String,
+    /// The repository name or `GROUP/*` that it subscribes to.
+    pub(crate) scope: String,
+    /// Names the endpoint and the cause; no final period.
+    pub(crate) problem: String,
+    pub(crate) advice: String,
+}
+
+impl fmt::Display for UnmatchedEndpoint {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}. {}", self.problem, self.advice)
+    }
+}
+
+/// Lists endpoints scoped to an empty group, or to a deleted or detached repository.
+///
+/// An aggregate id that was never a repository belongs to another producer and is not reported.
+pub(crate) async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "WITH live AS (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached'))
+             SELECT e.endpoint_id, e.name, r.name AS scope, r.state, r.name IN (SELECT name FROM live) AS name_reused
+               FROM endpoints AS e JOIN repositories AS r ON r.repository_id::text = e.aggregate_id
+              WHERE e.state <> 'removed' AND r.state IN ('deleted', 'detached')
+             UNION ALL
+             SELECT e.endpoint_id, e.name, e.aggregate_group || '/*', NULL, false FROM endpoints AS e
+              WHERE e.state <> 'removed' AND e.aggregate_group IS NOT NULL
+                AND NOT EXISTS (SELECT FROM live WHERE starts_with(live.name, e.aggregate_group || '/'))
+             ORDER BY name",
+            &[],
+        )
+        .await?;
+    rows.iter().map(describe).collect()
+}
+
+/// Returns a warning with its remedy if this endpoint matches no repository.
+pub(crate) async fn endpoint_warning(database: &Database, endpoint_id: Uuid) -> Result<Option<String>, DatabaseError> {
+    let unmatched = unmatched_endpoints(database).await?;
+    Ok(unmatched.iter().find(|endpoint| endpoint.endpoint_id == endpoint_id).map(ToString::to_string))
+}
+
+/// Lists the grants of a token that match no repository. `*` cannot be mistyped and is never reported.
+pub(crate) async fn unmatched_grants(database: &Database, token_id: Uuid) -> Result<Vec<String>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT DISTINCT g.repository FROM token_grants AS g
+              WHERE g.token_id = $1 AND g.repository <> '*' AND NOT EXISTS (
+                    SELECT FROM repositories AS r WHERE r.state NOT IN ('deleted', 'detached')
+                       AND (r.name = g.repository
+                            OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1)))))
+              ORDER BY 1",
+            &[&token_id],
+        )
+        .await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+fn describe(row: &Row) -> Result<UnmatchedEndpoint, DatabaseError> {
+    let (name, scope): (String, String) = (row.try_get("name")?, row.try_get("scope")?);
+    let set = format!("surehook endpoint set {name} --repo");
+    let (cause, advice) = match row.try_get::<_, Option<&str>>("state")? {
+        None => {
+            (format!("there is no repository in {scope}"), format!("Create one, or correct the scope with: {set} REPO"))
+        }
+        Some(state) if row.try_get("name_reused")? => (
+            format!("it subscribes to an earlier repository named {scope}, which was {state}"),
+            format!("Subscribe it to the current one with: {set} {scope}"),
+        ),
+        Some(state) => (
+            format!("repository {scope} was {state}"),
+            format!("Restore the repository, remove the endpoint, or change its scope with: {set} REPO"),
+        ),
+    };
+    let problem = format!("endpoint {name} matches nothing: {cause}");
+    Ok(UnmatchedEndpoint { endpoint_id: row.try_get("endpoint_id")?, name, scope, problem, advice })
+}
