@@ -51,6 +51,10 @@ pub const OUTBOX: &[Migration] = &[
         sql: include_str!("../../migrations/20261223_letters_by_endpoint.sql"),
     },
     Migration { name: "20261223_claims_the_last", sql: include_str!("../../migrations/20261223_claims_the_last.sql") },
+    Migration {
+        name: "20261225_lanes_replica_identity",
+        sql: include_str!("../../migrations/20261225_lanes_replica_identity.sql"),
+    },
 ];
 
 /// What [`migrate`] did.
