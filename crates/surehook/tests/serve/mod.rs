@@ -10,6 +10,7 @@ mod jobs;
 mod metrics;
 mod pager;
 mod paging;
+mod redeliver;
 mod restore;
 mod slow_receivers;
 mod stops;

@@ -10,6 +10,7 @@ mod events;
 mod explain;
 mod head;
 mod outdated;
+mod redeliver;
 mod replay;
 
 pub use dead_letters::{
@@ -22,6 +23,7 @@ pub use events::{Event, EventFilter, SCANNED_MAX, list_events, show_event};
 pub use explain::{Explanation, LaneStanding, explain};
 pub use head::{OnHead, retry_now, skip};
 pub use outdated::COMPARED_MAX;
+pub use redeliver::redeliver;
 pub(in crate::store) use replay::replay_in;
 pub use replay::{HowToReplay, Replayed, SubjectOf, replay};
 

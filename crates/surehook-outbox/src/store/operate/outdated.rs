@@ -11,20 +11,37 @@ pub const COMPARED_MAX: i64 = 1_000;
 /// Payloads are read so many at once, so that a lane of large ones does not fill the memory.
 const PAGE: i64 = 20;
 
+/// The delivery that is about to be sent again.
+#[derive(Clone)]
+pub(super) struct Original {
+    pub(super) delivery_id: Uuid,
+    pub(super) endpoint_id: Uuid,
+    pub(super) ordering_key: String,
+    pub(super) event_id: Uuid,
+    pub(super) event_created_at: jiff::Timestamp,
+}
+
+impl From<&DeadLetter> for Original {
+    fn from(letter: &DeadLetter) -> Self {
+        let DeadLetter { delivery_id, endpoint_id, event_id, event_created_at, .. } = *letter;
+        Self { delivery_id, endpoint_id, ordering_key: letter.ordering_key.clone(), event_id, event_created_at }
+    }
+}
+
 /// What a dead letter is about, and its place among the events.
-pub(super) struct Topic<'a> {
-    letter: &'a DeadLetter,
+pub(super) struct Topic {
+    letter: Original,
     subject_of: SubjectOf,
     subject: String,
     /// Its place in the call that recorded it: events of one call have one time.
     position: i32,
 }
 
-impl<'a> Topic<'a> {
+impl Topic {
     /// None: it is about nothing that another message could outdate.
     pub(super) async fn read(
         client: &impl Sql,
-        letter: &'a DeadLetter,
+        letter: Original,
         body: &[u8],
         subject_of: SubjectOf,
     ) -> Result<Option<Self>, DatabaseError> {
@@ -49,7 +66,7 @@ impl<'a> Topic<'a> {
         client: &impl Sql,
         after_seq: i64,
     ) -> Result<Option<Replayed>, DatabaseError> {
-        let letter = self.letter;
+        let letter = &self.letter;
         let later = client
             .query(
                 "SELECT d.delivery_id, d.event_id, d.event_created_at

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::dead_letters::{DeadLetter, DeadLetterState, find_letter};
 use super::head::revive_head;
-use super::outdated::Topic;
+use super::outdated::{Original, Topic};
 use crate::crash::point;
 use crate::store::{Database, DatabaseError, Transaction};
 
@@ -103,7 +103,7 @@ pub(in crate::store) async fn replay_in(
     let Some((letter, body)) = find_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
     let Some(body) = body else { return Ok(Replayed::BodyMissing) };
     let topic = match how.subject_of {
-        Some(subject_of) => Topic::read(transaction, &letter, &body, subject_of).await?,
+        Some(subject_of) => Topic::read(transaction, Original::from(&letter), &body, subject_of).await?,
         None => None,
     };
     // Most of it before the lane is locked, since many payloads may have to be read; then what came meanwhile.

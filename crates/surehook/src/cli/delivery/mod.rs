@@ -1,5 +1,7 @@
 //! `surehook delivery`: where each delivery is, why, and what to do about it.
 
+mod redeliver;
+
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -7,8 +9,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::Database;
 use surehook_outbox::store::operate::{
-    Attempt, Delivery, DeliveryFilter, DeliveryStatus, EventFilter, OnHead, attempts, database_time, explain,
-    list_deliveries, retry_now, show_delivery, skip,
+    Attempt, Delivery, DeliveryFilter, DeliveryStatus, EventFilter, HowToReplay, OnHead, attempts, database_time,
+    explain, list_deliveries, retry_now, show_delivery, skip,
 };
 use uuid::Uuid;
 
@@ -19,6 +21,7 @@ use super::explain::{Explained, attempts_table};
 use super::output::{Out, cell, properties, table, trimmed, when, when_or};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
+use crate::payload::subject::subject_of;
 
 /// Deliveries.
 #[derive(Debug, Subcommand)]
@@ -85,6 +88,22 @@ pub enum DeliveryCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Send a published, skipped or failed delivery again
+    #[command(after_help = "Examples:\n  \
+        surehook delivery redeliver 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11\n  \
+        surehook delivery redeliver 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11 --new-id\n\n\
+        The original body is queued behind pending deliveries and signed with the endpoint's current secret.")]
+    Redeliver {
+        /// The delivery's id (X-Webhook-Id)
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        delivery_id: Uuid,
+        /// Use a new delivery id, so that a receiver that drops duplicates builds again
+        #[arg(long)]
+        new_id: bool,
+        /// Send it even if a newer push of the same ref was delivered or is pending
+        #[arg(long, alias = "force")]
+        anyway: bool,
+    },
 }
 
 #[derive(Serialize)]
@@ -124,6 +143,10 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
             out.one(&explained, || explained.text())
         }
         DeliveryCommand::Retry { delivery_id } => retry(database, delivery_id, out).await,
+        DeliveryCommand::Redeliver { delivery_id, new_id, anyway } => {
+            let how = HowToReplay { subject_of: (!anyway).then_some(subject_of), new_id };
+            redeliver::run(database, delivery_id, &how, out).await
+        }
         DeliveryCommand::Skip { delivery_id, force } => skip_head(database, delivery_id, force, out).await,
     })
     .await?;
@@ -267,7 +290,7 @@ fn ended(delivery_id: Uuid, status: DeliveryStatus) -> CliError {
     let advice = match status {
         DeliveryStatus::Failed => format!("It is a dead letter. Send it again with: surehook dlq replay {delivery_id}"),
         DeliveryStatus::Cancelled => "Its endpoint was removed; nothing more is sent there.".into(),
-        _ => format!("See how it went: surehook delivery show {delivery_id}"),
+        _ => format!("Send it again with: surehook delivery redeliver {delivery_id}"),
     };
     CliError::new(format!("Delivery {delivery_id} has ended: it is {status}."), advice)
 }

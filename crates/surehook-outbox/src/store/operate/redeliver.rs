@@ -1,0 +1,139 @@
+//! Queues a finished delivery again, whether it was published, skipped or dead-lettered.
+
+use uuid::Uuid;
+
+use super::dead_letters::{DeadLetterState, find_letter};
+use super::outdated::{Original, Topic};
+use super::replay::{HowToReplay, Replayed, replay_in};
+use crate::store::{Database, DatabaseError, Transaction};
+
+/// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
+///
+/// Returns [`Replayed::AlreadyReplaying`] while the delivery is pending, and [`Replayed::BodyMissing`] once retention has
+/// removed its event. Each successful call causes one more delivery.
+pub async fn redeliver(database: &Database, delivery_id: Uuid, how: &HowToReplay) -> Result<Replayed, DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    // Read before the dead letter: if the delivery has finished here, its dead letter is visible below.
+    let entry = newest_entry(&transaction, delivery_id).await?;
+    let outcome = match (find_letter(&transaction, delivery_id).await?, entry) {
+        (Some((letter, Some(body))), _) if letter.state == DeadLetterState::Delivered => {
+            let topic = topic(&transaction, Original::from(&letter), &body, how).await?;
+            match outdated(&transaction, topic.as_ref(), 0).await? {
+                Some(outdated) => outdated,
+                None => replay_in(&transaction, delivery_id, &HowToReplay { subject_of: None, ..*how }).await?,
+            }
+        }
+        (Some(_), _) => replay_in(&transaction, delivery_id, how).await?,
+        (None, None) => Replayed::Unknown,
+        (None, Some(entry)) if entry.endpoint_removed => Replayed::EndpointRemoved,
+        (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
+        (None, Some(entry)) => append(&transaction, &entry, how).await?,
+    };
+    if outcome.skip_word().is_none() {
+        transaction.commit().await?;
+    }
+    Ok(outcome)
+}
+
+/// A row of `outbox_deliveries`, with the state of its lane and endpoint.
+struct Entry {
+    original: Original,
+    lane_id: i64,
+    seq: i64,
+    last_seq: i64,
+    pending: bool,
+    endpoint_removed: bool,
+}
+
+async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Option<Entry>, DatabaseError> {
+    let sql = "SELECT d.event_id, d.event_created_at, d.lane_id, d.seq, l.endpoint_id, l.ordering_key, l.last_seq,
+                      d.seq > l.done_seq AS pending, p.state = 'removed' AS endpoint_removed
+                 FROM outbox_deliveries AS d
+                 JOIN outbox_lanes AS l ON l.lane_id = d.lane_id
+                 JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
+                WHERE d.delivery_id = $1 ORDER BY d.lane_id DESC, d.seq DESC LIMIT 1";
+    let Some(row) = transaction.query_opt(sql, &[&delivery_id]).await? else { return Ok(None) };
+    Ok(Some(Entry {
+        original: Original {
+            delivery_id,
+            endpoint_id: row.try_get("endpoint_id")?,
+            ordering_key: row.try_get("ordering_key")?,
+            event_id: row.try_get("event_id")?,
+            event_created_at: row.try_get("event_created_at")?,
+        },
+        lane_id: row.try_get("lane_id")?,
+        seq: row.try_get("seq")?,
+        last_seq: row.try_get("last_seq")?,
+        pending: row.try_get("pending")?,
+        endpoint_removed: row.try_get("endpoint_removed")?,
+    }))
+}
+
+async fn append(transaction: &Transaction<'_>, entry: &Entry, how: &HowToReplay) -> Result<Replayed, DatabaseError> {
+    let original = &entry.original;
+    if !retain_event(transaction, original).await? {
+        return Ok(Replayed::BodyMissing);
+    }
+    // Most payloads are compared before the lane is locked, because producers wait for that lock.
+    let topic = topic(transaction, original.clone(), &[], how).await?;
+    if let Some(outdated) = outdated(transaction, topic.as_ref(), 0).await? {
+        return Ok(outdated);
+    }
+    let lock = "SELECT last_seq, done_seq FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE";
+    let Some(lane) = transaction.query_opt(lock, &[&entry.lane_id]).await? else { return Ok(Replayed::Unknown) };
+    let (last_seq, done_seq): (i64, i64) = (lane.try_get(0)?, lane.try_get(1)?);
+    if newest_entry(transaction, original.delivery_id).await?.is_some_and(|newest| newest.seq != entry.seq) {
+        return Ok(Replayed::AlreadyReplaying);
+    }
+    if let Some(outdated) = outdated(transaction, topic.as_ref(), entry.last_seq).await? {
+        return Ok(outdated);
+    }
+    let delivery_id = if how.new_id { Uuid::new_v4() } else { original.delivery_id };
+    // Under a new id it is not a replay: the receiver cannot have seen it, so a 409 must not count as success.
+    let sql = "WITH added AS (
+                   INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place,
+                                                  webhook_name, aggregate_id, replay, created_at)
+                   SELECT d.lane_id, $3, $4, d.event_id, d.event_created_at, e.ctid,
+                          d.webhook_name, d.aggregate_id, d.delivery_id = $4, clock_timestamp()
+                     FROM outbox_deliveries AS d
+                     JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
+                    WHERE d.lane_id = $1 AND d.seq = $2
+                   RETURNING seq
+               )
+               UPDATE outbox_lanes SET last_seq = added.seq, ready_at = coalesce(ready_at, clock_timestamp())
+                 FROM added WHERE lane_id = $1";
+    Ok(match transaction.execute(sql, &[&entry.lane_id, &entry.seq, &(last_seq + 1), &delivery_id]).await? {
+        0 => Replayed::Unknown,
+        _ => Replayed::Appended { delivery_id, ahead: last_seq - done_seq },
+    })
+}
+
+/// Returns whether the event exists and will be kept. Retention takes the same lock before it marks a partition for
+/// removal, and then sees the new delivery.
+async fn retain_event(transaction: &Transaction<'_>, original: &Original) -> Result<bool, DatabaseError> {
+    transaction.execute("SELECT FROM outbox_retention FOR SHARE", &[]).await?;
+    let sql = "SELECT FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2
+                  AND NOT EXISTS (SELECT FROM outbox_partitions AS p JOIN outbox_partition_notes AS n ON n.ends_at = p.ends_at
+                                   WHERE p.starts_at <= $2 AND p.ends_at > $2 AND n.leaving_since IS NOT NULL)";
+    Ok(transaction.query_opt(sql, &[&original.event_id, &original.event_created_at]).await?.is_some())
+}
+
+async fn topic(
+    transaction: &Transaction<'_>,
+    original: Original,
+    body: &[u8],
+    how: &HowToReplay,
+) -> Result<Option<Topic>, DatabaseError> {
+    let Some(subject_of) = how.subject_of else { return Ok(None) };
+    Topic::read(transaction, original, body, subject_of).await
+}
+
+async fn outdated(
+    transaction: &Transaction<'_>,
+    topic: Option<&Topic>,
+    after_seq: i64,
+) -> Result<Option<Replayed>, DatabaseError> {
+    let Some(topic) = topic else { return Ok(None) };
+    topic.outdated_by(transaction, after_seq).await
+}
