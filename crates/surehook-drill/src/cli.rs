@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand, ValueEnum as _};
 use surehook_drill::against::{Against, hook, textbook};
+use surehook_drill::forge::Format;
 use surehook_drill::plan::Plan;
 use surehook_drill::report::{html, table};
 use surehook_drill::run::{Choice, Outcome, run};
@@ -71,6 +72,9 @@ struct Cli {
     /// What sends the webhooks
     #[arg(long, value_enum, default_value_t = Against::Surehook, value_name = "SENDER")]
     against: Against,
+    /// Add a second endpoint with this format and a branch and tag filter, and audit it too
+    #[arg(long, value_enum, value_name = "FORMAT", conflicts_with = "against")]
+    forge: Option<Format>,
     /// Write a report that a browser shows
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -170,6 +174,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
             duration: cli.duration,
             pushes: cli.pushes,
             against: cli.against,
+            forge: cli.forge,
             surehook: surehook.clone(),
             builtin_proxy: cli.builtin_proxy,
             keep: cli.keep,

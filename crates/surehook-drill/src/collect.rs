@@ -9,6 +9,7 @@ use surehook_testkit::postgres::try_connect;
 
 use crate::against::{Against, textbook};
 use crate::audit::audit;
+use crate::forge;
 use crate::records::{Built, Records, Repository, Told, ZEROS};
 use crate::stack::Stack;
 use crate::store::{self, Attempts};
@@ -42,7 +43,8 @@ pub async fn settle(
     loop {
         replayed.extend(replay_suspects(stack).await?);
         let (records, attempts) = collect(stack, tries, &replayed).await?;
-        let verdict = audit(&records);
+        let mut verdict = audit(&records);
+        audit_forge(stack, &records, &mut verdict).await?;
         say(&verdict);
         let now = format!("{:?} {attempts:?}", verdict.wrong());
         if now != seen {
@@ -59,6 +61,15 @@ pub async fn settle(
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+async fn audit_forge(stack: &Stack, records: &Records, verdict: &mut Verdict) -> anyhow::Result<()> {
+    let Some(receiver) = &stack.forge else { return Ok(()) };
+    let sender = try_connect(&stack.sender_url()).await?;
+    let deliveries = store::deliveries_to(&sender, forge::ENDPOINT).await?;
+    sender.close().await;
+    forge::audit(receiver.format, records, &deliveries, &receiver.requests(), verdict);
+    Ok(())
 }
 
 /// A delivery with which three workers in a row vanished is held to be the reason, and waits for a person. Chance can do that

@@ -75,9 +75,9 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
             toxic_for(stack, "latency", 100, json!({"latency": by_ms}), for_ms, load).await?;
         }
         Fault::FrontDoor { for_ms } => {
-            stack.gate.fail(true);
+            stack.fail_gates(true);
             last(for_ms, load).await;
-            stack.gate.fail(false);
+            stack.fail_gates(false);
         }
         Fault::KillGit => note = kill_git(stack, dice),
         Fault::KillServer { tree } => note = kill_host(stack, tree).await?,

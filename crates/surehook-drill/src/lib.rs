@@ -4,6 +4,7 @@ pub mod against;
 pub mod audit;
 pub mod collect;
 pub mod faults;
+pub mod forge;
 pub mod http;
 pub mod load;
 pub mod plan;

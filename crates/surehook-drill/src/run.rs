@@ -12,6 +12,7 @@ use surehook_testkit::dice::Dice;
 use crate::against::Against;
 use crate::collect::settle;
 use crate::faults::{carry_out, silence, speak};
+use crate::forge::Format;
 use crate::http::exchange;
 use crate::load::{Load, many, once};
 use crate::plan::{Fault, Plan};
@@ -41,6 +42,8 @@ pub struct Choice {
     pub pushes: Option<usize>,
     /// What sends.
     pub against: Against,
+    /// The format of a second, filtered endpoint.
+    pub forge: Option<Format>,
     /// The program `surehook`.
     pub surehook: PathBuf,
     /// Take the testkit's fault proxy.
@@ -60,6 +63,8 @@ pub struct Outcome {
     pub plan: Plan,
     /// What sent.
     pub against: Against,
+    /// The format of a second, filtered endpoint.
+    pub forge: Option<Format>,
     /// Which fault proxy it was.
     pub proxy: String,
     /// Pushes begun.
@@ -109,7 +114,10 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
         shape: &shape,
         builtin_proxy: choice.builtin_proxy,
     };
-    let stack = Stack::start(wanted, dice.split(), |words| bar.set_message(words.to_owned())).await?;
+    let mut stack = Stack::start(wanted, dice.split(), |words| bar.set_message(words.to_owned())).await?;
+    if let Some(format) = choice.forge {
+        stack.add_forge_endpoint(format, &shape, dice.split()).await?;
+    }
     let load = Load { pushes_max: choice.pushes.filter(|_| shape.clients_each > 0).unwrap_or(0), ..Load::default() };
     let timeline = Timeline::default();
     let show = |sample: &Sample| {
@@ -170,6 +178,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
     let (happened, samples) = timeline.told();
     let mut outcome = Outcome {
         against: choice.against,
+        forge: choice.forge,
         proxy: stack.proxy.is.clone(),
         pushes: load.pushes.load(Ordering::SeqCst),
         pushes_accepted: load.succeeded.load(Ordering::SeqCst),
@@ -227,6 +236,9 @@ fn drained_ms(samples: &[Sample]) -> u64 {
 fn void(outcome: &Outcome) -> Option<String> {
     if outcome.verdict.transitions == 0 {
         return Some("nothing was pushed, so nothing was tried".into());
+    }
+    if outcome.forge.is_some() && outcome.verdict.forge_delivered == 0 {
+        return Some("no event reached the forge-format endpoint".into());
     }
     let share = outcome.failed_percent;
     (outcome.plan.scenario.is_acceptance() && outcome.against != Against::Naive && share < FAILED_PERCENT_MIN).then(

@@ -60,11 +60,15 @@ pub fn from_payload(payload: &[u8], repository: String, body_hash: String, seque
     Told { event_id, repository, name, before, after, sequence, epoch, body_hash }
 }
 
-/// The deliveries.
+/// The deliveries to the native endpoint.
 pub async fn deliveries(sender: &Client) -> anyhow::Result<Vec<Delivery>> {
+    deliveries_to(sender, "ci").await
+}
+
+pub(crate) async fn deliveries_to(sender: &Client, endpoint: &str) -> anyhow::Result<Vec<Delivery>> {
     let sql = "SELECT delivery_id::text, event_id::text, status FROM outbox_status
-                WHERE event_type NOT LIKE 'surehook.%'";
-    let rows = sender.query(sql, &[]).await.context("the deliveries cannot be read")?;
+                WHERE event_type NOT LIKE 'surehook.%' AND endpoint_name = $1";
+    let rows = sender.query(sql, &[&endpoint]).await.context("the deliveries cannot be read")?;
     let delivery = |row: &tokio_postgres::Row| {
         let status = match row.get::<_, &str>(2) {
             "published" => Status::Published,
@@ -76,10 +80,11 @@ pub async fn deliveries(sender: &Client) -> anyhow::Result<Vec<Delivery>> {
     Ok(rows.iter().map(delivery).collect())
 }
 
-/// The requests.
+/// The requests to the native endpoint.
 pub async fn attempts(sender: &Client) -> anyhow::Result<Attempts> {
     let sql = "SELECT count(*), count(*) FILTER (WHERE outcome NOT IN ('success', 'conflict')),
-                      count(*) FILTER (WHERE status_code = 409) FROM outbox_attempts WHERE outcome <> 'not_sent'";
+                      count(*) FILTER (WHERE status_code = 409) FROM outbox_attempts WHERE outcome <> 'not_sent'
+                  AND lane_id IN (SELECT lane_id FROM outbox_lane_keys JOIN endpoints USING (endpoint_id) WHERE name = 'ci')";
     let row = sender.query_one(sql, &[]).await.context("the attempts cannot be read")?;
     Ok(Attempts { requests: row.get(0), failed: row.get(1), known: row.get(2) })
 }
@@ -89,7 +94,7 @@ pub async fn dead(sender: &Client) -> anyhow::Result<(HashSet<String>, usize)> {
     let sql = "SELECT event_id::text, reason = 'crashed_worker' FROM outbox_dlq WHERE state = 'dead'";
     let rows = sender.query(sql, &[]).await.context("the dead letters cannot be read")?;
     let crashed: HashSet<String> = rows.iter().filter(|row| row.get(1)).map(|row| row.get(0)).collect();
-    let others = rows.len() - crashed.len();
+    let others = rows.iter().filter(|row| !row.get::<_, bool>(1)).count();
     Ok((crashed, others))
 }
 

@@ -32,6 +32,10 @@ pub struct Verdict {
     pub dead: usize,
     /// Dead letters that were replayed.
     pub replayed: usize,
+    /// Events that reached the forge-format endpoint.
+    pub forge_delivered: usize,
+    /// Events that the forge-format endpoint must not receive.
+    pub forge_filtered: usize,
     /// The first findings of each kind, for a person.
     pub examples: Vec<String>,
 }

@@ -27,7 +27,7 @@ fn word(outcome: &Outcome) -> &'static str {
 /// The rows of the verdict, as they stand in every kind of report.
 fn rows(outcome: &Outcome) -> Vec<(&'static str, String)> {
     let (verdict, door) = (&outcome.verdict, &outcome.front_door);
-    vec![
+    let mut rows = vec![
         ("pushes, accepted", format!("{}, {}", outcome.pushes, outcome.pushes_accepted)),
         ("changes of refs", verdict.transitions.to_string()),
         ("events", verdict.events.to_string()),
@@ -46,7 +46,14 @@ fn rows(outcome: &Outcome) -> Vec<(&'static str, String)> {
         ),
         ("repeated on the wire, answered 409", format!("{}, {}", door.repeated, door.suppressed)),
         ("all delivered and built after", seconds(outcome.drained_ms)),
-    ]
+    ];
+    if outcome.forge.is_some() {
+        rows.push((
+            "forge endpoint: delivered, filtered",
+            format!("{}, {}", verdict.forge_delivered, verdict.forge_filtered),
+        ));
+    }
+    rows
 }
 
 /// How to do it again.
@@ -56,7 +63,8 @@ fn command(outcome: &Outcome) -> String {
         crate::against::Against::Naive => " --against naive",
         crate::against::Against::Textbook => " --against textbook",
     };
+    let forge = outcome.forge.map(|format| format!(" --forge {}", format.name())).unwrap_or_default();
     let plan = &outcome.plan;
     let duration = plan.duration_ms.div_ceil(1000);
-    format!("./run drill {} --seed {} --duration {duration}s{against}", plan.scenario.name(), plan.seed)
+    format!("./run drill {} --seed {} --duration {duration}s{against}{forge}", plan.scenario.name(), plan.seed)
 }

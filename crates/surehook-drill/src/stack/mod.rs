@@ -1,6 +1,7 @@
 //! A private stack: two PostgreSQL, surehook as in use (or what it is compared with), the receiver behind its front door and the
 //! fault proxy, repositories. Everything is in one temporary folder and ends with the run.
 
+mod forge;
 pub mod gate;
 pub mod process;
 pub mod toxiproxy;
@@ -20,7 +21,9 @@ use surehook_testkit::sshd::{self, SshServer};
 use tokio::sync::Mutex as AsyncMutex;
 
 use crate::against::Against;
+use crate::forge::{ENDPOINT, FILTER, Format};
 use crate::scenario::{Scenario, Shape};
+use forge::ForgeReceiver;
 use gate::Gate;
 use process::{Launcher, Running};
 use toxiproxy::Proxy;
@@ -68,6 +71,7 @@ pub struct Stack {
     pub volume: Option<SmallVolume>,
     /// How programs are started.
     pub launcher: Launcher,
+    pub(crate) forge: Option<ForgeReceiver>,
     /// Where the server is at present.
     address: Mutex<String>,
     token: String,
@@ -131,6 +135,7 @@ impl Stack {
             results: path.join("results"),
             volume,
             launcher: Launcher { surehook, folder: path },
+            forge: None,
             address: Mutex::default(),
             token: String::new(),
             ssh,
@@ -145,6 +150,25 @@ impl Stack {
             Against::Naive | Against::Textbook => stack.set_up_other(shape).await?,
         }
         Ok(stack)
+    }
+
+    /// Adds a second endpoint with a forge format and a ref filter.
+    pub(crate) async fn add_forge_endpoint(&mut self, format: Format, shape: &Shape, dice: Dice) -> anyhow::Result<()> {
+        let forge = ForgeReceiver::start(format, dice).await.context("cannot start the forge-format receiver")?;
+        let url = format!("http://{}/", forge.gate.address());
+        let add =
+            ["endpoint", "add", ENDPOINT, "--repo=*", "--url", &url, "--format", format.name(), "--allow-private"];
+        self.surehook(&[&add[..], &FILTER, &shape.endpoint].concat()).await?;
+        self.forge = Some(forge);
+        Ok(())
+    }
+
+    /// Turns the faults of every gate on or off.
+    pub(crate) fn fail_gates(&self, fails: bool) {
+        self.gate.fail(fails);
+        if let Some(forge) = &self.forge {
+            forge.gate.fail(fails);
+        }
     }
 
     /// The run's folder.
