@@ -1,6 +1,6 @@
 //! Applies migrations: once each, in order, in one transaction, by whoever comes first.
 
-use super::{Database, DatabaseError};
+use super::{Database, DatabaseError, Transaction};
 
 /// One step of a schema. An applied one never changes: its text is compared.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +68,7 @@ pub enum Migrated {
 
 /// Brings the schema of `component` up to date. Ok: every migration is applied and committed. Err: nothing was changed.
 /// May be repeated and run from several processes at once: an advisory lock lets one go first. Err also where a pooler stands
-/// before the database of which nobody said anything ([`Database::refuse_unknown_pooler`]).
+/// before the database of which nobody said anything ([`Database::refuse_unknown_pooler`]), and if a newer release has migrated the schema.
 pub async fn migrate(
     database: &Database,
     component: &str,
@@ -101,6 +101,7 @@ pub async fn migrate(
              COMMENT ON COLUMN surehook_migrations.applied_at IS 'When it was applied.'",
         )
         .await?;
+    refuse_newer_schema(&transaction, component, migrations).await?;
     let mut applied = 0;
     for migration in migrations {
         let row = transaction
@@ -131,6 +132,27 @@ pub async fn migrate(
     }
     transaction.commit().await?;
     Ok(if applied == 0 { Migrated::UpToDate } else { Migrated::Applied(applied) })
+}
+
+/// An older binary would ignore settings that it does not know, such as an endpoint's filters, and misdeliver events.
+async fn refuse_newer_schema(
+    transaction: &Transaction<'_>,
+    component: &str,
+    migrations: &[Migration],
+) -> Result<(), DatabaseError> {
+    // An application may apply its own component in several calls, each with a part of the list.
+    if !matches!(component, "outbox" | "repositories" | "inbox") {
+        return Ok(());
+    }
+    let known: Vec<&str> = migrations.iter().map(|migration| migration.name).collect();
+    let newest_unknown = "SELECT max(name) FROM surehook_migrations WHERE component = $1 AND name <> ALL ($2::text[])";
+    match transaction.query_one(newest_unknown, &[&component, &known]).await?.try_get::<_, Option<String>>(0)? {
+        None => Ok(()),
+        Some(name) => Err(DatabaseError::Unsuitable(format!(
+            "the database schema is newer than this version of surehook supports (unknown {component} migration {name}); \
+             upgrade surehook, or restore a backup taken before the schema was upgraded"
+        ))),
+    }
 }
 
 /// Whether any migration was ever applied to this database.
