@@ -23,20 +23,7 @@ pub struct SshServer {
     accepting: Option<std::thread::JoinHandle<()>>,
 }
 
-/// Whether these programs are there; a test that lacks one says so and passes.
-pub fn are_installed(programs: &[&str]) -> bool {
-    let missing = programs.iter().find(|program| {
-        let found = Command::new("sh")
-            .args(["-c", "command -v \"$1\" > /dev/null", "sh", program])
-            .status()
-            .expect("OpenSSH is set up");
-        !found.success() && !Path::new(program).exists()
-    });
-    if let Some(program) = missing {
-        eprintln!("{program} is not installed (openssh-server, openssh-client, gitolite3): this test was not run");
-    }
-    missing.is_none()
-}
+pub use crate::prerequisite::programs as are_installed;
 
 /// Whether OpenSSH's server and client and git-shell are there.
 pub fn is_installed() -> bool {

@@ -23,14 +23,6 @@ fn block(page: &'static str, begin: &str) -> &'static str {
     rest.split_once("\n```").expect("the block ends").0
 }
 
-fn is_there(tool: &str) -> bool {
-    let found = Command::new("sh").args(["-c", "command -v \"$1\" > /dev/null", "sh", tool]).status().unwrap();
-    if !found.success() {
-        eprintln!("{tool} is not installed: this check was not run");
-    }
-    found.success()
-}
-
 /// Runs the check with openssl and curl, and returns the status that it prints.
 fn send_by_hand(folder: &Path, url: &str, secret: &str, id: &str) -> String {
     let script = block(RECEIVING, "```sh\n# check: openssl\n");
@@ -43,7 +35,7 @@ fn send_by_hand(folder: &Path, url: &str, secret: &str, id: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delivery_made_by_hand_is_one_of_ours() {
-    if !is_there("openssl") || !is_there("curl") {
+    if !surehook_testkit::prerequisite::programs(&["openssl", "curl"]) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -72,7 +64,7 @@ impl Drop for Running {
 
 #[test]
 fn the_receiver_in_python_takes_each_delivery_once() {
-    if !is_there("openssl") || !is_there("curl") || !is_there("python3") {
+    if !surehook_testkit::prerequisite::programs(&["openssl", "curl", "python3"]) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

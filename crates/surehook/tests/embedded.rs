@@ -195,7 +195,7 @@ async fn refusals_say_what_to_do() {
     std::fs::write(cluster.join("PG_VERSION"), "99\n").unwrap();
     let error = embedded::open(&data, Role::Surehook).await.unwrap_err();
     assert!(error.to_string().contains("apt-get install postgresql-99"), "{error}");
-    if !geteuid().is_root() {
+    if !surehook_testkit::prerequisite::root() {
         return;
     }
     let closed = folder.path().join("closed");
@@ -211,8 +211,8 @@ async fn refusals_say_what_to_do() {
 
 #[tokio::test]
 async fn an_ordinary_user_runs_it_as_himself() {
-    if !geteuid().is_root() {
-        return; // Then all the other tests have shown it.
+    if !surehook_testkit::prerequisite::root() {
+        return;
     }
     let (folder, _) = place("");
     let home = folder.path().join("home");

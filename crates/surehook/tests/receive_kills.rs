@@ -2,7 +2,6 @@
 //! runners go on and the next receiver adopts them, or with all that it has started. Each push ends in one result; a build
 //! that was killed too is run again, and says so. `SUREHOOK_SEED` repeats a run as far as moments can be repeated.
 
-#[expect(dead_code, reason = "shared with the tests that need all of it")]
 use std::collections::HashMap;
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;

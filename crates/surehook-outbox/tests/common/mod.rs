@@ -125,12 +125,12 @@ impl Outbox {
     }
 }
 
-/// The pooler that the tests of `pooled.rs` go through, if there is one.
+/// The pooler that pooled tests go through, if there is one.
 pub async fn pooler() -> Option<Pgbouncer> {
     if is_pooled() { Pgbouncer::start(postgres::shared().await, SERVER_SESSIONS).await } else { None }
 }
 
-/// A pool of sessions with the database; in `pooled.rs` through the pooler, and where there is none said as if there were.
+/// A pool of sessions with the database; in pooled tests through the pooler, and where there is none said as if there were.
 pub fn connect(test_database: &TestDatabase, pooler: Option<&Pgbouncer>, sessions_max: usize) -> Database {
     let kind = if is_pooled() { Pooler::Transaction } else { Pooler::None };
     let url = pooler.map_or_else(|| test_database.url().to_owned(), |pooler| pooler.url(test_database.name()));

@@ -37,10 +37,10 @@ pub struct Pgbouncer {
 
 impl Pgbouncer {
     /// Starts one that gives each transaction any of `servers` sessions with a database of this cluster, and takes turns with them, so
-    /// that nothing stays with the same one by luck. None, and a line says so, where pgbouncer is not installed.
+    /// that nothing stays with the same one by luck. Returns `None` and skips the test if pgbouncer is not installed.
     pub async fn start(cluster: &Cluster, servers: u32) -> Option<Self> {
         let Some(program) = PROGRAMS.iter().map(Path::new).find(|program| program.exists()) else {
-            eprintln!("pgbouncer is not installed: what this test says about poolers was not tried");
+            crate::prerequisite::skip("pgbouncer");
             return None;
         };
         let pooler = Self::create(program, cluster, servers);

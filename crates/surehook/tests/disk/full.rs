@@ -19,7 +19,7 @@ impl<'a> Small<'a> {
         match output {
             Ok(output) if output.status.success() => Some(Self(path)),
             other => {
-                println!("SKIPPED: a small file system cannot be mounted here: {other:?}");
+                surehook_testkit::prerequisite::skip(&format!("permission to mount a tmpfs ({other:?})"));
                 None
             }
         }

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use surehook::git::command::{Git, GitSettings, GitUpkeep};
 use surehook_testkit::{eventually, try_eventually};
 use tokio_util::sync::CancellationToken;
@@ -154,6 +156,29 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
     assert_eq!(world.count(reconstructed).await, 0);
 }
 
+/// Returns once a maintenance process is stopped by SIGSTOP, so that a kill that follows is certain to interrupt it.
+async fn pause_maintenance(server: &Running, bare: &Path) {
+    let read = |pid: u32, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    // A process that has exited has an empty command line.
+    let is_maintenance = |pid: &u32| {
+        read(*pid, "cmdline").split('\0').any(|word| matches!(word, "pack-objects" | "pack-refs" | "repack"))
+    };
+    let mut next_request = Instant::now() + Duration::from_secs(2);
+    until("a maintenance process is paused", || {
+        let running: Vec<u32> = descendants(server.id()).into_iter().filter(is_maintenance).collect();
+        for pid in &running {
+            let _ = kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::STOP);
+        }
+        // Maintenance finished before it was seen: make it due again.
+        if running.is_empty() && Instant::now() > next_request && bare.join("surehook-upkeep").exists() {
+            make_old(&bare.join("surehook-upkeep"));
+            next_request = Instant::now() + Duration::from_secs(1);
+        }
+        running.iter().any(|pid| read(*pid, "status").contains("T (stopped)"))
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_kill_amid_upkeep_harms_nothing() {
     let world = World::new().await;
@@ -177,16 +202,7 @@ async fn a_kill_amid_upkeep_harms_nothing() {
         if round % 2 == 1 {
             make_old(&bare.join("surehook-upkeep"));
         }
-        let is_upkeep = |pid: &u32| {
-            let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            let line = String::from_utf8_lossy(&line).into_owned();
-            line.contains("pack-objects") || line.contains("pack-refs") || line.contains("repack")
-        };
-        // Where it was too fast to be caught, the kill falls after it.
-        let _ = try_eventually(std::time::Duration::from_secs(3), async || {
-            descendants(server.id()).iter().any(is_upkeep).then_some(())
-        })
-        .await;
+        pause_maintenance(&server, &bare).await;
         let all = descendants(server.id());
         if round % 3 != 2 {
             server.signal("KILL");

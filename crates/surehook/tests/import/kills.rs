@@ -28,6 +28,7 @@ const IN_THE_END: Duration = Duration::from_secs(60);
 const VICTIMS: [&str; 4] = ["git", "ssh", "sshd", "sh"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long: a kill storm"]
 async fn forty_random_kills_over_ssh_and_file_lose_and_invent_nothing() {
     storm(40).await;
 }

@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::{Gid, Uid, geteuid};
+use rustix::process::{Gid, Uid};
 use surehook::cli::CliError;
 use surehook::git::command::{Git, GitSettings};
 use surehook::git::imported::ImportedRepository;
@@ -37,8 +37,7 @@ fn git_as(user: u32, folder: &Path, arguments: &[&str]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn root_follows_the_repository_of_another_account_and_everything_stays_his() {
-    if !geteuid().is_root() {
-        eprintln!("not root: this test was not run");
+    if !surehook_testkit::prerequisite::root() {
         return;
     }
     let there = Elsewhere::new().await;
@@ -86,8 +85,7 @@ async fn root_follows_the_repository_of_another_account_and_everything_stays_his
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_is_refused() {
-    if !geteuid().is_root() {
-        eprintln!("not root: this test was not run");
+    if !surehook_testkit::prerequisite::root() {
         return;
     }
     let there = Elsewhere::new().await;
@@ -145,8 +143,7 @@ async fn a_pipe_in_the_place_of_a_log_holds_nobody_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_owner_may_not_read_does_not_come_out_through_root() {
     use std::os::unix::fs::PermissionsExt;
-    if !geteuid().is_root() {
-        eprintln!("not root: this test was not run");
+    if !surehook_testkit::prerequisite::root() {
         return;
     }
     let there = Elsewhere::new().await;

@@ -23,6 +23,7 @@ const CLIENTS_PER_REPOSITORY: usize = 3;
 const IN_THE_END: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: a kill storm"]
 async fn forty_random_kills_lose_and_invent_nothing() {
     storm(40).await;
 }

@@ -44,8 +44,7 @@ async fn what_is_watched_is_there() {
 
 #[tokio::test]
 async fn promtool_has_one_objection_which_is_known() {
-    if Command::new("promtool").arg("--version").stdout(Stdio::null()).status().is_err() {
-        println!("promtool is not installed (Debian: prometheus): not checked");
+    if !surehook_testkit::prerequisite::programs(&["promtool"]) {
         return;
     }
     let world = World::new().await;
@@ -70,8 +69,7 @@ async fn promtool_has_one_objection_which_is_known() {
 
 #[test]
 fn the_alert_rules_pass_their_tests() {
-    if Command::new("promtool").arg("--version").stdout(Stdio::null()).status().is_err() {
-        println!("promtool is not installed (Debian: prometheus): not checked");
+    if !surehook_testkit::prerequisite::programs(&["promtool"]) {
         return;
     }
     let deploy = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy");
