@@ -82,7 +82,8 @@ func run(ctx context.Context, given setup) error {
 	if err != nil {
 		return err
 	}
-	inserter, err := river.NewClient(riverpgxv5.New(producer), &river.Config{})
+	// FetchCooldown also limits how often an inserting client notifies workers; its default is 100 ms.
+	inserter, err := river.NewClient(riverpgxv5.New(producer), &river.Config{FetchCooldown: fetchCooldown})
 	if err != nil {
 		return err
 	}
