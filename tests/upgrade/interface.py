@@ -1,0 +1,85 @@
+"""Describes a binary's external interface as lines of text. A later build may only add lines."""
+
+import json
+import re
+
+from installation import DATABASES
+
+SQL_OBJECTS = """
+SELECT format('sql function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid))
+  FROM pg_proc WHERE pronamespace = 'public'::regnamespace;
+SELECT format('sql column %s.%s %s', relname, attname, format_type(atttypid, atttypmod))
+  FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+ WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v') AND NOT relispartition
+   AND attnum > 0 AND NOT attisdropped;
+SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations;
+"""
+
+
+def describe(site, metrics):
+    """The interface that the scenario exercised in `site`."""
+    lines = {*command_line(site), *metric_names(metrics)}
+    for database in DATABASES:
+        lines.update(site.sql(SQL_OBJECTS, database).splitlines())
+    for line, output in site.outputs:
+        words = line.split()
+        command = words[:1] if words[0] == "backup" else words[:2] + sorted({"--dry-run", "--detach"} & set(words))
+        lines.update(fields(f"json {' '.join(command)} $", output))
+    for endpoint in ("rotating", "alerts", "pager"):
+        for request in site.receiver.received(endpoint):
+            lines.update(f"webhook {endpoint} header {name}" for name in request["headers"])
+            lines.update(fields(f"webhook {endpoint} $", json.loads(request["body"])))
+    return lines
+
+
+def is_still_available(site, line, current):
+    """Whether the current build has what a line of the snapshot describes."""
+    if line in current:
+        return True
+    if line.endswith(" null"):
+        return any(other.startswith(line.removesuffix("null")) for other in current)
+    # An alias or a deprecated name is accepted although the help no longer lists it.
+    if line.startswith("cli "):
+        words = line.split()[1:]
+        if words[-1].endswith("="):
+            return "a value is required" in site.attempt(site.binary, *words[:-1], words[-1][:-1]).stderr
+        return site.attempt(site.binary, *words, "--help").returncode == 0
+    return False
+
+
+def command_line(site, words=()):
+    text = site.run(site.binary, *words, "-h")
+    if words:
+        text = text.partition("Global options:")[0]
+    prefix = " ".join(["cli", *words])
+    for option in re.split(r"^ {2,6}(?:-\w, )?(?=--)", text, flags=re.MULTILINE)[1:]:
+        option = " ".join(option.split())
+        flag, value = re.match(r"(--[\w-]+)( <)?", option).groups()
+        if flag not in ("--help", "--version"):
+            yield f"{prefix} {flag}{'=' if value else ''}"
+        for choices in re.findall(r"\[possible values: ([^]]+)]", option):
+            yield from (f"{prefix} {flag}={choice}" for choice in choices.split(", "))
+        yield from (" ".join(["env", *words, name]) for name in re.findall(r"\[env: (\w+)", option))
+    for command in re.findall(r"^  ([a-z-]+)", text.partition("Commands:\n")[2].partition("\n\n")[0], re.MULTILINE):
+        if command != "help":
+            yield f"{prefix} {command}"
+        # `drill` passes its arguments to another program.
+        if command not in ("help", "drill"):
+            yield from command_line(site, (*words, command))
+
+
+def metric_names(page):
+    yield from (f"metric {typed}" for typed in re.findall(r"^# TYPE (.+)", page, re.MULTILINE))
+    for name, labels in re.findall(r"^(\w+)\{(.*)}", page, re.MULTILINE):
+        yield from (f"metric {name} label {label}" for label in re.findall(r'(\w+)="', labels))
+
+
+def fields(path, value):
+    kinds = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
+    yield f"{path} {kinds.get(type(value), 'null')}"
+    if isinstance(value, dict):
+        for name, member in value.items():
+            yield from fields(f"{path}.{name}", member)
+    elif isinstance(value, list):
+        for element in value:
+            yield from fields(f"{path}[]", element)
