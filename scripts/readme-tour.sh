@@ -9,8 +9,8 @@ time_limit_s=300
 
 prepare
 cd "$root"
-cargo build --locked --quiet --package surehook
-bin=$(target_dir)/debug
+[ -n "${SUREHOOK_BINARY:-}" ] || cargo build --locked --package surehook
+bin=$(dirname "${SUREHOOK_BINARY:-$(target_dir)/debug/surehook}")
 # Not below a private folder: as root, PostgreSQL runs under an account of its own and must get there.
 scratch=$(mktemp -d "/var/tmp/surehook-tour.XXXXXX")
 chmod 755 "$scratch"

@@ -1,0 +1,188 @@
+# shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
+# The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
+
+standard_steps='format clippy lint-scripts licences docs rust-api build tests upgrade interop drill demo readme'
+long_steps='pooled slow properties kills drills naive newest interop-long first-run benches'
+
+prepare_steps() {
+    apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
+        say "tests whose tools are missing will be skipped"
+    target=$(target_dir)
+    export SUREHOOK_BINARY="$target/debug/surehook"
+    # Most tests wait for another process, so there are more threads than cores.
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}"
+}
+
+# Every step selects the same packages and features, so that nothing is compiled twice.
+workspace() (
+    subcommand=$1
+    shift
+    cargo "$subcommand" --locked --workspace --all-features "$@"
+)
+
+cargo_tests() {
+    workspace test --quiet --no-fail-fast "$@"
+}
+
+binaries() {
+    workspace test --quiet --no-run
+}
+
+drill() {
+    "$target/debug/surehook-drill" "$@"
+}
+
+step_format() {
+    cargo fmt --all --check
+}
+
+step_clippy() {
+    workspace clippy --quiet --all-targets -- -D warnings
+}
+
+step_lint_scripts() {
+    if have shellcheck; then
+        shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh
+    else
+        skip shellcheck shellcheck
+    fi
+    if bin=$(python_tools ruff ruff==0.14.0); then
+        "$bin/ruff" check tests
+        "$bin/ruff" format --check tests
+    else
+        skip ruff "Python with venv and pip"
+    fi
+}
+
+step_licences() {
+    if cargo deny --version >/dev/null 2>&1; then
+        cargo deny --locked check licenses bans sources
+    else
+        sh scripts/licences.sh
+    fi
+}
+
+step_docs() {
+    RUSTDOCFLAGS='-D warnings' workspace doc --quiet --no-deps
+}
+
+step_rust_api() {
+    scripts/rustdoc-json.sh "$target/rust-api"
+    python3 tests/upgrade/rust_api.py "$target/rust-api"
+}
+
+step_build() {
+    workspace test --no-run
+}
+
+step_tests() {
+    cargo_tests
+}
+
+step_upgrade() {
+    binaries
+    PATH="${TEST_POSTGRES_BIN:-$(postgres_bin)}:$PATH" python3 -m unittest discover --start-directory tests/upgrade
+}
+
+step_interop() {
+    binaries
+    tests/interop/run quick
+}
+
+step_drill() {
+    binaries
+    drill everything --duration 30s --settle 80s
+}
+
+step_demo() {
+    binaries
+    demo
+}
+
+demo() (
+    # Not in a private directory: root runs PostgreSQL under another account.
+    data=$(mktemp -d /var/tmp/surehook-demo.XXXXXX)
+    trap 'rm -rf "$data"' EXIT
+    chmod 755 "$data"
+    SUREHOOK_DATA="$data" ./run --once
+)
+
+step_readme() {
+    binaries
+    sh scripts/readme-tour.sh
+}
+
+# The outbox's suites through pgbouncer in transaction mode, except those that need a session of their own.
+step_pooled() {
+    TEST_POOLED=1 cargo_tests --test outbox -- --skip lost_answers:: --skip news:: --skip plans::
+}
+
+# The ignored tests, including the kill storms.
+step_slow() {
+    RUST_TEST_THREADS=2 cargo_tests --tests -- --ignored
+}
+
+step_properties() {
+    export PROPTEST_CASES="${PROPTEST_CASES:-200000}"
+    cargo_tests --lib --test webhook
+    cargo_tests --test product announce::payloads::
+}
+
+# Repetition exposes faults that depend on the moment of a kill.
+step_kills() {
+    for round in $(seq "${KILL_ROUNDS:-10}"); do
+        echo "round $round"
+        cargo_tests --test '*' -- kill crash dies vanish
+        cargo_tests --test product -- --ignored forty_random_kills
+    done
+}
+
+step_drills() {
+    binaries
+    drill everything --duration 10m --settle 80s
+    drill all
+}
+
+# The drill must detect the losses of a sender without an outbox.
+step_naive() {
+    binaries
+    expect_losses acceptance-spread
+    expect_losses everything --duration 1m
+}
+
+# The exit code cannot tell losses from a crashed drill. The report can.
+expect_losses() {
+    drill "$@" --against naive --json | python3 -c '
+import json, sys
+lost = json.load(sys.stdin)[0]["verdict"]["lost"]
+print(f"the naive sender lost {lost} events")
+sys.exit(lost == 0)'
+}
+
+# The suites on PostgreSQL 18 and the newest git.
+step_newest() {
+    if ! bin=$(conda_tools newest postgresql=18 git); then
+        skip newest "micromamba, to install PostgreSQL 18 and git"
+        return
+    fi
+    export TEST_POSTGRES_BIN="$bin" PATH="$bin:$PATH"
+    postgres --version
+    git --version
+    cargo_tests --tests
+    step_upgrade
+}
+
+step_interop_long() {
+    binaries
+    tests/interop/run long
+}
+
+# ./run with its own build, which has the default features.
+step_first_run() {
+    unset SUREHOOK_BINARY
+    demo
+}
+
+step_benches() {
+    cargo check --locked --quiet --manifest-path benches/peers/Cargo.toml
+}
