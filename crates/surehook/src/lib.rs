@@ -12,6 +12,7 @@ pub mod config;
 mod connections;
 pub mod doorbell;
 pub mod embedded;
+mod filter;
 pub mod git;
 pub mod hosting;
 pub mod importing;

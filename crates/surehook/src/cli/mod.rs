@@ -15,6 +15,7 @@ pub mod endpoint_add;
 pub mod event;
 mod explain;
 mod failure;
+mod filter;
 pub mod import;
 mod imported;
 pub mod job;

@@ -1,0 +1,113 @@
+//! Glob patterns for refs and paths. As in Git's refspecs and pathspecs, `*` also matches `/`.
+
+use globset::{GlobBuilder, GlobMatcher};
+use serde::{Deserialize, Serialize};
+
+const PATTERN_BYTES_MAX: usize = 1024;
+
+/// A glob. A leading `!` makes it an exclusion. Serialized as its text.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) struct Pattern {
+    is_exclusion: bool,
+    matcher: GlobMatcher,
+}
+
+impl Pattern {
+    /// Parses a pattern for branch names, with or without `refs/heads/`.
+    pub(crate) fn branch(text: &str) -> Result<Self, String> {
+        Self::short_name(text, "refs/heads/")
+    }
+
+    /// Parses a pattern for tag names, with or without `refs/tags/`.
+    pub(crate) fn tag(text: &str) -> Result<Self, String> {
+        Self::short_name(text, "refs/tags/")
+    }
+
+    /// Parses a pattern for full ref names.
+    pub(crate) fn full_ref(text: &str) -> Result<Self, String> {
+        let (is_exclusion, glob) = split(text.trim());
+        check_ref_glob(glob)?;
+        if !glob.starts_with("refs/") && !glob.starts_with(['*', '{']) {
+            return Err("a full ref name starts with refs/; use --branch or --tag for short names".into());
+        }
+        Self::new(is_exclusion, glob.trim_end_matches('/'))
+    }
+
+    pub(super) fn is_exclusion(&self) -> bool {
+        self.is_exclusion
+    }
+
+    pub(super) fn matches(&self, name: &str) -> bool {
+        self.matcher.is_match(name)
+    }
+
+    /// Whether the glob matches `name` or a directory that contains it.
+    pub(super) fn covers(&self, name: &str) -> bool {
+        self.matches(name) || name.match_indices('/').any(|(end, _)| self.matches(&name[..end]))
+    }
+
+    fn short_name(text: &str, prefix: &str) -> Result<Self, String> {
+        let (is_exclusion, glob) = split(text.trim());
+        let glob = glob.strip_prefix(prefix).unwrap_or(glob);
+        check_ref_glob(glob)?;
+        if glob.starts_with("refs/") {
+            return Err(format!("this option only matches refs under {prefix}; use --ref for others"));
+        }
+        if glob.ends_with('/') {
+            return Err(format!("no name ends with a slash; did you mean {glob}*?"));
+        }
+        Self::new(is_exclusion, glob)
+    }
+
+    fn new(is_exclusion: bool, glob: &str) -> Result<Self, String> {
+        if glob.is_empty() {
+            return Err("the pattern is empty".into());
+        }
+        if glob.len() > PATTERN_BYTES_MAX {
+            return Err(format!("the pattern is longer than {PATTERN_BYTES_MAX} bytes"));
+        }
+        let glob = GlobBuilder::new(glob).empty_alternates(true).build().map_err(|error| error.kind().to_string())?;
+        Ok(Self { is_exclusion, matcher: glob.compile_matcher() })
+    }
+}
+
+impl std::fmt::Display for Pattern {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}{}", if self.is_exclusion { "!" } else { "" }, self.matcher.glob())
+    }
+}
+
+impl TryFrom<String> for Pattern {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let (is_exclusion, glob) = split(&text);
+        Self::new(is_exclusion, glob)
+    }
+}
+
+impl From<Pattern> for String {
+    fn from(pattern: Pattern) -> Self {
+        pattern.to_string()
+    }
+}
+
+fn split(text: &str) -> (bool, &str) {
+    text.strip_prefix('!').map_or((false, text), |glob| (true, glob))
+}
+
+/// Rejects regular expressions and lists, which are valid globs that would never match.
+fn check_ref_glob(glob: &str) -> Result<(), String> {
+    if glob.starts_with(['^', '.', '/']) || glob.contains([' ', '~', ':']) || glob.contains("/.") {
+        return Err("no ref name can match it; patterns are globs such as release/*, not regular expressions".into());
+    }
+    check_not_a_list(glob)
+}
+
+fn check_not_a_list(glob: &str) -> Result<(), String> {
+    if glob.contains([',', '|']) && !glob.contains(['{', '[']) {
+        return Err("repeat the option or write {a,b} for several patterns; [,] and [|] match those characters".into());
+    }
+    Ok(())
+}
