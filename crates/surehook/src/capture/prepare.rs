@@ -10,12 +10,15 @@ use uuid::Uuid;
 
 use super::folder::{self, HighWater};
 use super::snapshot::{self, Found};
-use super::transitions::{Cursor, Disappearance, RefTransition, merge};
+use super::transitions::{Cursor, Disappearance, RefTransition, Transition, merge};
 use crate::payload::facts::{self, Facts, Limits};
 use crate::payload::objects::Objects;
 
 /// Steps that are announced in one transaction at most.
 const STEPS_MAX: usize = 1_000;
+/// The first refs of a push list the new commits that they share. Later ones leave out what earlier ones brought, so that a
+/// mirror push does not walk the whole history once for each branch.
+const INDEPENDENT_REFS_MAX: usize = 32;
 /// Bytes of facts, roughly, that are announced in one transaction.
 pub const FACTS_BYTES: usize = 32 * 1024 * 1024;
 
@@ -140,31 +143,69 @@ fn read_facts(
     prepared: &mut Prepared,
 ) {
     let mut objects = Objects::new(repository);
-    // What the refs have had so far, in the order of the steps: a new branch brings only what none of them had.
+    let mut read = |step: &RefTransition, known: &BTreeSet<ObjectId>| {
+        let (before, after) = (step.transition.before, step.transition.after);
+        let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(cache.entry((step.name.clone(), before, after)).or_insert_with(|| {
+            Arc::new(facts::read(&mut objects, facts::Step { name: &step.name, before, after, known }, limits))
+        }))
+    };
+    // The ref values whose commits a new branch does not list.
     let mut known: BTreeSet<ObjectId> =
         question.cursors.values().map(|cursor| cursor.value).filter(|value| !value.is_null()).collect();
+    let default_ref = prepared.default_branch.as_deref().map(|branch| [b"refs/heads/", branch].concat());
     let mut seqs: HashMap<Vec<u8>, i64> = HashMap::new();
     let mut bytes = 0;
-    let count = steps.len();
-    for step in steps {
-        if prepared.steps.len() >= STEPS_MAX || bytes > FACTS_BYTES {
-            break;
+    for mut push in group_by_push(steps) {
+        // The commits of the default branch are its own, wherever its name sorts among the refs pushed with it.
+        if let Some(at) = push.iter().position(|step| Some(&step.name) == default_ref.as_ref()) {
+            read(&push[at], &known);
+            known.insert(push[at].transition.after);
+            if at >= INDEPENDENT_REFS_MAX && push[at].transition.before.is_null() {
+                // In a later transaction, the other refs of the push would already count as known.
+                push[..=at].rotate_right(1);
+            }
         }
-        let (before, after) = (step.transition.before, step.transition.after);
-        let key = (step.name.clone(), before, after);
-        let cached = cache.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        let facts = cached.unwrap_or_else(|| {
-            let asked = facts::Step { name: &step.name, before, after, known: &known };
-            let facts = Arc::new(facts::read(&mut objects, asked, limits));
-            cache.lock().unwrap_or_else(PoisonError::into_inner).insert(key, Arc::clone(&facts));
-            facts
-        });
-        bytes += facts.bytes();
-        known.extend([before, after].into_iter().filter(|value| !value.is_null()));
-        let announced = question.cursors.get(&step.name).map_or(0, |cursor| cursor.seq);
-        let seq = seqs.entry(step.name.clone()).or_insert(announced);
-        *seq += 1;
-        prepared.steps.push(PreparedStep { seq: *seq, facts, step });
+        let mut pushed = Vec::new();
+        for (at, step) in push.into_iter().enumerate() {
+            if prepared.steps.len() >= STEPS_MAX || bytes > FACTS_BYTES {
+                prepared.more = true;
+                return;
+            }
+            if at >= INDEPENDENT_REFS_MAX {
+                known.extend(pushed.drain(..));
+            }
+            let facts = read(&step, &known);
+            bytes += facts.bytes();
+            pushed.extend([step.transition.before, step.transition.after].into_iter().filter(|value| !value.is_null()));
+            let announced = question.cursors.get(&step.name).map_or(0, |cursor| cursor.seq);
+            let seq = seqs.entry(step.name.clone()).or_insert(announced);
+            *seq += 1;
+            prepared.steps.push(PreparedStep { seq: *seq, facts, step });
+        }
+        known.extend(pushed);
     }
-    prepared.more = prepared.steps.len() < count;
+}
+
+/// Reflogs do not say which updates were one push. This groups consecutive updates of different refs that the same person
+/// made at most a second apart. Deletions list no commits and stay by themselves.
+fn group_by_push(steps: Vec<RefTransition>) -> Vec<Vec<RefTransition>> {
+    let belong_together = |a: &Transition, b: &Transition| {
+        let seconds_apart = a.seconds.unwrap_or(0).abs_diff(b.seconds.unwrap_or(0));
+        a.identity == b.identity && seconds_apart <= 1 && !a.after.is_null() && !b.after.is_null()
+    };
+    let mut pushes: Vec<Vec<RefTransition>> = Vec::new();
+    let mut names = BTreeSet::new();
+    for step in steps {
+        if let Some(push) = pushes.last_mut()
+            && push.last().is_some_and(|last| belong_together(&last.transition, &step.transition))
+            && names.insert(step.name.clone())
+        {
+            push.push(step);
+        } else {
+            names = BTreeSet::from([step.name.clone()]);
+            pushes.push(vec![step]);
+        }
+    }
+    pushes
 }

@@ -8,7 +8,7 @@ use gix::ObjectId;
 
 use super::object;
 use super::objects::{Objects, Unreadable};
-use super::text::{Encoding, shortened, text};
+use super::text::{Encoding, convert, shortened, text};
 use super::{files, range};
 
 /// How much a payload may hold.
@@ -77,7 +77,7 @@ pub struct Commit {
     pub message: String,
     /// Whether the message is longer than that.
     pub message_truncated: bool,
-    /// When it was recorded, RFC 3339 with its zone; `None` if no calendar has that time.
+    /// When it was recorded, RFC 3339 with its zone; `None` if it has no date that RFC 3339 can express.
     pub timestamp: Option<String>,
     /// Who wrote it.
     pub author: Person,
@@ -224,12 +224,14 @@ impl Reading<'_, '_> {
                 return None;
             }
         };
-        let Some(commit) = object::commit(&bytes) else {
+        // Converted before parsing: a multibyte character can contain the bytes of `<` and `>`.
+        let converted = object::commit(&bytes).and_then(|commit| convert(commit.encoding?, &bytes));
+        let bytes = converted.map_or(bytes, String::into_bytes);
+        let Some(commit) = self.objects.parse(id, &bytes) else {
             self.incomplete(format!("commit {id} {}", Unreadable::Damaged));
             return None;
         };
-        let encoding = commit.encoding.map_or(Encoding::Utf8, Encoding::named);
-        let message = encoding.decode(commit.message);
+        let message = text(commit.message);
         let (message, message_truncated) = shortened(&message, self.limits.message_bytes_max);
         let changes = self.changes(id, &commit);
         let paths = |paths: &[Vec<u8>]| paths.iter().map(|path| text(path)).collect();
@@ -238,9 +240,9 @@ impl Reading<'_, '_> {
             tree: commit.tree,
             message: message.to_owned(),
             message_truncated,
-            timestamp: timestamp(commit.committer.seconds, commit.committer.zone_minutes),
-            author: Person::decode(encoding, commit.author.name, commit.author.email),
-            committer: Person::decode(encoding, commit.committer.name, commit.committer.email),
+            timestamp: object::commit_date(&bytes).and_then(|(seconds, zone)| timestamp(seconds, zone)),
+            author: Person::decode(Encoding::Utf8, commit.author.name, commit.author.email),
+            committer: Person::decode(Encoding::Utf8, commit.committer.name, commit.committer.email),
             added: paths(&changes.added),
             removed: paths(&changes.removed),
             modified: paths(&changes.modified),
@@ -250,13 +252,14 @@ impl Reading<'_, '_> {
     }
 
     fn changes(&mut self, id: ObjectId, commit: &object::Commit<'_>) -> files::Changes {
+        let unknown = files::Changes { truncated: true, ..files::Changes::default() };
         let parent_tree = match commit.parents.first() {
             None => None,
             Some(parent) => match self.tree_of(*parent) {
                 Ok(tree) => Some(tree),
                 Err(reason) => {
                     self.incomplete(format!("files of commit {id}: its parent {parent} {reason}"));
-                    return files::Changes::default();
+                    return unknown;
                 }
             },
         };
@@ -268,7 +271,7 @@ impl Reading<'_, '_> {
             }
             Err((tree, reason)) => {
                 self.incomplete(format!("files of commit {id}: tree {tree} {reason}"));
-                files::Changes::default()
+                unknown
             }
         }
     }
@@ -286,7 +289,9 @@ impl Reading<'_, '_> {
 }
 
 fn timestamp(seconds: i64, zone_minutes: i32) -> Option<String> {
-    let offset = jiff::tz::Offset::from_seconds(zone_minutes.checked_mul(60)?).unwrap_or(jiff::tz::Offset::UTC);
+    // RFC 3339 has no offset of a day or more.
+    let zone_minutes = if zone_minutes.abs() < 24 * 60 { zone_minutes } else { 0 };
+    let offset = jiff::tz::Offset::from_seconds(zone_minutes * 60).ok()?;
     let zoned = jiff::Timestamp::from_second(seconds).ok()?.to_zoned(offset.to_time_zone());
     // RFC 3339 has four digits for the year.
     (0..=9999).contains(&zoned.year()).then(|| zoned.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string())

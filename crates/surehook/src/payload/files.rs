@@ -84,7 +84,7 @@ impl Comparison<'_, '_> {
                 (None, None) => return Ok(()),
                 (Some(_), None) => std::cmp::Ordering::Less,
                 (None, Some(_)) => std::cmp::Ordering::Greater,
-                (Some(old), Some(new)) => old.name.cmp(&new.name),
+                (Some(old), Some(new)) => old.sort_key().cmp(new.sort_key()),
             };
             let old = if order.is_le() { left.next() } else { None };
             let new = if order.is_ge() { right.next() } else { None };
@@ -106,8 +106,9 @@ impl Comparison<'_, '_> {
         }
         path.extend_from_slice(name);
         let tree_of = |entry: Option<&TreeEntry>| entry.filter(|entry| entry.is_tree()).map(|entry| entry.id);
-        let file_of =
-            |entry: Option<&TreeEntry>| entry.filter(|entry| !entry.is_tree()).map(|entry| (entry.mode, entry.id));
+        let file_of = |entry: Option<&TreeEntry>| {
+            entry.filter(|entry| !entry.is_tree()).map(|entry| (entry.canonical_mode(), entry.id))
+        };
         match (file_of(old), file_of(new)) {
             (Some(_), None) => self.tell(Change::Removed, path),
             (None, Some(_)) => self.tell(Change::Added, path),
@@ -126,10 +127,7 @@ impl Comparison<'_, '_> {
             self.changes.truncated = true;
             return Ok(Vec::new());
         }
-        let mut entries = self.objects.tree(tree).map_err(|reason| (tree, reason))?;
-        // Git sorts folders as if their names ended in a slash; a file that became a folder must meet its old self.
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
+        self.objects.tree(tree).map_err(|reason| (tree, reason))
     }
 
     fn tell(&mut self, change: Change, path: &[u8]) {

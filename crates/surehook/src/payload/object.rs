@@ -1,6 +1,7 @@
 //! Reads commits, tags and trees from their bytes: pure, and content with whatever git itself stores without complaint.
 
 use gix::ObjectId;
+use gix::bstr::ByteSlice as _;
 
 /// Who wrote or recorded a commit, as bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,42 +49,53 @@ impl TreeEntry {
     pub fn is_tree(&self) -> bool {
         self.mode & 0o170_000 == 0o040_000
     }
+
+    /// The mode as git compares it. Old trees have modes such as 100664, of which only the owner's execute bit counts.
+    pub(super) fn canonical_mode(&self) -> u32 {
+        match self.mode & 0o170_000 {
+            0o100_000 if self.mode & 0o100 == 0 => 0o100_644,
+            0o100_000 => 0o100_755,
+            kind @ (0o040_000 | 0o120_000) => kind,
+            _ => 0o160_000,
+        }
+    }
+
+    /// Git sorts a directory as if its name ended in a slash.
+    pub(super) fn sort_key(&self) -> impl Iterator<Item = u8> {
+        self.name.iter().copied().chain(self.is_tree().then_some(b'/'))
+    }
 }
 
 /// Reads a commit; `None` if it has no tree or a parent that is no id.
 pub fn commit(bytes: &[u8]) -> Option<Commit<'_>> {
-    let mut commit = Commit {
-        tree: ObjectId::null(gix::hash::Kind::Sha1),
-        parents: Vec::new(),
-        author: Signature::default(),
-        committer: Signature::default(),
-        encoding: None,
-        message: b"",
-    };
-    let mut has_tree = false;
-    let mut rest = bytes;
-    while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-        let line = &rest[..end];
-        rest = &rest[end + 1..];
-        if line.is_empty() {
-            commit.message = rest;
-            break;
-        }
-        let Some(space) = line.iter().position(|byte| *byte == b' ') else { continue };
-        let value = &line[space + 1..];
-        match &line[..space] {
-            b"tree" if !has_tree => {
-                commit.tree = ObjectId::from_hex(value).ok()?;
-                has_tree = true;
-            }
-            b"parent" => commit.parents.push(ObjectId::from_hex(value).ok()?),
-            b"author" => commit.author = signature(value),
-            b"committer" => commit.committer = signature(value),
-            b"encoding" => commit.encoding = Some(value),
-            _ => {}
-        }
-    }
-    has_tree.then_some(commit)
+    let (mut headers, message) = split(bytes);
+    let tree = ObjectId::from_hex(headers.next()?.strip_prefix(b"tree ")?).ok()?;
+    // As in git: parents count only right after the tree. Of repeated headers, the last identity and the first encoding count.
+    let parents = headers.clone().map_while(|line| line.strip_prefix(b"parent "));
+    let identity = |key| last_header(bytes, key).and_then(signature).unwrap_or_default();
+    Some(Commit {
+        tree,
+        parents: parents.map(|id| ObjectId::from_hex(id).ok()).collect::<Option<_>>()?,
+        author: identity(b"author ".as_slice()),
+        committer: identity(b"committer "),
+        encoding: headers.find_map(|line| line.strip_prefix(b"encoding ")),
+        message,
+    })
+}
+
+/// The commit time in seconds and its zone in minutes; `None` where `git log` shows no date.
+pub(super) fn commit_date(bytes: &[u8]) -> Option<(i64, i32)> {
+    last_header(bytes, b"committer ").filter(|value| signature(value).is_some()).and_then(date)
+}
+
+/// The header lines and the message.
+fn split(bytes: &[u8]) -> (impl DoubleEndedIterator<Item = &[u8]> + Clone, &[u8]) {
+    let (headers, message) = bytes.split_once_str(b"\n\n").unwrap_or((bytes, b""));
+    (headers.split(|byte| *byte == b'\n'), message)
+}
+
+fn last_header<'a>(bytes: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
+    split(bytes).0.rev().find_map(|line| line.strip_prefix(key))
 }
 
 /// The object that a tag names.
@@ -108,19 +120,30 @@ pub fn tree(mut bytes: &[u8], kind: gix::hash::Kind) -> Option<Vec<TreeEntry>> {
     Some(entries)
 }
 
-/// `Name <email> seconds zone`; what is missing stays empty or zero.
-fn signature(value: &[u8]) -> Signature<'_> {
-    let close = value.iter().rposition(|byte| *byte == b'>');
-    let open = value.iter().position(|byte| *byte == b'<');
-    let (Some(open), Some(close)) = (open, close) else {
-        return Signature { name: value.trim_ascii(), ..Signature::default() };
+/// Splits `Name <email> seconds zone` as git does. The address ends at the first `>`; without one there is no identity.
+fn signature(value: &[u8]) -> Option<Signature<'_>> {
+    let (name, rest) = value.split_once_str("<")?;
+    let (email, _) = rest.split_once_str(">")?;
+    let (seconds, zone_minutes) = date(value).unwrap_or_default();
+    Some(Signature { name: name.trim_ascii_end(), email, seconds, zone_minutes })
+}
+
+/// The date follows the last `>`: unsigned seconds, then a signed zone.
+fn date(identity: &[u8]) -> Option<(i64, i32)> {
+    let (seconds, rest) = leading_digits(identity.rsplit_once_str(">")?.1.trim_ascii_start())?;
+    let (sign, rest) = match rest.trim_ascii_start() {
+        [b'+', rest @ ..] => (1, rest),
+        [b'-', rest @ ..] => (-1, rest),
+        _ => return None,
     };
-    let email = if open < close { value[open + 1..close].trim_ascii() } else { b"" };
-    let tail = String::from_utf8_lossy(&value[close + 1..]).into_owned();
-    let mut words = tail.split_ascii_whitespace();
-    let seconds = words.next().and_then(|word| word.parse().ok()).unwrap_or(0);
-    let zone = words.next().and_then(|word| word.parse::<i32>().ok()).unwrap_or(0);
-    Signature { name: value[..open].trim_ascii(), email, seconds, zone_minutes: zone / 100 * 60 + zone % 100 }
+    let zone: i32 = leading_digits(rest)?.0.parse().unwrap_or(0);
+    // Git shows a time that overflows as the epoch.
+    Some(seconds.parse().map_or((0, 0), |seconds| (seconds, sign * (zone / 100 * 60 + zone % 100))))
+}
+
+fn leading_digits(bytes: &[u8]) -> Option<(&str, &[u8])> {
+    let (digits, rest) = bytes.split_at(bytes.iter().take_while(|byte| byte.is_ascii_digit()).count());
+    (!digits.is_empty()).then_some((digits.to_str().ok()?, rest))
 }
 
 #[cfg(test)]
@@ -142,8 +165,8 @@ mod tests {
         assert_eq!((read.committer.name, read.committer.zone_minutes), (b"C".as_slice(), 60));
         assert_eq!(commit(format!("tree {id}\n").as_bytes()).unwrap().message, b"");
         assert_eq!(commit(b"author x\n\nm"), None);
-        assert_eq!(signature(b"nobody").name, b"nobody");
-        assert_eq!(signature(b"> x <").email, b"");
+        assert_eq!(signature(b"nobody"), None);
+        assert_eq!(signature(b"> x <"), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reads objects of one repository, with small caches. Blocking; the only place of the payload that touches the disk.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use gix::ObjectId;
@@ -11,7 +11,7 @@ use super::object;
 /// Links between commits that are kept at most; beyond, the cache starts again.
 const LINKS_MAX: usize = 500_000;
 /// Tags that are peeled one after the other at most.
-const TAG_DEPTH_MAX: usize = 64;
+const TAG_DEPTH_MAX: usize = 10_000;
 
 /// What a walk needs of a commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,12 +45,30 @@ pub struct Objects<'repo> {
     repository: &'repo gix::Repository,
     links: HashMap<ObjectId, Rc<Link>>,
     peeled: HashMap<ObjectId, Option<ObjectId>>,
+    /// The oldest commits of a shallow repository.
+    shallow: HashSet<ObjectId>,
 }
 
 impl<'repo> Objects<'repo> {
     /// The objects of this repository.
     pub fn new(repository: &'repo gix::Repository) -> Self {
-        Self { repository, links: HashMap::new(), peeled: HashMap::new() }
+        // Opening a pipe in place of the file would block.
+        let commits = repository
+            .shallow_file()
+            .is_ok_and(|file| file.is_file())
+            .then(|| repository.shallow_commits().ok().flatten())
+            .flatten();
+        let shallow = commits.map(|commits| commits.iter().copied().collect()).unwrap_or_default();
+        Self { repository, links: HashMap::new(), peeled: HashMap::new(), shallow }
+    }
+
+    /// Parses the bytes of the commit `id`. As in git, a commit at the boundary of a shallow repository has no parents.
+    pub(super) fn parse<'a>(&self, id: ObjectId, bytes: &'a [u8]) -> Option<object::Commit<'a>> {
+        let mut commit = object::commit(bytes)?;
+        if self.shallow.contains(&id) {
+            commit.parents.clear();
+        }
+        Some(commit)
     }
 
     /// The hash of its object ids.
@@ -107,7 +125,7 @@ impl<'repo> Objects<'repo> {
             return Ok(Rc::clone(link));
         }
         let bytes = self.commit(id)?;
-        let commit = object::commit(&bytes).ok_or(Unreadable::Damaged)?;
+        let commit = self.parse(id, &bytes).ok_or(Unreadable::Damaged)?;
         let link = Rc::new(Link { seconds: commit.committer.seconds, parents: commit.parents });
         if self.links.len() >= LINKS_MAX {
             self.links.clear();

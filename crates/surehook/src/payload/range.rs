@@ -4,6 +4,7 @@
 //! two new commits on a long history cost a few reads. Clocks may be wrong, so it goes on for a while after that, and a commit
 //! that turns out to be hidden hides what was visited below it.
 
+use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 use std::rc::Rc;
 
@@ -45,7 +46,7 @@ pub fn range(
         walk.reach(*id, true);
     }
     walk.reach(tip, false);
-    walk.run(ancestor, visits_max);
+    walk.run(tip, ancestor, visits_max);
     walk.list(tip, commits_max)
 }
 
@@ -65,11 +66,18 @@ struct Walk<'walk, 'repo> {
 }
 
 impl Walk<'_, '_> {
-    fn run(&mut self, ancestor: Option<ObjectId>, visits_max: usize) {
+    fn run(&mut self, tip: ObjectId, ancestor: Option<ObjectId>, visits_max: usize) {
         let mut slack = SLACK_COMMITS;
         let mut visits = 0;
-        while let Some((_, id)) = self.queue.pop() {
-            if self.open == 0 {
+        let mut oldest_new = i64::MAX;
+        while let Some((seconds, id)) = self.queue.pop() {
+            if self.nodes.get(&tip).is_none_or(|tip| tip.hidden) {
+                break;
+            }
+            // A hidden commit that is not older than every new one may still lead to one of them.
+            if self.open > 0 || seconds >= oldest_new {
+                slack = SLACK_COMMITS;
+            } else {
                 if slack == 0 {
                     break;
                 }
@@ -84,6 +92,7 @@ impl Walk<'_, '_> {
             node.queued = false;
             let (hidden, link) = (node.hidden, Rc::clone(&node.link));
             if !hidden {
+                oldest_new = oldest_new.min(seconds);
                 self.open -= 1;
             }
             for parent in &link.parents {
@@ -130,7 +139,7 @@ impl Walk<'_, '_> {
         }
     }
 
-    /// Puts children before parents and, where that leaves a choice, newer before older.
+    /// Puts children before parents and, where that leaves a choice, newer before older: the order of `git log --date-order`.
     fn list(mut self, tip: ObjectId, commits_max: usize) -> Range {
         let mut children: HashMap<ObjectId, usize> = HashMap::new();
         for node in self.nodes.values().filter(|node| !node.hidden) {
@@ -140,10 +149,11 @@ impl Walk<'_, '_> {
             }
         }
         let is_new = |id: &ObjectId| self.nodes.get(id).filter(|node| !node.hidden);
-        let mut ready: BinaryHeap<(i64, ObjectId)> =
-            is_new(&tip).map(|node| (node.link.seconds, tip)).into_iter().collect();
+        let mut arrivals = 0_usize;
+        let mut ready: BinaryHeap<_> =
+            is_new(&tip).map(|node| (node.link.seconds, Reverse(arrivals), tip)).into_iter().collect();
         while self.found.newest.len() < commits_max {
-            let Some((_, id)) = ready.pop() else { break };
+            let Some((_, _, id)) = ready.pop() else { break };
             self.found.newest.push(id);
             for parent in is_new(&id).iter().flat_map(|node| &node.link.parents) {
                 if let Some(count) = children.get_mut(parent) {
@@ -151,7 +161,8 @@ impl Walk<'_, '_> {
                     if *count == 0
                         && let Some(node) = is_new(parent)
                     {
-                        ready.push((node.link.seconds, *parent));
+                        arrivals += 1;
+                        ready.push((node.link.seconds, Reverse(arrivals), *parent));
                     }
                 }
             }

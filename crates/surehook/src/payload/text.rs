@@ -1,9 +1,9 @@
 //! The one rule by which bytes of unknown encoding become the text of a payload.
 //!
-//! Bytes are read as UTF-8, and what is none becomes U+FFFD. A commit may name its encoding: the Latin family is decoded, any
-//! other is read by the rule above. NUL stays, as `\u0000` in JSON.
+//! Bytes are read as UTF-8, and invalid sequences become U+FFFD. A commit that names its encoding is converted first, as
+//! `git log` converts it. NUL stays, as `\u0000` in JSON.
 
-/// The encodings that are decoded.
+/// UTF-8 and the Latin encodings. Commits can also be in any other encoding that `encoding_rs` knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     /// UTF-8, and whatever is not known here.
@@ -32,35 +32,55 @@ impl Encoding {
     pub fn decode(self, bytes: &[u8]) -> String {
         match self {
             Self::Utf8 => String::from_utf8_lossy(bytes).into_owned(),
-            Self::Latin1 => bytes.iter().map(|byte| char::from(*byte)).collect(),
-            Self::Latin9 => bytes.iter().map(|byte| latin9(*byte)).collect(),
-            Self::Windows1252 => bytes.iter().map(|byte| windows1252(*byte)).collect(),
+            Self::Latin1 => encoding_rs::mem::decode_latin1(bytes).into_owned(),
+            Self::Latin9 => encoding_rs::ISO_8859_15.decode_without_bom_handling(bytes).0.into_owned(),
+            Self::Windows1252 => encoding_rs::WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned(),
         }
     }
 }
 
-fn latin9(byte: u8) -> char {
-    match byte {
-        0xA4 => '€',
-        0xA6 => 'Š',
-        0xA8 => 'š',
-        0xB4 => 'Ž',
-        0xB8 => 'ž',
-        0xBC => 'Œ',
-        0xBD => 'œ',
-        0xBE => 'Ÿ',
-        other => char::from(other),
+/// Converts text from the encoding that a commit header names. Returns `None` if the encoding is unknown or the bytes are
+/// not valid in it; git then uses the bytes as they are.
+pub(super) fn convert(label: &[u8], bytes: &[u8]) -> Option<String> {
+    let label = text(label).trim().to_ascii_lowercase();
+    let compact = label.replace(['-', '_', ' '], "");
+    // Git takes the names that iconv knows, encoding_rs those of the web.
+    let encoding = match compact.as_str() {
+        "ascii" | "usascii" | "ansix3.41968" => return None,
+        "cp932" | "windows932" | "shiftjis" | "sjiswin" => encoding_rs::SHIFT_JIS,
+        "eucjp" | "eucjpms" | "ujis" => encoding_rs::EUC_JP,
+        "iso2022jp" => encoding_rs::ISO_2022_JP,
+        "cp936" | "ms936" | "windows936" | "euccn" => encoding_rs::GBK,
+        "cp949" | "euckr" | "uhc" => encoding_rs::EUC_KR,
+        "cp950" | "big5hkscs" => encoding_rs::BIG5,
+        "cp874" | "tis620" => encoding_rs::WINDOWS_874,
+        "koi8r" => encoding_rs::KOI8_R,
+        "koi8u" => encoding_rs::KOI8_U,
+        "latin7" => encoding_rs::ISO_8859_13,
+        "latin8" => encoding_rs::ISO_8859_14,
+        "latin9" => encoding_rs::ISO_8859_15,
+        "latin10" | "iso885916" => encoding_rs::ISO_8859_16,
+        "macroman" => encoding_rs::MACINTOSH,
+        "maccyrillic" => encoding_rs::X_MAC_CYRILLIC,
+        _ => [&label, &compact, &compact.replace("windows", "cp")]
+            .into_iter()
+            .find_map(|label| encoding_rs::Encoding::for_label(label.as_bytes()))?,
+    };
+    // The headers of a commit are ASCII, so it cannot really be UTF-16.
+    if encoding.output_encoding() == encoding_rs::UTF_8 {
+        return None;
     }
-}
-
-fn windows1252(byte: u8) -> char {
-    const UPPER: [char; 32] = [
-        '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}', '‘',
-        '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
-    ];
-    match byte {
-        0x80..=0x9F => UPPER[usize::from(byte - 0x80)],
-        other => char::from(other),
+    let converted = encoding.decode_without_bom_handling_and_without_replacement(bytes)?;
+    if !encoding.name().starts_with("windows-") {
+        return Some(converted.into_owned());
+    }
+    // The web reads some ISO 8859 parts as Windows code pages, and fills the gaps of these with C1 controls. iconv does neither.
+    let is_c1 = |c: char| ('\u{80}'..='\u{9f}').contains(&c);
+    if compact.contains("8859") || compact.starts_with('l') {
+        let originals = bytes.iter().copied().map(char::from);
+        Some(originals.zip(converted.chars()).map(|(byte, c)| if is_c1(byte) { byte } else { c }).collect())
+    } else {
+        (!converted.contains(is_c1)).then(|| converted.into_owned())
     }
 }
 
