@@ -7,6 +7,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
+
 /// The least time between two reads of a counter that are compared.
 pub(super) const HELD_FOR_ALIVE: Duration = Duration::from_secs(3);
 
@@ -20,6 +22,7 @@ pub(super) struct Fence(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     count: i64,
+    started_at: Option<Timestamp>,
     life: u64,
     open_until: Option<Instant>,
 }
@@ -42,11 +45,12 @@ impl Fence {
         state.open_until.filter(|until| Instant::now() < *until).map(|_| Life(state.life))
     }
 
-    /// Notes an acknowledged beat: when it was sent, and where the counter stands.
-    pub(super) fn beaten(&self, sent: Instant, count: i64) -> Beaten {
+    /// Notes an acknowledged beat: when it was sent, the counter, and when the counter last started from zero.
+    pub(super) fn beaten(&self, sent: Instant, count: i64, started_at: Timestamp) -> Beaten {
         let mut state = self.state();
         let was_open = state.open_until.is_some_and(|until| Instant::now() < until);
-        let was_declared_dead = count <= state.count;
+        let has_restarted = state.started_at.replace(started_at).is_some_and(|known| known != started_at);
+        let was_declared_dead = has_restarted || count <= state.count;
         state.count = count;
         state.open_until = Some(sent + HELD_FOR_ALIVE);
         if was_declared_dead {
@@ -70,19 +74,20 @@ mod tests {
         let fence = Fence::default();
         assert_eq!(fence.life(), None);
         let now = Instant::now();
-        assert_eq!(fence.beaten(now, 1), Beaten::Opened);
+        assert_eq!(fence.beaten(now, 1, Timestamp::MIN), Beaten::Opened);
         let first = fence.life();
         assert!(first.is_some());
-        assert_eq!(fence.beaten(now, 2), Beaten::Open);
+        assert_eq!(fence.beaten(now, 2, Timestamp::MIN), Beaten::Open);
         assert_eq!(fence.life(), first);
         // Acknowledged, but sent too long ago to tell anything of now.
         let long_ago = now.checked_sub(HELD_FOR_ALIVE).unwrap();
-        assert_eq!(fence.beaten(long_ago, 3), Beaten::Open);
+        assert_eq!(fence.beaten(long_ago, 3, Timestamp::MIN), Beaten::Open);
         assert_eq!(fence.life(), None);
         // An answer that was lost leaves a gap, which is no death.
-        assert_eq!(fence.beaten(now, 5), Beaten::Opened);
+        assert_eq!(fence.beaten(now, 5, Timestamp::MIN), Beaten::Opened);
         assert_eq!(fence.life(), first);
-        assert_eq!(fence.beaten(now, 1), Beaten::WasDeclaredDead);
+        assert_eq!(fence.beaten(now, 1, Timestamp::MIN), Beaten::WasDeclaredDead);
         assert!(fence.life().is_some() && fence.life() != first);
+        assert_eq!(fence.beaten(now, 2, Timestamp::MAX), Beaten::WasDeclaredDead);
     }
 }

@@ -66,9 +66,10 @@ async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant) -> Result<(), Dat
     loop {
         let sent = Instant::now();
         shared.watched.heartbeat.works();
-        let count = workers::beat(&session, shared.id, &shared.settings.node, stalled(shared)).await?;
+        let (count, started_at) =
+            workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await?;
         shared.pulses.heartbeat.beat();
-        note(shared, sent, count);
+        note(shared, shared.fence.beaten(sent, count, started_at));
         let (changed, forgotten) = shared.gate.changed();
         windows::write(&session, shared.id, &changed, &forgotten).await?;
         shared.gate.written(changed);
@@ -101,8 +102,8 @@ async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant) -> Result<(), Dat
     }
 }
 
-fn note(shared: &Shared, sent: Instant, count: i64) {
-    match shared.fence.beaten(sent, count) {
+fn note(shared: &Shared, beaten: Beaten) {
+    match beaten {
         Beaten::Open => return,
         Beaten::Opened => {}
         Beaten::WasDeclaredDead => {

@@ -1,5 +1,6 @@
 //! The workers' heartbeats, and what is taken from one that is dead.
 
+use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{Database, DatabaseError, Session, column};
@@ -16,15 +17,27 @@ pub struct Heartbeat {
 /// Moves this worker's counter, making its row at the first time, and returns it. A counter that did not grow says that this
 /// worker was declared dead meanwhile. `stalled` names a loop of it that stands still.
 pub async fn beat(session: &Session, worker: Uuid, node: &str, stalled: Option<&str>) -> Result<i64, DatabaseError> {
+    Ok(beat_with_start(session, worker, node, stalled).await?.0)
+}
+
+/// Like [`beat`], and also returns when the counter last started from zero. That reveals a takeover even if beats whose
+/// responses were lost have since raised the counter past its old value.
+pub(crate) async fn beat_with_start(
+    session: &Session,
+    worker: Uuid,
+    node: &str,
+    stalled: Option<&str>,
+) -> Result<(i64, Timestamp), DatabaseError> {
     let row = session
         .query_one(
             "INSERT INTO outbox_workers (worker_id, node, heartbeat, stalled) VALUES ($1, $2, 1, $3)
-             ON CONFLICT (worker_id) DO UPDATE SET heartbeat = outbox_workers.heartbeat + 1, heartbeat_at = now(), stalled = excluded.stalled
-             RETURNING heartbeat",
+             ON CONFLICT (worker_id) DO UPDATE SET heartbeat = outbox_workers.heartbeat + 1, heartbeat_at = now(), stalled = excluded.stalled,
+                 started_at = CASE WHEN outbox_workers.heartbeat = 0 THEN now() ELSE outbox_workers.started_at END
+             RETURNING heartbeat, started_at",
             &[&worker, &node, &stalled],
         )
         .await?;
-    Ok(row.get(0))
+    Ok((row.get(0), row.get(1)))
 }
 
 /// The counters of all other workers.

@@ -166,3 +166,15 @@ async fn restarts_in_a_row_charge_nobody_and_lose_nothing() {
     assert_eq!(receiver.requests().len(), 800, "each arrived once");
     in_order(&receiver.requests());
 }
+
+#[tokio::test]
+async fn a_takeover_is_noticed_although_lost_beats_raised_the_counter() {
+    let yard = Yard::new().await;
+    let _worker = yard.worker();
+    yard.world.until("two heartbeats", "SELECT count(*) FROM outbox_workers WHERE heartbeat >= 2").await;
+    // The row after a takeover removed it and beats whose responses were lost created it again.
+    let recreate = "UPDATE outbox_workers SET started_at = now(), heartbeat = 1000";
+    yard.sql.batch_execute(recreate).await.unwrap();
+    yard.world.until("two more", "SELECT count(*) FROM outbox_workers WHERE heartbeat >= 1002").await;
+    assert!(yard.log().contains("others took over what it held"), "{}", yard.log());
+}
