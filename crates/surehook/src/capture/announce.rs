@@ -9,7 +9,8 @@ use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::prepare::{Doubt, FactsCache, Question, baseline as read_baseline};
-use super::run::{Confirmed, Run, blocking, not_as_owner};
+use super::run::{Confirmed, Run, blocking, hash_kind, not_as_owner};
+use super::snapshot;
 use super::turns::Turns;
 use super::unchanged::{self, Unchanged};
 use crate::owner::Owner;
@@ -124,6 +125,24 @@ impl Announcer {
     /// be read, is committed. One at a time; calls that come meanwhile share the next.
     pub async fn announce(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
         self.turns.take(repository_id, || self.run(repository_id, Confirmed::No)).await
+    }
+
+    /// Like [`Self::announce`], which succeeds even if single refs are unreadable, set aside or still changing. Returns one
+    /// of `names` that is not fully captured afterwards, if there is any.
+    pub(crate) async fn capture_refs(
+        &self,
+        repository_id: Uuid,
+        names: Vec<Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, AnnounceError> {
+        let Announced { unsettled, set_aside, unknown, .. } = self.announce(repository_id).await?;
+        if names.is_empty() || (unsettled == 0 && set_aside == 0 && unknown.is_empty()) {
+            return Ok(None);
+        }
+        let repository = self.repository(repository_id).await?;
+        let (git_dir, kind) = (repository.git_dir(&self.storage_root), hash_kind(&repository));
+        let rows = store::read_refs(&self.database.session().await?, repository_id).await?;
+        let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
+        blocking(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await
     }
 
     /// An operator says that the refs that are gone are meant to be gone: announces it, and the repository is active again.

@@ -83,10 +83,15 @@ pub fn write_high_water(git_dir: &Path, mark: HighWater) -> io::Result<()> {
     if read_high_water(git_dir).is_some_and(|there| there.epoch == mark.epoch && there.sequence >= mark.sequence) {
         return Ok(());
     }
-    let mut file = tempfile::Builder::new().prefix(HIGH_WATER_FILE).tempfile_in(git_dir)?;
-    writeln!(file, "{} {}", mark.sequence, mark.epoch)?;
+    write_durably(git_dir, HIGH_WATER_FILE, format!("{} {}\n", mark.sequence, mark.epoch).as_bytes())
+}
+
+/// Replaces a file of the repository atomically and syncs it to disk.
+pub(super) fn write_durably(git_dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let mut file = tempfile::Builder::new().prefix(name).tempfile_in(git_dir)?;
+    file.write_all(content)?;
     file.as_file().sync_all()?;
-    file.persist(git_dir.join(HIGH_WATER_FILE)).map_err(|error| error.error)?;
+    file.persist(git_dir.join(name)).map_err(|error| error.error)?;
     File::open(git_dir)?.sync_all()
 }
 

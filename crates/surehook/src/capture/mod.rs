@@ -7,9 +7,11 @@
 
 pub mod announce;
 pub mod folder;
+mod marks;
 pub mod prepare;
 pub mod reflog;
 pub mod refs;
+pub(crate) mod reservation;
 mod run;
 pub mod snapshot;
 pub mod storage;

@@ -13,15 +13,16 @@ use super::announce::{AnnounceError, Announced, Announcer};
 use super::folder;
 use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedStep, Question, prepare};
 use super::reflog::Place;
+use super::reservation::Reservation;
 use super::transitions::{Cursor, Evidence, RefTransition};
 use crate::git::backend::NotedPush;
 use crate::owner::Owner;
 use crate::payload::facts::Person;
-use crate::payload::native::Push;
+use crate::payload::native::{Push, event_id};
 use crate::payload::text::{Encoding, text};
 use crate::store::announce::{self as store, Accepted, RefRow, Step};
-use crate::store::pushes;
 use crate::store::repositories::{self, Origin, Repository, RepositoryState, StateChange};
+use crate::store::{pushes, sequence};
 
 /// Ids named in the log line of one commit at most.
 const LOGGED_EVENTS_MAX: usize = 20;
@@ -142,8 +143,7 @@ impl Run<'_> {
     async fn set_aside(&self, name: &[u8], reason: &str) -> Result<(), AnnounceError> {
         tracing::error!(repository = %self.repository.name, name = %text(name), reason, "A ref cannot be announced and is set aside; the others go on");
         let session = self.announcer.database.session().await?;
-        let kind =
-            if self.repository.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 };
+        let kind = hash_kind(&self.repository);
         Ok(store::set_aside(&session, self.repository.repository_id, name, kind.null(), reason).await?)
     }
 
@@ -305,36 +305,28 @@ impl Run<'_> {
         remarks.more |= fitting.len() < prepared.steps.len();
         let pushers: Vec<Option<Person>> =
             fitting.iter().zip(&pushes).map(|(step, push)| pusher(step, *push)).collect();
-        let steps: Vec<Step<'_>> = fitting
+        let mut steps: Vec<Step<'_>> = fitting
             .iter()
             .zip(pushes.iter().zip(&pushers))
             .map(|(step, (push, pusher))| self.step(step, *push, pusher.as_ref(), prepared.default_branch.as_deref()))
             .collect();
-        let accepted =
-            store::accept_push(&transaction, id, &steps, prepared.high_water, &self.announcer.limits).await?;
+        let committed = sequence::lock(&transaction, id).await?;
+        let id_of = |step: &Step<'_>| event_id(id, step.push.name, step.seq, step.push.before, step.push.after);
+        let high_water = match self.read_reservation().await? {
+            Some(reserved) if !reserved.arrange(committed, &mut steps, id_of) => Some(reserved.last()),
+            _ => prepared.high_water,
+        };
+        let accepted = store::accept_push(&transaction, id, &steps, high_water, &self.announcer.limits).await?;
         match accepted {
             Accepted::Raced => Ok(Round::Raced),
             Accepted::Refused(state) => Err(AnnounceError::NotFollowed(state)),
             Accepted::Written { high_water, event_ids } => {
+                let reservation = Reservation::new(high_water, &event_ids);
+                self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
                 point("accept_push.written");
                 transaction.commit().await?;
                 point("accept_push.committed");
-                let git_dir = self.git_dir.clone();
-                let written = match self.repository.origin {
-                    Origin::Hosted => blocking(move || folder::write_high_water(&git_dir, high_water)).await?,
-                    Origin::Imported => {
-                        // Let go meanwhile, it is not to be left with a mark.
-                        let write = move || match folder::open(&git_dir, id) {
-                            Ok(_) => Owner::of(&git_dir)?.act(|| folder::write_high_water(&git_dir, high_water)),
-                            Err(_) => Ok(()),
-                        };
-                        blocking(write).await?
-                    }
-                };
-                if let Err(error) = written {
-                    // The events are committed; without the mark only a restored database would go unnoticed.
-                    tracing::error!(repository = %self.repository.name, %error, "The high-water mark cannot be written beside the refs");
-                }
+                self.write_mark(move |git_dir| folder::write_high_water(git_dir, high_water)).await?;
                 point("announce.marked");
                 let sequence = high_water.sequence;
                 // The event id is what a reader follows from here to the delivery and the receipt.
@@ -435,6 +427,10 @@ fn pusher(prepared: &PreparedStep, noted: Option<&NotedPush>) -> Option<Person> 
     }
     let identity = prepared.step.transition.identity.as_ref()?;
     Some(Person::decode(Encoding::Utf8, &identity.name, &identity.email))
+}
+
+pub(super) fn hash_kind(repository: &Repository) -> gix::hash::Kind {
+    if repository.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 }
 }
 
 /// Runs what blocks away from the tasks that do not.

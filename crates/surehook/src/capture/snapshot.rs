@@ -8,6 +8,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rustix::process::{Resource, getrlimit};
+
 use super::reflog::{self, Log, Place};
 use super::refs::{self, RefState, Refs};
 use super::transitions::{
@@ -17,6 +19,8 @@ use crate::store::announce::REF_NAME_BYTES_MAX;
 
 /// How often a ref that is pushed to while it is read is read again.
 const ROUNDS_MAX: usize = 8;
+/// Reflogs that one capture keeps open at a time.
+const OPEN_LOGS_MAX: u64 = 4096;
 
 /// What the disk says, compared with the cursors.
 #[derive(Debug, Default)]
@@ -76,16 +80,10 @@ pub fn look(
     }
     for (name, settled) in settle(git_dir, kind, &candidates, cursors, &mut found) {
         let cursor = cursors.get(name).copied().unwrap_or_else(|| Cursor::new(kind));
-        let derived = match settled.state {
-            RefState::Value(value) => derive(&cursor, value, &settled.log),
-            RefState::Absent => derive(&cursor, kind.null(), &settled.log),
-            RefState::Symbolic => derive_symbolic(&cursor, &settled.log),
-            RefState::Unknown(reason) => {
-                found.unknown.push(reason);
-                continue;
-            }
-        };
-        keep(&mut found, name, derived);
+        match settled.derive(&cursor) {
+            Ok(derived) => keep(&mut found, name, derived),
+            Err(reason) => found.unknown.push(reason.to_owned()),
+        }
     }
     confirm(git_dir, kind, &mut found);
     let is_known = |name: &Vec<u8>| cursors.get(name).is_some_and(|cursor| !cursor.value.is_null());
@@ -125,6 +123,22 @@ pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8
     }
 }
 
+/// Returns the first of `names` that has updates beyond its cursor, or that cannot be read.
+pub(super) fn first_uncaptured(
+    git_dir: &Path,
+    kind: gix::hash::Kind,
+    names: &[Vec<u8>],
+    cursors: &BTreeMap<Vec<u8>, Cursor>,
+) -> Option<Vec<u8>> {
+    let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
+    let settled = settle(git_dir, kind, &names, cursors, &mut Found::default());
+    let is_captured = |name: &[u8]| {
+        let cursor = cursors.get(name).copied().unwrap_or_else(|| Cursor::new(kind));
+        settled.get(name).is_some_and(|read| read.derive(&cursor).is_ok_and(|derived| derived.transitions.is_empty()))
+    };
+    names.into_iter().find(|name| !is_captured(name)).map(<[u8]>::to_vec)
+}
+
 /// Whether neither the value nor the log of a ref has changed since it was told.
 fn is_quiet(git_dir: &Path, name: &[u8], cursor: &Cursor, state: &RefState) -> bool {
     let same_value = match state {
@@ -147,6 +161,30 @@ struct Settled {
     log: Log,
 }
 
+impl Settled {
+    /// Fails with the reason if the ref is unreadable.
+    fn derive(&self, cursor: &Cursor) -> Result<Derived, &str> {
+        match &self.state {
+            RefState::Value(value) => Ok(derive(cursor, *value, &self.log)),
+            RefState::Absent => Ok(derive(cursor, cursor.value.kind().null(), &self.log)),
+            RefState::Symbolic => Ok(derive_symbolic(cursor, &self.log)),
+            RefState::Unknown(reason) => Err(reason),
+        }
+    }
+}
+
+/// A reflog that was read. The file stays open so that a new reflog cannot reuse its inode and pass for it.
+struct OpenLog {
+    log: Log,
+    file: Option<(File, Stamp)>,
+}
+
+impl OpenLog {
+    fn is_current(&self, git_dir: &Path, name: &[u8]) -> bool {
+        log_stamp(git_dir, name) == Ok(self.file.as_ref().map(|(_, stamp)| *stamp))
+    }
+}
+
 /// What tells one state of a log file from another.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Stamp {
@@ -165,37 +203,43 @@ fn settle<'a>(
     found: &mut Found,
 ) -> BTreeMap<&'a [u8], Settled> {
     let mut settled = BTreeMap::new();
+    // Packed refs are resolved in batches: each batch reads packed-refs once, and keeps its reflogs open meanwhile.
+    let files_max = (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 16).clamp(1, OPEN_LOGS_MAX);
     let mut open: Vec<&[u8]> = names.to_vec();
     for _ in 0..ROUNDS_MAX {
         if open.is_empty() {
             break;
         }
-        let mut packed_only: Vec<(&[u8], Log, Option<Stamp>)> = Vec::new();
+        let mut packed_only = Vec::new();
         let mut again: Vec<&[u8]> = Vec::new();
-        for name in open {
-            let place = cursors.get(name).map_or(Some(Place::START), |cursor| cursor.place);
-            let (log, stamp) = match read_log(git_dir, kind, name, place) {
-                Ok(read) => read,
-                Err(error) => {
-                    found.unknown.push(format!("{}: {error}", log_path(git_dir, name).display()));
-                    continue;
-                }
-            };
-            match refs::read_loose(git_dir, kind, name) {
-                RefState::Absent => packed_only.push((name, log, stamp)),
-                state if log_stamp(git_dir, name) == Ok(stamp) => {
-                    settled.insert(name, Settled { state, log });
-                }
-                _ => again.push(name),
-            }
-        }
-        let states = refs::read_some(git_dir, kind, packed_only.iter().map(|(name, _, _)| *name));
-        for (name, log, stamp) in packed_only {
-            if log_stamp(git_dir, name) == Ok(stamp) {
-                let state = states.get(name).cloned().unwrap_or(RefState::Absent);
-                settled.insert(name, Settled { state, log });
+        let mut finish = |name: &'a [u8], read: OpenLog, state: RefState| {
+            if read.is_current(git_dir, name) {
+                settled.insert(name, Settled { state, log: read.log });
             } else {
                 again.push(name);
+            }
+        };
+        let mut remaining = open.into_iter().peekable();
+        while remaining.peek().is_some() {
+            let mut files = 0;
+            while files < files_max
+                && let Some(name) = remaining.next()
+            {
+                let place = cursors.get(name).map_or(Some(Place::START), |cursor| cursor.place);
+                match read_log(git_dir, kind, name, place) {
+                    Err(error) => found.unknown.push(format!("{}: {error}", log_path(git_dir, name).display())),
+                    Ok(read) => match refs::read_loose(git_dir, kind, name) {
+                        RefState::Absent => {
+                            files += u64::from(read.file.is_some());
+                            packed_only.push((name, read));
+                        }
+                        state => finish(name, read, state),
+                    },
+                }
+            }
+            let mut states = refs::read_some(git_dir, kind, packed_only.iter().map(|(name, _)| *name));
+            for (name, read) in packed_only.drain(..) {
+                finish(name, read, states.remove(name).unwrap_or(RefState::Absent));
             }
         }
         open = again;
@@ -235,16 +279,10 @@ fn confirm(git_dir: &Path, kind: gix::hash::Kind, found: &mut Found) {
     }
 }
 
-fn read_log(
-    git_dir: &Path,
-    kind: gix::hash::Kind,
-    name: &[u8],
-    place: Option<Place>,
-) -> io::Result<(Log, Option<Stamp>)> {
-    match open_log(git_dir, name)? {
-        None => Ok((Log::EMPTY, None)),
-        Some((file, stamp)) => Ok((Log::read(&file, place, kind)?, Some(stamp))),
-    }
+fn read_log(git_dir: &Path, kind: gix::hash::Kind, name: &[u8], place: Option<Place>) -> io::Result<OpenLog> {
+    let file = open_log(git_dir, name)?;
+    let log = file.as_ref().map_or(Ok(Log::EMPTY), |(file, _)| Log::read(file, place, kind))?;
+    Ok(OpenLog { log, file })
 }
 
 fn open_log(git_dir: &Path, name: &[u8]) -> io::Result<Option<(File, Stamp)>> {
@@ -271,5 +309,28 @@ fn absent_is_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Ok(value) => Ok(Some(value)),
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// On ext4 and XFS a new file usually gets the inode that was freed last.
+    #[test]
+    fn a_recreated_reflog_of_the_same_length_is_detected() {
+        let git_dir = tempfile::tempdir().unwrap();
+        let (git_dir, name) = (git_dir.path(), b"refs/heads/main");
+        let path = log_path(git_dir, name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let create = |id: u8| std::fs::write(&path, format!("{:040} {id:040} A <a@x> 1 +0000\n", 0)).unwrap();
+        create(1);
+        for id in 2..20 {
+            let read = read_log(git_dir, gix::hash::Kind::Sha1, name, None).unwrap();
+            assert!(read.is_current(git_dir, name));
+            std::fs::remove_file(&path).unwrap();
+            create(id);
+            assert!(!read.is_current(git_dir, name));
+        }
     }
 }

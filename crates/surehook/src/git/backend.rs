@@ -30,6 +30,12 @@ pub trait GitBackend: Send + Sync + 'static {
     /// Called after every git process that might have moved refs, whatever its exit code and whether or not the client
     /// is still there. Idempotent; the client waits for it only for a limited time.
     fn pushed<'a>(&'a self, granted: &'a Granted, push_id: Uuid) -> BoxFuture<'a, PushOutcome>;
+
+    /// The file through which a deletion excludes other pushes to its ref, from before [`Self::note_push`] until
+    /// [`Self::pushed`] has returned. It is created if missing. Without one, pushes do not wait for each other.
+    fn ref_lock_file(&self) -> Option<PathBuf> {
+        None
+    }
 }
 
 /// What a request wants to do.

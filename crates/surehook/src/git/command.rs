@@ -140,8 +140,8 @@ pub(crate) struct ServiceCall<'a> {
     pub(crate) protocol: Option<&'a str>,
     pub(crate) pusher: Option<&'a str>,
     pub(crate) config: Vec<(&'static str, String)>,
-    /// Passed on, so that it is held until the last descendant is gone.
-    pub(crate) lock: Option<OwnedFd>,
+    /// Passed on, so that they are held until the last descendant is gone.
+    pub(crate) locks: Vec<OwnedFd>,
 }
 
 impl Git {
@@ -275,8 +275,8 @@ impl Git {
             command.env("REMOTE_USER", &pusher);
         }
         command.stdin(if turn == Turn::Answer { Stdio::piped() } else { Stdio::null() });
-        if let Some(lock) = call.lock {
-            command.preserved_fds(vec![lock]);
+        if !call.locks.is_empty() {
+            command.preserved_fds(call.locks);
         }
         let dropping =
             if service == Service::UploadPack || turn == Turn::Advertise { Dropped::Kill } else { Dropped::Leave };

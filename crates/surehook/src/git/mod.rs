@@ -18,6 +18,7 @@ pub mod presence;
 mod process;
 pub mod push_answer;
 pub mod push_request;
+pub(crate) mod ref_lock;
 pub mod stale;
 
 /// How gix opens a repository here: the one at the path and none above it, whoever owns it, without the user's and the system's configuration.

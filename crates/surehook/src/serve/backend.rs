@@ -16,7 +16,7 @@ use crate::git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
 use crate::git::name::RepoName;
-use crate::git::stale;
+use crate::git::{ref_lock, stale};
 use crate::hosting::Storage;
 use crate::owner::{Owner, Standing};
 use crate::store::pushes;
@@ -121,11 +121,24 @@ impl Backend {
         Err(Refusal::Unavailable(format!("this repository is unavailable: {reason}")))
     }
 
-    async fn announce_earlier(&self, granted: &Granted) -> Result<(), Refusal> {
-        match self.announcer.announce(granted.repository.id).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(Refusal::Unavailable(format!("earlier changes could not be recorded yet: {error}"))),
-        }
+    /// Captures earlier changes. Refs that cannot be captured are tolerated, except for those in `required`.
+    async fn announce_earlier(&self, granted: &Granted, required: Vec<Vec<u8>>) -> Result<(), Refusal> {
+        let reason = match self.announcer.capture_refs(granted.repository.id, required).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(name)) => format!("{} has updates that are not captured", String::from_utf8_lossy(&name)),
+            Err(error) => error.to_string(),
+        };
+        Err(Refusal::Unavailable(format!("earlier changes could not be recorded yet: {reason}")))
+    }
+
+    /// The refs whose history this push could erase: those it deletes, which lose their reflog, and those whose deletion
+    /// by an earlier push may not be captured yet.
+    async fn refs_at_risk(&self, repository_id: Uuid, push: &NotedPush) -> Result<Vec<Vec<u8>>, DatabaseError> {
+        let unfinished = pushes::noted(&self.database.session().await?, repository_id, &[push.push_id]).await?;
+        let is_deleted = |name: &&Vec<u8>| {
+            unfinished.iter().chain([push]).any(|push| push.updates.get(*name).is_some_and(gix::ObjectId::is_null))
+        };
+        Ok(push.updates.keys().filter(is_deleted).cloned().collect())
     }
 
     fn caught_up(&self) -> std::sync::MutexGuard<'_, HashSet<Uuid>> {
@@ -153,7 +166,7 @@ impl GitBackend for Backend {
             if self.caught_up().contains(&id) {
                 return Ok(());
             }
-            self.announce_earlier(granted).await?;
+            self.announce_earlier(granted, Vec::new()).await?;
             self.caught_up().insert(id);
             Ok(())
         })
@@ -162,12 +175,15 @@ impl GitBackend for Backend {
     fn note_push<'a>(&'a self, granted: &'a Granted, push: NotedPush) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
             // The note comes first: no announce then sees deletions that nobody seems to have asked for.
-            pushes::note(&self.database, granted.repository.id, &push)
-                .await
-                .map_err(|error| Refusal::Unavailable(format!("it could not be noted: {error}")))?;
-            let deletes = push.updates.values().any(gix::ObjectId::is_null);
-            if deletes { self.announce_earlier(granted).await } else { Ok(()) }
+            let refused = |error| Refusal::Unavailable(format!("it could not be noted: {error}"));
+            pushes::note(&self.database, granted.repository.id, &push).await.map_err(refused)?;
+            let at_risk = self.refs_at_risk(granted.repository.id, &push).await.map_err(refused)?;
+            if at_risk.is_empty() { Ok(()) } else { self.announce_earlier(granted, at_risk).await }
         })
+    }
+
+    fn ref_lock_file(&self) -> Option<PathBuf> {
+        Some(self.storage_root.join(ref_lock::FILE))
     }
 
     fn pushed<'a>(&'a self, granted: &'a Granted, push_id: Uuid) -> BoxFuture<'a, PushOutcome> {

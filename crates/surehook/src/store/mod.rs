@@ -8,6 +8,7 @@ pub mod lookup;
 pub mod pushes;
 pub mod repositories;
 pub(crate) mod scopes;
+pub(crate) mod sequence;
 pub mod tokens;
 pub mod watch;
 

@@ -3,6 +3,7 @@
 mod access;
 mod alerts;
 mod backfill;
+mod capture_races;
 mod deliveries;
 mod faults;
 mod history;

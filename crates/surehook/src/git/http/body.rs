@@ -35,6 +35,8 @@ pub(super) enum BodyFault {
         "what must be recorded first could not be (is the database there?); nothing was pushed, try again in a moment"
     )]
     Unrecorded,
+    #[error("another push is deleting or updating one of these refs; nothing was pushed, try again in a moment")]
+    RefBusy,
     #[error(
         "a ref that this push deletes was not there when git looked; nothing was pushed: fetch, and push what is left to do"
     )]
@@ -51,7 +53,7 @@ impl From<BodyFault> for Refused {
             BodyFault::Gone | BodyFault::Gzip | BodyFault::Refused(_) => StatusCode::BAD_REQUEST,
             BodyFault::TooLarge | BodyFault::OverLimit(_) => StatusCode::PAYLOAD_TOO_LARGE,
             BodyFault::Idle => StatusCode::REQUEST_TIMEOUT,
-            BodyFault::Stopping | BodyFault::Unrecorded | BodyFault::BlindDeletion => {
+            BodyFault::Stopping | BodyFault::Unrecorded | BodyFault::RefBusy | BodyFault::BlindDeletion => {
                 return Self::busy(fault.to_string());
             }
         };

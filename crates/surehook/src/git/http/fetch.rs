@@ -30,7 +30,7 @@ pub(super) async fn advertise(
     caller: &Caller,
 ) -> Result<Response, Refused> {
     let slot = service.slot(half).await?;
-    let process = service.start(half, Turn::Advertise, &granted, caller).await?;
+    let process = service.start(half, Turn::Advertise, &granted, caller, None).await?;
     let prefix = if half == Service::UploadPack && caller.version() == Version::Two {
         Bytes::new()
     } else {
@@ -54,7 +54,7 @@ pub(super) async fn upload_pack(
         Opening::All(_) => return Err(BodyFault::Refused("it is empty").into()),
     };
     let slot = service.slot(Service::UploadPack).await?;
-    let process = service.start(Service::UploadPack, Turn::Answer, &granted, caller).await?;
+    let process = service.start(Service::UploadPack, Turn::Answer, &granted, caller, None).await?;
     let reading = Reading { granted, process, slot, prefix: Bytes::new() };
     answer(service, reading, Some((body, first)), &reply::result_type(Service::UploadPack)).await
 }

@@ -29,6 +29,7 @@ use super::backend::{Access, GitBackend, Granted, Origin};
 use super::command::{Git, Service, ServiceCall, Turn};
 use super::lock::{self, Locked};
 use super::process::GitProcess;
+use super::ref_lock::RefLock;
 use reply::Refused;
 use request::Caller;
 use route::{Kind, Route};
@@ -124,6 +125,7 @@ impl GitService {
         turn: Turn,
         granted: &Granted,
         caller: &Caller,
+        ref_lock: Option<&RefLock>,
     ) -> Result<GitProcess, Refused> {
         let settings = &self.inner.settings;
         let path = &granted.repository.path;
@@ -141,7 +143,9 @@ impl GitService {
         }
         let protocol = caller.protocol_for(service);
         let pusher = granted.pusher.as_deref();
-        let call = ServiceCall { repository: path, protocol, pusher, config, lock };
+        let ref_lock = ref_lock.map(RefLock::share).transpose().map_err(|error| self.disk_trouble(granted, &error))?;
+        let locks = lock.into_iter().chain(ref_lock).collect();
+        let call = ServiceCall { repository: path, protocol, pusher, config, locks };
         self.inner.git.serve(service, turn, call).map_err(|error| self.disk_trouble(granted, &error))
     }
 

@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 use gix::ObjectId;
 use rustix::process::Signal;
 use std::convert::Infallible;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use surehook_outbox::crash::point;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::ChildStdout;
@@ -29,6 +29,7 @@ use crate::git::pktline::{self, EMPTY_PROGRESS, FLUSH};
 use crate::git::process::{GitProcess, ProcessGroup};
 use crate::git::push_answer::{AnswerFilter, Ending, Exit};
 use crate::git::push_request::{Framing, HeadError, HeadLimits, HeadParser, Progress, PushHead};
+use crate::git::ref_lock::RefLock;
 
 const PIECE_BYTES: usize = 32 * 1024;
 /// The verdict of a push with all refs that the default limit allows, with long names.
@@ -74,10 +75,12 @@ pub(super) async fn receive_pack(
         let granted = granted?;
         let slot = service.slot(Service::ReceivePack).await?;
         inner.backend.prepare_push(&granted).await?;
-        let process = service.start(Service::ReceivePack, Turn::Answer, &granted, caller).await?;
-        Ok((granted, slot, process))
+        let ref_lock = inner.backend.ref_lock_file().map(|path| RefLock::open(&path)).transpose();
+        let ref_lock = ref_lock.map_err(|error| service.disk_trouble(&granted, &error))?;
+        let process = service.start(Service::ReceivePack, Turn::Answer, &granted, caller, ref_lock.as_ref()).await?;
+        Ok((granted, slot, process, ref_lock))
     };
-    let (granted, slot, process) = match ready.await {
+    let (granted, slot, process, ref_lock) = match ready.await {
         Ok(ready) => ready,
         Err(refused) => {
             let framing = timeout(settings.drain_max, framing_of(first, body, HeadParser::new(limits))).await;
@@ -89,6 +92,7 @@ pub(super) async fn receive_pack(
         id: Uuid::new_v4(),
         service: service.clone(),
         granted,
+        ref_lock: Mutex::new(ref_lock.map(Arc::new)),
         head: Mutex::new(HeadParser::new(limits)),
         fault: Mutex::new(None),
     };
@@ -129,6 +133,8 @@ struct Push {
     id: Uuid,
     service: GitService,
     granted: Granted,
+    /// Taken out when git has ended.
+    ref_lock: Mutex<Option<Arc<RefLock>>>,
     head: Mutex<HeadParser>,
     /// Set before git can notice it, so that what git says about it is not taken for its answer.
     fault: Mutex<Option<BodyFault>>,
@@ -202,9 +208,19 @@ impl Push {
             push_options: head.options,
             updates: head.updates,
         };
+        self.lock_refs(&push).await?;
         self.service.inner.backend.note_push(&self.granted, push).await.map_err(|refusal| {
             tracing::warn!(repository = %self.granted.repository.name, ?refusal, "a push was refused");
             BodyFault::Unrecorded
+        })
+    }
+
+    async fn lock_refs(&self, push: &NotedPush) -> Result<(), BodyFault> {
+        let Some(ref_lock) = lock(&self.ref_lock).clone() else { return Ok(()) };
+        let (repository, wait_max) = (&self.granted.repository, self.service.inner.settings.lock_wait_max);
+        ref_lock.acquire(repository.id, &push.updates, wait_max).await.map_err(|error| {
+            tracing::warn!(repository = %repository.name, %error, "cannot lock the refs of a push");
+            if error.kind() == std::io::ErrorKind::TimedOut { BodyFault::RefBusy } else { BodyFault::Unrecorded }
         })
     }
 
@@ -247,8 +263,11 @@ impl Push {
         let exit = if status.is_ok_and(|status| status.success()) { Exit::Success } else { Exit::Failure };
         let filter = filter.unwrap_or_else(|| AnswerFilter::new(self.framing(), HELD_BYTES_MAX));
         let ending = filter.finish(exit);
+        // A deleted ref stays locked until the deletion is captured. An update is safe in the reflog by now.
+        let deletes = lock(&self.head).head().updates.values().any(ObjectId::is_null);
+        let ref_lock = lock(&self.ref_lock).take().filter(|_| deletes);
         point("push.git_ended");
-        self.announce(client).await;
+        self.announce(client, ref_lock).await;
         point("push.announced");
         ending
     }
@@ -271,11 +290,14 @@ impl Push {
     }
 
     /// Tells the backend, in a task of its own: it goes on when the client is let go, and its panic is not ours.
-    async fn announce(&self, client: &mut Client) {
+    async fn announce(&self, client: &mut Client, ref_lock: Option<Arc<RefLock>>) {
         let inner = &self.service.inner;
         let (repository, commands) = (self.granted.repository.name.clone(), lock(&self.head).head().commands);
-        let (id, granted, backend) = (self.id, self.granted.clone(), std::sync::Arc::clone(&inner.backend));
-        let mut pushed = inner.tasks.spawn(async move { backend.pushed(&granted, id).await });
+        let (id, granted, backend) = (self.id, self.granted.clone(), Arc::clone(&inner.backend));
+        let mut pushed = inner.tasks.spawn(async move {
+            let _ref_lock = ref_lock;
+            backend.pushed(&granted, id).await
+        });
         let give_up = Instant::now() + inner.settings.hold_max;
         let outcome = loop {
             tokio::select! {

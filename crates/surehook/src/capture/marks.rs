@@ -1,0 +1,40 @@
+//! Reads and writes the files that detect a restored database, with the rights of the repository's owner.
+
+use std::io;
+use std::path::Path;
+
+use super::announce::AnnounceError;
+use super::folder;
+use super::reservation::Reservation;
+use super::run::{Run, blocking, not_as_owner};
+use crate::owner::Owner;
+use crate::store::repositories::Origin;
+
+impl Run<'_> {
+    pub(super) async fn read_reservation(&self) -> Result<Option<Reservation>, AnnounceError> {
+        let (git_dir, origin) = (self.git_dir.clone(), self.repository.origin);
+        let read = move || match origin {
+            Origin::Hosted => Ok(Reservation::read(&git_dir)),
+            Origin::Imported => Owner::read(&git_dir, || Reservation::read(&git_dir)),
+        };
+        blocking(read).await?.map_err(not_as_owner)
+    }
+
+    /// An I/O error is only logged: a full disk must not hold back events, and only a restore would go undetected.
+    pub(super) async fn write_mark(
+        &self,
+        write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), AnnounceError> {
+        let (git_dir, origin, id) = (self.git_dir.clone(), self.repository.origin, self.repository.repository_id);
+        let written = blocking(move || match origin {
+            Origin::Hosted => write(&git_dir),
+            // Leave no file in a repository that was detached in the meantime.
+            Origin::Imported if folder::open(&git_dir, id).is_err() => Ok(()),
+            Origin::Imported => Owner::of(&git_dir)?.act(|| write(&git_dir)),
+        });
+        if let Err(error) = written.await? {
+            tracing::error!(repository = %self.repository.name, %error, "The high-water mark cannot be written beside the refs");
+        }
+        Ok(())
+    }
+}
