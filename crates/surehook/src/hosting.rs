@@ -1,6 +1,12 @@
 //! The hosted repositories of this machine: made and removed on disk and in the database together, so that whatever
 //! interrupts it, the next start finds which half is missing and finishes it.
 
+mod branch;
+mod drain;
+mod error;
+mod moves;
+mod trash;
+
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -9,6 +15,11 @@ use std::time::Duration;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
+pub(crate) use self::branch::default_branch;
+pub(crate) use self::drain::{Drained, RunningPushes};
+pub(crate) use self::error::LifecycleError;
+pub(crate) use self::moves::freeze_layout;
+pub(crate) use self::trash::TRASH_DAYS;
 use crate::capture::storage::{self, read_or_create_id};
 use crate::git::backend::ObjectFormat;
 use crate::git::command::{Git, GitSettings};
@@ -168,17 +179,23 @@ impl Storage {
         Ok(id)
     }
 
-    /// Removes a repository: the row first, so that nobody is let in any more; then away from its place; then erased.
-    /// May be repeated.
+    /// Removes a repository: the row first, so that nobody is let in any more; then its directory moves to the
+    /// trash, from which a server purges it after seven days. May be repeated.
     pub async fn delete(&self, repository: &Repository) -> Result<(), HostingError> {
         if repository.origin == Origin::Imported {
             return Err(HostingError::Imported(repository.name.clone()));
         }
-        if self.storage_id != repository.storage_id {
-            return Err(HostingError::Elsewhere { name: repository.name.clone(), root: self.root.clone() });
-        }
+        self.require_local(repository.storage_id, &repository.name)?;
         let _working = self.working().await?;
         self.remove(repository).await
+    }
+
+    /// Fails unless the repository `name`, registered in `storage_id`, belongs to this storage.
+    pub(crate) fn require_local(&self, storage_id: Uuid, name: &str) -> Result<(), HostingError> {
+        if self.storage_id != storage_id {
+            return Err(HostingError::Elsewhere { name: name.to_owned(), root: self.root.clone() });
+        }
+        Ok(())
     }
 
     /// Held while something is half done on purpose, so that a start-up does not take it for left over.
@@ -191,14 +208,7 @@ impl Storage {
     async fn remove(&self, repository: &Repository) -> Result<(), HostingError> {
         let id = repository.repository_id;
         repositories::mark_deleting(&self.database, id).await?;
-        if let Ok(name) = RepoName::parse(&repository.name) {
-            match self.hosted.withdraw(&name, id).await {
-                Ok(gone) => self.hosted.erase(&gone).await?,
-                // It never got to its place, or is gone already: then there is nothing to remove.
-                Err(HostedError::Foreign { path, .. }) if !path.exists() => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        self.move_to_trash(repository).await?;
         repositories::mark_deleted(&self.database, id).await?;
         Ok(())
     }
@@ -212,6 +222,12 @@ impl Storage {
         }
         let failed = |source| HostingError::Folder { path: self.root.clone(), source };
         let Locked::Held(_alone) = lock::exclusive_now(&self.root).map_err(failed)? else { return Ok(finished) };
+        if let Err(error) = self.recover_moves().await {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "cannot roll back an interrupted move; will retry"
+            );
+        }
         let leftovers = self.hosted.leftovers().await?;
         for new in leftovers.new {
             finished.created += usize::from(passed_over(new.id(), self.finish_creation(new).await)?);

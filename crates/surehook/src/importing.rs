@@ -1,14 +1,18 @@
 //! Repositories that live elsewhere: registered and let go again, on disk and in the database together. What is interrupted
 //! can be repeated; what is refused leaves nothing behind.
 
+mod resume;
+
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
+pub(crate) use self::resume::Resumed;
 use crate::capture::announce::{AnnounceError, Announcer, Baseline};
 use crate::capture::folder::HIGH_WATER_FILE;
+use crate::capture::reservation::RESERVATION_FILE;
 use crate::git::backend::ObjectFormat;
 use crate::git::command::{Git, GitSettings};
 use crate::git::imported::{Hook, ImportedError, ImportedRepository, Ringer};
@@ -16,6 +20,9 @@ use crate::git::name::{NameError, RepoName};
 use crate::hosting::Storage;
 use crate::owner::Owner;
 use crate::store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
+
+/// The files that capture writes into a repository.
+const MARK_FILES: &[&str] = &[HIGH_WATER_FILE, RESERVATION_FILE];
 
 /// Why a repository was not imported, or not let go.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +49,7 @@ pub enum ImportError {
         /// Its name.
         name: String,
     },
-    /// It carries the id of another one: it is a copy, or was moved.
+    /// It carries the id of another one: it is a copy.
     #[error("{path} carries the id of {name}, which lies at {elsewhere}")]
     Copy {
         /// Where it lies.
@@ -117,9 +124,33 @@ pub struct Importer<'a> {
 impl Importer<'_> {
     /// Registers the bare repository at `path`, under its file name if no name is given. With [`Baseline::Told`] its present
     /// refs are told as created. Err: nothing has changed, unless the error says that it is half done.
+    ///
+    /// A repository that was moved or detached keeps its id, and therefore its endpoints.
     pub async fn import(&self, path: &Path, name: Option<&str>, baseline: Baseline) -> Result<Imported, ImportError> {
-        let git = Git::new(GitSettings::default());
-        let found = ImportedRepository::inspect(&git, path).await?;
+        Ok(self.import_or_resume(path, name, baseline).await?.0)
+    }
+
+    /// Like [`Self::import`], and reports whether an earlier registration was resumed.
+    pub(crate) async fn import_or_resume(
+        &self,
+        path: &Path,
+        name: Option<&str>,
+        baseline: Baseline,
+    ) -> Result<(Imported, Option<Resumed>), ImportError> {
+        let found = ImportedRepository::inspect(&Git::new(GitSettings::default()), path).await?;
+        let Some(previous) = self.predecessor(&found, name).await? else {
+            return Ok((self.import_new(found, name, baseline).await?, None));
+        };
+        let (imported, resumed) = self.resume(previous, found, name, baseline).await?;
+        Ok((imported, Some(resumed)))
+    }
+
+    async fn import_new(
+        &self,
+        found: ImportedRepository,
+        name: Option<&str>,
+        baseline: Baseline,
+    ) -> Result<Imported, ImportError> {
         let name = name_of(&found.path, name)?;
         let ringer = self.ringer()?;
         let id = match self.registered(&found, &name).await? {
@@ -137,7 +168,7 @@ impl Importer<'_> {
                 hook,
             }),
             Err(error) => {
-                let released = found.release(&[HIGH_WATER_FILE]).await;
+                let released = found.release(MARK_FILES).await;
                 let forgotten = repositories::forget_creating(self.database, id).await;
                 match (released, forgotten) {
                     (Ok(()), Ok(())) => {}
@@ -176,7 +207,7 @@ impl Importer<'_> {
         // From here on nothing is announced, so that no mark is written after it was removed.
         repositories::mark_deleting(self.database, id).await?;
         if let Some(ours) = ours {
-            ours.release(&[HIGH_WATER_FILE]).await?;
+            ours.release(MARK_FILES).await?;
         }
         repositories::mark_detached(self.database, id).await?;
         Ok(())

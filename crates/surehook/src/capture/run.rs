@@ -374,7 +374,7 @@ impl Run<'_> {
             return Ok(());
         }
         let (database, repository) = (&self.announcer.database, &self.repository);
-        let change = repositories::set_followed_state(database, repository.repository_id, state, reason).await?;
+        let change = repositories::set_observed_state(database, repository, state, reason).await?;
         match (change, state) {
             (StateChange::Unchanged, _) => {}
             (StateChange::Changed, RepositoryState::Active) => {

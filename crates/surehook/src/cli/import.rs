@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::CliError;
 use super::failure::chain;
 use super::output::{Out, count};
+use super::repo::warnings;
 use crate::capture::announce::Baseline;
 use crate::git::imported::{Hook, ImportedError};
 use crate::importing::{ImportError, Imported, Importer};
@@ -47,6 +48,8 @@ struct Shown {
     owner: String,
     refs: u64,
     events: usize,
+    /// Whether an earlier registration was continued.
+    resumed: bool,
     hook: &'static str,
     /// What is to be added to the hook that is there.
     hook_path: Option<String>,
@@ -67,6 +70,7 @@ impl From<Imported> for Shown {
             owner: imported.owner.name(),
             refs: imported.refs,
             events: imported.events,
+            resumed: false,
             hook,
             hook_path,
             hook_line,
@@ -76,14 +80,30 @@ impl From<Imported> for Shown {
 
 pub(super) async fn import(importer: &Importer<'_>, args: &ImportArgs, out: Out) -> Result<(), CliError> {
     let baseline = if args.announce { Baseline::Told } else { Baseline::Silent };
-    let shown = Shown::from(importer.import(&args.path, args.name.as_deref(), baseline).await?);
+    let (imported, resumed) = importer.import_or_resume(&args.path, args.name.as_deref(), baseline).await?;
+    let shown = Shown { resumed: resumed.is_some(), ..imported.into() };
+    let counted = |number: usize, one, many| count(i64::try_from(number).unwrap_or(i64::MAX), one, many);
+    if let Some(resumed) = &resumed {
+        warnings::renamed(importer.database, &resumed.previous_name, &shown.name).await?;
+        if resumed.skipped_refs > 0 {
+            let refs = counted(resumed.skipped_refs, "ref", "refs");
+            eprintln!(
+                "warning: {refs} changed while {} was detached; no webhooks are sent for that period.",
+                shown.name
+            );
+        }
+    }
+    warnings::orphaned_endpoints(importer.database, &shown.name).await?;
     out.one(&shown, || {
         let refs = count(i64::try_from(shown.refs).unwrap_or(i64::MAX), "ref", "refs");
-        let told = if args.announce { "told as created" } else { "the state that nothing is told of" };
+        let events = counted(shown.events, "event", "events");
         let mut text = format!(
-            "Repository {} is followed at {} ({}).\nIts {refs} are {told}; from now on every change is told.",
+            "Imported repository {} at {} ({}).\nFound {refs} and recorded {events}. Every later ref update sends a webhook.",
             shown.name, shown.path, shown.repository_id
         );
+        if shown.resumed {
+            text += "\nIt was imported before, and keeps its id and endpoints.";
+        }
         if shown.hook == "mute" {
             text += &format!(
                 "\n{} may not run this program, so its hook cannot ring, and pushes are told within a minute only: put surehook \
@@ -128,7 +148,7 @@ impl From<ImportError> for CliError {
             ImportError::NameTaken(_) => "Give it another one: --name team/app".into(),
             ImportError::Already { name, .. } => format!("Look at it with: surehook repo show {name}"),
             ImportError::Copy { name, path, .. } => format!(
-                "If it was moved: surehook repo detach {name}, then import it again. If it is a copy: git config --file \
+                "To move {name} here, remove or rename its old directory first. To import a copy: git config --file \
                  {}/config --unset surehook.repositoryId, then import it again.",
                 path.display()
             ),

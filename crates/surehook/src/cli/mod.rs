@@ -137,7 +137,7 @@ pub enum Command {
     #[command(after_help = "Example:\n  surehook restore /srv/backups/monday --data /var/lib/surehook\n\n\
         `surehook serve` must not run there yet.")]
     Restore(backup::BackupArgs),
-    /// Repositories: create, import, detach, list, show, confirm, delete
+    /// Repositories: create, import, detach, list, show, set, rename, confirm, delete, undelete
     #[command(subcommand)]
     Repo(repo::RepoCommand),
     /// Access tokens: create, list, revoke

@@ -1,7 +1,9 @@
 //! `surehook repo`: repositories, made, looked at and removed; [`super::import`] follows those of others. Works on the data directory of this machine and on
 //! the database, whether `serve` is running or not.
 
-use std::io::{BufRead, IsTerminal};
+mod lifecycle;
+pub(super) mod warnings;
+
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -11,18 +13,18 @@ use surehook_outbox::Database;
 use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
+use self::lifecycle::{DeleteFlags, Lifecycle};
 use super::connect::{data_dir, with_database};
 use super::endpoint::unknown_repository;
 use super::failure::chain;
 use super::import::{self, ImportArgs};
 use super::output::{Out, cell, count, properties, table, when, when_or};
-use super::values::ask;
 use super::{CliError, Globals};
-use crate::capture::announce::{AnnounceError, Announcer};
+use crate::capture::announce::Announcer;
 use crate::config::urls;
 use crate::git::backend::ObjectFormat;
 use crate::git::name::RepoName;
-use crate::hosting::{HostingError, Storage};
+use crate::hosting::{self, HostingError, Storage};
 use crate::importing::Importer;
 use crate::store::identity::{self, Overrides, RepositoryIdentity};
 use crate::store::repositories::{self, Repository, RepositoryState};
@@ -47,7 +49,8 @@ pub enum RepoCommand {
         surehook repo import /srv/git/app.git\n  \
         surehook repo import /srv/git/team/app.git --name team/app\n\n\
         Run it as the owner of the repository or as root, with the same --data as `surehook serve`. What it changes there: \
-        reflogs are kept (core.logAllRefUpdates), an id in the config, and a post-receive hook. `repo detach` undoes it.")]
+        reflogs are kept (core.logAllRefUpdates), an id in the config, and a post-receive hook. `repo detach` undoes it.\n\
+        After moving a repository, import its new path: it keeps its id and endpoints.")]
     Import(ImportArgs),
     /// Stop following an imported repository, and undo what that had changed in it
     #[command(after_help = "Example:\n  surehook repo detach team/app\n\n\
@@ -55,6 +58,9 @@ pub enum RepoCommand {
     Detach {
         /// Its name
         name: String,
+        /// Do not wait for running pushes; their webhooks may be lost
+        #[arg(long)]
+        force: bool,
     },
     /// List repositories, by name
     #[command(after_help = "Example:\n  surehook repo list --json")]
@@ -79,16 +85,47 @@ pub enum RepoCommand {
         /// Its name
         name: String,
     },
-    /// Delete a repository with all that was pushed to it
-    #[command(after_help = "Examples:\n  surehook repo delete team/app\n  surehook repo delete team/app --yes\n\n\
-        On a terminal it asks first. Events that were told already stay readable, and go out to the end.")]
+    /// Rename a repository
+    #[command(after_help = "Example:\n  surehook repo rename app team/app\n\n\
+        Its id, history, endpoints and token grants stay with it. The old URL stops working.")]
+    Rename {
+        /// Its current name
+        name: String,
+        /// Its new name
+        new_name: String,
+    },
+    /// Delete a hosted repository; it can be restored for 7 days
+    #[command(
+        after_help = "Examples:\n  surehook repo delete team/app\n  surehook repo delete team/app --purge --yes\n\n\
+        On a terminal it asks first. Running pushes finish, and all recorded events are still delivered."
+    )]
     Delete {
-        /// Its name
+        /// Its name; with --purge, also the name or id of an already deleted repository
         name: String,
         /// Do not ask
         #[arg(long)]
         yes: bool,
+        /// Erase its files now; this cannot be undone
+        #[arg(long)]
+        purge: bool,
+        /// Do not wait for running pushes; their webhooks may be lost
+        #[arg(long)]
+        force: bool,
     },
+    /// Restore a deleted repository with its id and endpoints
+    #[command(
+        after_help = "Examples:\n  surehook repo undelete team/app\n  surehook repo undelete team/app --name team/app-old"
+    )]
+    Undelete {
+        /// Its name, or its id from `repo trash`; a name selects the most recent deletion
+        repository: String,
+        /// Restore it under this name
+        #[arg(long, value_name = "NEW_NAME")]
+        name: Option<String>,
+    },
+    /// List deleted repositories that can be restored
+    #[command(after_help = "Example:\n  surehook repo trash --json")]
+    Trash,
 }
 
 /// Options of `repo set`.
@@ -98,6 +135,9 @@ pub enum RepoCommand {
 pub struct SetArgs {
     /// The repository
     pub name: String,
+    /// The branch that clones check out and payloads report
+    #[arg(long, value_name = "BRANCH", group = "change")]
+    pub default_branch: Option<String>,
     /// Its web page; Jenkins and Argo CD match on this [default: PUBLIC_URL/NAME]
     #[arg(long, value_name = "URL", group = "change", value_parser = urls::web_url)]
     pub web_url: Option<String>,
@@ -125,6 +165,8 @@ fn parse_forge_id(text: &str) -> Result<i64, &'static str> {
 struct Details {
     #[serde(flatten)]
     shown: Shown,
+    /// Unknown if the repository is on another machine.
+    default_branch: Option<String>,
     web_url: String,
     clone_url: String,
     ssh_url: Option<String>,
@@ -172,16 +214,20 @@ impl From<Repository> for Shown {
 }
 
 pub(super) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Result<ExitCode, CliError> {
+    let lifecycle = async |database: &Database| {
+        storage(globals, database).await.map(|storage| Lifecycle { database: database.clone(), storage, out })
+    };
     with_database(globals, async |database| match command {
         RepoCommand::Create { name, object_format } => {
             let name = parse_name(&name)?;
             let format = if object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
             let id = storage(globals, database).await?.create(&name, format).await?;
-            let shown = Shown::from(find(database, name.as_str()).await?);
-            out.one(&shown, || {
+            warnings::orphaned_endpoints(database, name.as_str()).await?;
+            let details = details(database, name.as_str()).await?;
+            out.one(&details, || {
                 format!(
-                    "Repository {name} is there ({id}).\nPush to it at http://ADDRESS/{name}.git, where ADDRESS is that of \
-                     `surehook serve`.\nA password for that: surehook token create --push {name}"
+                    "Created repository {name} ({id}).\nPush to: {}\nCreate a token for it with: surehook token create --push {name}",
+                    details.clone_url
                 )
             })
         }
@@ -189,57 +235,29 @@ pub(super) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Re
             let storage = storage(globals, database).await?;
             import::import(&Importer { storage: &storage, database }, &args, out).await
         }
-        RepoCommand::Detach { name } => {
-            let repository = find(database, &name).await?;
-            let storage = storage(globals, database).await?;
-            tell_the_rest(database, &storage, &repository).await?;
-            import::detach(&Importer { storage: &storage, database }, &repository, out).await
-        }
         RepoCommand::List => list(database, out).await,
+        RepoCommand::Trash => lifecycle::list_deleted(database, out).await,
         RepoCommand::Show { name } => show(database, &name, out).await,
-        RepoCommand::Set(SetArgs { name, web_url, clone_url, ssh_url, forge_id }) => {
-            let repository = find(database, &name).await?;
-            let changes = Overrides { web_url, clone_url, ssh_url, forge_id };
-            identity::update(database, repository.repository_id, &changes).await?;
-            show(database, &name, out).await
-        }
+        RepoCommand::Set(args) => set(globals, database, args, out).await,
         RepoCommand::Confirm { name } => confirm(globals, database, &name, out).await,
-        RepoCommand::Delete { name, yes } => {
-            let repository = find(database, &name).await?;
-            let name = repository.name.clone();
-            let asked = name.clone();
-            if !yes && !ask(move || Ok(confirmed(&asked))).await? {
-                return Err(CliError::new("Nothing was deleted.", "Answer with the name, or say --yes."));
-            }
-            let storage = storage(globals, database).await?;
-            tell_the_rest(database, &storage, &repository).await?;
-            storage.delete(&repository).await?;
-            let result = serde_json::json!({ "name": name, "state": "deleted" });
-            out.one(&result, || format!("Repository {name} is deleted."))
-        }
+        RepoCommand::Rename { name, new_name } => lifecycle(database).await?.rename(&name, &new_name).await,
+        RepoCommand::Detach { name, force } => lifecycle(database).await?.detach(&name, force).await,
+        RepoCommand::Delete { name, yes, purge, force } => lifecycle(database).await?.delete(&name, DeleteFlags { yes, purge, force }).await,
+        RepoCommand::Undelete { repository, name } => lifecycle(database).await?.undelete(&repository, name.as_deref()).await,
     })
     .await?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// What was pushed and is not told yet, because no server runs or has looked since, is recorded now: afterwards nobody can.
-async fn tell_the_rest(database: &Database, storage: &Storage, repository: &Repository) -> Result<(), CliError> {
-    if !repository.state.is_followed() || repository.storage_id != storage.storage_id {
-        return Ok(());
+async fn set(globals: &Globals, database: &Database, args: SetArgs, out: Out) -> Result<(), CliError> {
+    let SetArgs { name, default_branch, web_url, clone_url, ssh_url, forge_id } = args;
+    let repository = find(database, &name).await?;
+    if let Some(branch) = default_branch {
+        storage(globals, database).await?.set_default_branch(&repository, branch.trim()).await?;
     }
-    let announcer = Announcer::of_command(database, &storage.root);
-    match announcer.announce(repository.repository_id).await {
-        Ok(_) => Ok(()),
-        // Its folder is gone or was changed by hand: that must not keep anybody from letting it go.
-        Err(error @ (AnnounceError::Unavailable(_) | AnnounceError::Held(_))) => {
-            eprintln!("warning: pushes to {} that were not told yet never will be: {error}", repository.name);
-            Ok(())
-        }
-        Err(error) => Err(CliError::new(
-            format!("What was pushed to {} last could not be recorded: {}.", repository.name, chain(&error)),
-            "Nothing was changed; try again.",
-        )),
-    }
+    let changes = Overrides { web_url, clone_url, ssh_url, forge_id };
+    identity::update(database, repository.repository_id, &changes).await?;
+    show(database, &name, out).await
 }
 
 /// Tells of the deletions; the workers that deliver them look once a second.
@@ -311,16 +329,6 @@ impl From<HostingError> for CliError {
     }
 }
 
-/// On a terminal the name must be typed; elsewhere nobody can be asked, and the command is meant as it stands.
-fn confirmed(name: &str) -> bool {
-    if !std::io::stdin().is_terminal() {
-        return true;
-    }
-    eprint!("This deletes {name} and all that was pushed to it. Type its name to go on: ");
-    let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).is_ok() && line.trim() == name
-}
-
 async fn list(database: &Database, out: Out) -> Result<(), CliError> {
     let shown: Vec<Shown> = repositories::list(database).await?.into_iter().map(Shown::from).collect();
     let now = database_time(database).await?;
@@ -347,7 +355,8 @@ async fn details(database: &Database, name: &str) -> Result<Details, CliError> {
     let Some(RepositoryIdentity { web_url, clone_url, ssh_url, forge_id, .. }) = identity else {
         return Err(unknown_repository(database, name).await?);
     };
-    Ok(Details { shown: repository.into(), web_url, clone_url, ssh_url, forge_id })
+    let default_branch = hosting::default_branch(database, &repository).await?;
+    Ok(Details { shown: repository.into(), default_branch, web_url, clone_url, ssh_url, forge_id })
 }
 
 async fn show(database: &Database, name: &str, out: Out) -> Result<(), CliError> {
@@ -364,6 +373,7 @@ fn words(details: &Details, now: Timestamp) -> String {
         ("state", shown.state.to_owned()),
         ("origin", shown.origin.to_owned()),
         ("path", cell(&shown.path, 300)),
+        ("default branch", cell(details.default_branch.as_deref().unwrap_or("-"), 300)),
         ("web URL", details.web_url.clone()),
         ("clone URL", details.clone_url.clone()),
         ("SSH URL", details.ssh_url.clone().unwrap_or_else(|| "-".into())),

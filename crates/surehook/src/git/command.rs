@@ -1,7 +1,7 @@
 //! The only door to git processes: what they are told, in which environment they run, and how they end.
 //!
 //! Arguments are constants; what a user can influence goes in after `--` or as the value of a configuration key. The
-//! environment is cleared, so that nothing of the server's leaks into hooks and nothing of the user's changes git.
+//! environment is cleared except for `PATH`, so that nothing of the server's leaks into hooks and nothing of the user's changes git.
 #![expect(clippy::disallowed_methods, reason = "this is the door")]
 
 use command_fds::CommandFdExt as _;
@@ -41,8 +41,8 @@ pub struct GitSettings {
 impl Default for GitSettings {
     fn default() -> Self {
         Self {
-            program: "git".into(),
-            search_path: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into(),
+            program: crate::config::git_program("git"),
+            search_path: crate::config::git_search_path(),
             home: "/nonexistent".into(),
             run_as: None,
         }

@@ -190,6 +190,16 @@ impl HostedRepositories {
         Ok(GoneRepository { id, path })
     }
 
+    /// Like [`Self::withdraw`], for a directory that is known to belong to this id and may be absent.
+    pub(crate) fn withdraw_from(&self, source: &Path, id: Uuid) -> Result<GoneRepository, HostedError> {
+        let path = self.root.join(GONE_FOLDER).join(format!("{id}.git"));
+        if source.exists() {
+            make_folders(parent(&path))?;
+            move_to(source, &path)?;
+        }
+        Ok(GoneRepository { id, path })
+    }
+
     /// Second step of a deletion. Empty groups stay: a creation beside it may be about to use them.
     ///
     /// # Errors
@@ -246,7 +256,7 @@ fn write_settings(repository: &Path, id: Uuid) -> Result<(), HostedError> {
 }
 
 /// Makes a folder and those above it, each recorded in its parent for good.
-fn make_folders(folder: &Path) -> Result<(), HostedError> {
+pub(crate) fn make_folders(folder: &Path) -> Result<(), HostedError> {
     if folder.is_dir() {
         return Ok(());
     }
@@ -259,7 +269,7 @@ fn make_folders(folder: &Path) -> Result<(), HostedError> {
     sync(parent(folder))
 }
 
-fn move_to(from: &Path, to: &Path) -> Result<(), HostedError> {
+pub(crate) fn move_to(from: &Path, to: &Path) -> Result<(), HostedError> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         Ok(()) => {}
         Err(Errno::EXIST | Errno::NOTEMPTY) => return Err(HostedError::Occupied(to.to_owned())),
@@ -285,11 +295,11 @@ fn sync_all(path: &Path) -> Result<(), HostedError> {
     sync(path)
 }
 
-fn sync(path: &Path) -> Result<(), HostedError> {
+pub(crate) fn sync(path: &Path) -> Result<(), HostedError> {
     File::open(path).and_then(|file| file.sync_all()).map_err(failed("syncing", path))
 }
 
-fn list(folder: &Path) -> Result<Vec<(Uuid, PathBuf)>, HostedError> {
+pub(crate) fn list(folder: &Path) -> Result<Vec<(Uuid, PathBuf)>, HostedError> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         other => other.map_err(failed("reading", folder))?,
@@ -304,11 +314,11 @@ fn list(folder: &Path) -> Result<Vec<(Uuid, PathBuf)>, HostedError> {
     Ok(found)
 }
 
-fn parent(path: &Path) -> &Path {
+pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HostedError {
+pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> HostedError {
     let path = path.to_owned();
     move |source| HostedError::Io { action, path, source }
 }

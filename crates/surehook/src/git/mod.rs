@@ -7,6 +7,8 @@
 
 pub mod backend;
 pub mod command;
+pub(crate) mod gate;
+pub(crate) mod head;
 pub mod hosted;
 pub mod http;
 pub mod imported;

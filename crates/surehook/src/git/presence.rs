@@ -44,6 +44,21 @@ pub fn look(repository: &Path) -> Presence {
         .unwrap_or(Presence::Unknown)
 }
 
+/// The `/proc` directories of the visible processes that are receiving a push to the repository.
+pub(crate) fn receive_packs(repository: &Path) -> io::Result<Vec<PathBuf>> {
+    let place = Place::of(repository)?;
+    let processes = fs::read_dir("/proc")?.flatten().map(|entry| entry.path());
+    Ok(processes
+        .filter(|process| is_receive_pack(process) && matches!(place.presence_of(process), Ok(Presence::Git)))
+        .collect())
+}
+
+/// Whether the process with this `/proc` directory is a running `git receive-pack`.
+pub(crate) fn is_receive_pack(process: &Path) -> bool {
+    let command_line = fs::read(process.join("cmdline")).unwrap_or_default();
+    command_line.split(|byte| *byte == 0).any(|word| word.ends_with(b"receive-pack"))
+}
+
 /// The repository, by name and by what it is.
 struct Place {
     path: PathBuf,

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use gix::ObjectId;
+use gix::bstr::BString;
 
 use super::pktline::{Decoder, Packet};
 
@@ -89,6 +90,8 @@ pub struct HeadParser {
     option_bytes: usize,
     has_options: bool,
     limits: HeadLimits,
+    allows_blind_deletions: bool,
+    branches: Vec<BString>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +123,20 @@ impl HeadParser {
             option_bytes: 0,
             has_options: false,
             limits,
+            allows_blind_deletions: false,
+            branches: Vec::new(),
         }
+    }
+
+    /// Whether to accept deletions that name no old value, which git sends for a ref that it did not see. They are safe
+    /// only if the caller locks the ref and captures it first.
+    pub(crate) fn allow_blind_deletions(self, allows_blind_deletions: bool) -> Self {
+        Self { allows_blind_deletions, ..self }
+    }
+
+    /// Takes the full names of the branches that the push creates or updates, in the client's order.
+    pub(crate) fn take_branches(&mut self) -> Vec<BString> {
+        std::mem::take(&mut self.branches)
     }
 
     /// Reads the next piece of the body. After [`Progress::Complete`] further pieces are ignored.
@@ -205,8 +221,11 @@ impl HeadParser {
             if new.is_null() {
                 match ObjectId::from_hex(old) {
                     Ok(old) if !old.is_null() => self.head.deleted.push(old),
+                    Ok(_) if self.allows_blind_deletions => {}
                     _ => return Err(HeadError::BlindDeletion),
                 }
+            } else if name.starts_with(b"refs/heads/") {
+                self.branches.push(name.into());
             }
             if self.head.updates.insert(name.to_vec(), new).is_some() {
                 return Err(HeadError::NotAPush);

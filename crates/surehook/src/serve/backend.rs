@@ -141,6 +141,14 @@ impl Backend {
         Ok(push.updates.keys().filter(is_deleted).cloned().collect())
     }
 
+    /// A push can wait for a slot after it is authorized, and the repository may be removed or renamed in that time.
+    async fn require_unchanged(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
+        match repositories::find_by_name(&self.database, repository.name.as_str()).await.map_err(away)? {
+            Some(row) if row.repository_id == repository.id && row.state.is_followed() => Ok(()),
+            _ => Err(Refusal::NotFound),
+        }
+    }
+
     fn caught_up(&self) -> std::sync::MutexGuard<'_, HashSet<Uuid>> {
         self.caught_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -174,6 +182,7 @@ impl GitBackend for Backend {
 
     fn note_push<'a>(&'a self, granted: &'a Granted, push: NotedPush) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
+            self.require_unchanged(&granted.repository).await?;
             // The note comes first: no announce then sees deletions that nobody seems to have asked for.
             let refused = |error| Refusal::Unavailable(format!("it could not be noted: {error}"));
             pushes::note(&self.database, granted.repository.id, &push).await.map_err(refused)?;

@@ -107,13 +107,16 @@ impl Keeper {
         let Scan { storage, announcer, database, .. } = scan.clone();
         let every = Duration::from_secs(config.scan.every_s);
         self.keep("scan", None, move |_, stop| scan.clone().run(every, stop));
+        let maintained = storage.clone();
         self.keep("doorbell", None, move |_, stop| {
             super::doorbell::run(storage.clone(), Arc::clone(&announcer), database.clone(), stop)
         });
         let (upkeep, every) = (Arc::new(upkeep), Duration::from_secs(config.upkeep.every_s));
         self.keep("upkeep", None, move |_, stop| {
-            let upkeep = Arc::clone(&upkeep);
-            async move { upkeep.run(every, stop).await }
+            let (upkeep, storage) = (Arc::clone(&upkeep), maintained.clone());
+            async move {
+                tokio::join!(upkeep.run(every, stop.clone()), storage.maintain(every, stop));
+            }
         });
     }
 }

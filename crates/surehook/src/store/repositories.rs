@@ -142,7 +142,7 @@ pub enum Inserted {
     PathTaken,
 }
 
-const COLUMNS: &str = "repository_id, name, storage_id, path, origin, state, state_reason, object_format, last_sequence, \
+pub(super) const COLUMNS: &str = "repository_id, name, storage_id, path, origin, state, state_reason, object_format, last_sequence, \
      sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at";
 
 /// Says that this node serves this storage. May be repeated.
@@ -195,24 +195,24 @@ pub enum StateChange {
 
 /// `creating` becomes `active`.
 pub async fn mark_active(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
-    set_state(database, repository_id, &["creating"], RepositoryState::Active, None).await
+    set_state(database, repository_id, &["creating"], RepositoryState::Active, None, None).await
 }
 
 /// Whatever is not gone becomes `deleting`.
 pub async fn mark_deleting(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
     let from = ["creating", "active", "unavailable", "held"];
-    set_state(database, repository_id, &from, RepositoryState::Deleting, None).await
+    set_state(database, repository_id, &from, RepositoryState::Deleting, None, None).await
 }
 
 /// `deleting` becomes `deleted`; the name is free again.
 pub async fn mark_deleted(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
-    set_state(database, repository_id, &["deleting"], RepositoryState::Deleted, None).await
+    set_state(database, repository_id, &["deleting"], RepositoryState::Deleted, None, None).await
 }
 
 /// An imported repository is let go; the name is free again.
 pub async fn mark_detached(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
     let from = ["creating", "active", "unavailable", "held", "deleting"];
-    set_state(database, repository_id, &from, RepositoryState::Detached, None).await
+    set_state(database, repository_id, &from, RepositoryState::Detached, None, None).await
 }
 
 /// Takes back a registration that never came to be: the row and its cursors go. One in another state stays.
@@ -234,7 +234,19 @@ pub async fn set_followed_state(
     state: RepositoryState,
     reason: Option<&str>,
 ) -> Result<StateChange, DatabaseError> {
-    set_state(database, repository_id, &["active", "unavailable", "held"], state, reason).await
+    set_state(database, repository_id, &["active", "unavailable", "held"], state, reason, None).await
+}
+
+/// Like [`set_followed_state`], unless the repository has moved since it was read: a capture that overlaps a rename
+/// finds the old path empty.
+pub(crate) async fn set_observed_state(
+    database: &Database,
+    repository: &Repository,
+    state: RepositoryState,
+    reason: Option<&str>,
+) -> Result<StateChange, DatabaseError> {
+    let from = ["active", "unavailable", "held"];
+    set_state(database, repository.repository_id, &from, state, reason, Some(&repository.path)).await
 }
 
 /// What is wrong with it is said by its alerts, which open and end with its state.
@@ -244,14 +256,16 @@ async fn set_state(
     from: &[&str],
     to: RepositoryState,
     reason: Option<&str>,
+    at_path: Option<&[u8]>,
 ) -> Result<StateChange, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let changed = transaction
         .query_opt(
             "UPDATE repositories SET state = $3, state_reason = $4, updated_at = now()
-             WHERE repository_id = $1 AND state = ANY ($2) AND (state, state_reason) IS DISTINCT FROM ($3, $4) RETURNING name",
-            &[&repository_id, &from, &to.as_str(), &reason],
+             WHERE repository_id = $1 AND state = ANY ($2) AND (state, state_reason) IS DISTINCT FROM ($3, $4)
+               AND path = coalesce($5, path) RETURNING name",
+            &[&repository_id, &from, &to.as_str(), &reason, &at_path],
         )
         .await?;
     let Some(row) = changed else { return Ok(StateChange::Unchanged) };
@@ -352,7 +366,7 @@ pub async fn list_of_storage(database: &Database, storage_id: Uuid) -> Result<Ve
     session.query(&sql, &[&storage_id]).await?.iter().map(from_row).collect()
 }
 
-fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
+pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
     let state: &str = row.try_get("state")?;
     let origin: &str = row.try_get("origin")?;
     Ok(Repository {

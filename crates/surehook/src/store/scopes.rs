@@ -69,6 +69,27 @@ pub(crate) async fn unmatched_grants(database: &Database, token_id: Uuid) -> Res
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
+/// Names the endpoints and tokens whose patterns match the repository name `old` but not `new`.
+pub(crate) async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result<Vec<String>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "WITH patterns (subscriber, pattern) AS (
+                 SELECT 'endpoint ' || name, aggregate_group || '/*' FROM endpoints WHERE state <> 'removed'
+                 UNION ALL
+                 SELECT 'the ' || access || ' grant of token ' || token_id, repository
+                   FROM token_grants JOIN tokens USING (token_id) WHERE revoked_at IS NULL AND NOT is_admin
+             ), matches AS (
+                 SELECT subscriber, name FROM patterns, unnest(ARRAY[$1::text, $2::text]) AS name
+                  WHERE pattern = name OR (right(pattern, 1) = '*' AND starts_with(name, left(pattern, -1)))
+             )
+             SELECT subscriber FROM matches WHERE name = $1 EXCEPT SELECT subscriber FROM matches WHERE name = $2 ORDER BY 1",
+            &[&old, &new],
+        )
+        .await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 fn describe(row: &Row) -> Result<UnmatchedEndpoint, DatabaseError> {
     let (name, scope): (String, String) = (row.try_get("name")?, row.try_get("scope")?);
     let set = format!("surehook endpoint set {name} --repo");

@@ -37,6 +37,8 @@ pub(super) enum BodyFault {
     Unrecorded,
     #[error("another push is deleting or updating one of these refs; nothing was pushed, try again in a moment")]
     RefBusy,
+    #[error("the repository was renamed, deleted or detached; nothing was pushed")]
+    RepositoryGone,
     #[error(
         "a ref that this push deletes was not there when git looked; nothing was pushed: fetch, and push what is left to do"
     )]
@@ -53,7 +55,11 @@ impl From<BodyFault> for Refused {
             BodyFault::Gone | BodyFault::Gzip | BodyFault::Refused(_) => StatusCode::BAD_REQUEST,
             BodyFault::TooLarge | BodyFault::OverLimit(_) => StatusCode::PAYLOAD_TOO_LARGE,
             BodyFault::Idle => StatusCode::REQUEST_TIMEOUT,
-            BodyFault::Stopping | BodyFault::Unrecorded | BodyFault::RefBusy | BodyFault::BlindDeletion => {
+            BodyFault::Stopping
+            | BodyFault::Unrecorded
+            | BodyFault::RefBusy
+            | BodyFault::RepositoryGone
+            | BodyFault::BlindDeletion => {
                 return Self::busy(fault.to_string());
             }
         };

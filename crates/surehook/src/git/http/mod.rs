@@ -27,6 +27,7 @@ use tokio_util::task::TaskTracker;
 
 use super::backend::{Access, GitBackend, Granted, Origin};
 use super::command::{Git, Service, ServiceCall, Turn};
+use super::gate::Gate;
 use super::lock::{self, Locked};
 use super::process::GitProcess;
 use super::ref_lock::RefLock;
@@ -129,6 +130,10 @@ impl GitService {
     ) -> Result<GitProcess, Refused> {
         let settings = &self.inner.settings;
         let path = &granted.repository.path;
+        let _gate = match service {
+            Service::UploadPack => None,
+            Service::ReceivePack => Some(self.enter_gate(granted).await?),
+        };
         let lock = match (granted.repository.origin, service) {
             (Origin::Imported, _) | (_, Service::UploadPack) => None,
             (Origin::Hosted, Service::ReceivePack) => match lock::shared(path, settings.lock_wait_max).await {
@@ -137,16 +142,36 @@ impl GitService {
                 Err(error) => return Err(self.disk_trouble(granted, &error)),
             },
         };
-        let mut config = Vec::new();
-        if service == Service::ReceivePack {
-            config.push(("receive.maxInputSize", settings.pack_bytes_max.to_string()));
-        }
+        let config = self.git_config(service, granted);
         let protocol = caller.protocol_for(service);
         let pusher = granted.pusher.as_deref();
         let ref_lock = ref_lock.map(RefLock::share).transpose().map_err(|error| self.disk_trouble(granted, &error))?;
         let locks = lock.into_iter().chain(ref_lock).collect();
         let call = ServiceCall { repository: path, protocol, pusher, config, locks };
         self.inner.git.serve(service, turn, call).map_err(|error| self.disk_trouble(granted, &error))
+    }
+
+    async fn enter_gate(&self, granted: &Granted) -> Result<Gate, Refused> {
+        Gate::enter(&granted.repository.path, Duration::ZERO)
+            .await
+            .map_err(|error| self.disk_trouble(granted, &error))?
+            .ok_or_else(|| Refused::busy("the repository is being renamed, deleted or detached; nothing was pushed"))
+    }
+
+    /// Settings that are passed to each process, so that they apply to existing and imported repositories too.
+    fn git_config(&self, service: Service, granted: &Granted) -> Vec<(&'static str, String)> {
+        match service {
+            // Protocol 2 always serves any object by id. Protocol 0 clients need the same for the commit in a webhook.
+            Service::UploadPack => vec![("uploadpack.allowAnySHA1InWant", "true".into())],
+            Service::ReceivePack => {
+                let mut config = vec![("receive.maxInputSize", self.inner.settings.pack_bytes_max.to_string())];
+                // A scratch branch must not become undeletable because it happened to be pushed first.
+                if super::head::is_automatic(&granted.repository.path) {
+                    config.push(("receive.denyDeleteCurrent", "warn".into()));
+                }
+                config
+            }
+        }
     }
 
     fn disk_trouble(&self, granted: &Granted, error: &(dyn std::error::Error + 'static)) -> Refused {

@@ -9,6 +9,7 @@ use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use gix::ObjectId;
+use gix::bstr::BString;
 use rustix::process::Signal;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,7 +25,7 @@ use super::client::{self, Client};
 use super::reply::{self, Refused};
 use super::request::Caller;
 use super::{GitService, Service, Turn};
-use crate::git::backend::{Granted, NotedPush, PushOutcome};
+use crate::git::backend::{Granted, NotedPush, Origin, PushOutcome, Refusal};
 use crate::git::pktline::{self, EMPTY_PROGRESS, FLUSH};
 use crate::git::process::{GitProcess, ProcessGroup};
 use crate::git::push_answer::{AnswerFilter, Ending, Exit};
@@ -88,12 +89,13 @@ pub(super) async fn receive_pack(
         }
     };
     let (client, answer) = client::pair(settings.client_stall_max);
+    let head = HeadParser::new(limits).allow_blind_deletions(ref_lock.is_some());
     let push = Push {
         id: Uuid::new_v4(),
         service: service.clone(),
         granted,
         ref_lock: Mutex::new(ref_lock.map(Arc::new)),
-        head: Mutex::new(HeadParser::new(limits)),
+        head: Mutex::new(head),
         fault: Mutex::new(None),
     };
     point("push.git_started");
@@ -211,8 +213,24 @@ impl Push {
         self.lock_refs(&push).await?;
         self.service.inner.backend.note_push(&self.granted, push).await.map_err(|refusal| {
             tracing::warn!(repository = %self.granted.repository.name, ?refusal, "a push was refused");
-            BodyFault::Unrecorded
-        })
+            if refusal == Refusal::NotFound { BodyFault::RepositoryGone } else { BodyFault::Unrecorded }
+        })?;
+        let incoming = lock(&self.head).take_branches();
+        self.adopt_default_branch(incoming).await;
+        Ok(())
+    }
+
+    /// Runs before git, so that any capture of this push reports the right default branch, and again afterwards, in
+    /// case git rejected or deleted that branch.
+    async fn adopt_default_branch(&self, incoming: Vec<BString>) {
+        let repository = &self.granted.repository;
+        if repository.origin == Origin::Imported {
+            return;
+        }
+        let path = repository.path.clone();
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || crate::git::head::adopt(&path, &incoming)).await {
+            tracing::warn!(repository = %repository.name, %error, "cannot choose a default branch");
+        }
     }
 
     async fn lock_refs(&self, push: &NotedPush) -> Result<(), BodyFault> {
@@ -267,6 +285,7 @@ impl Push {
         let deletes = lock(&self.head).head().updates.values().any(ObjectId::is_null);
         let ref_lock = lock(&self.ref_lock).take().filter(|_| deletes);
         point("push.git_ended");
+        self.adopt_default_branch(Vec::new()).await;
         self.announce(client, ref_lock).await;
         point("push.announced");
         ending

@@ -1,0 +1,143 @@
+//! SQL for renaming, re-importing, undeleting and purging repositories.
+
+use std::collections::BTreeMap;
+
+use gix::ObjectId;
+use jiff::Timestamp;
+use serde::Serialize;
+use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
+use tokio_postgres::error::SqlState;
+use uuid::Uuid;
+
+use super::repositories::{COLUMNS, Repository, from_row};
+use crate::capture::reflog::Place;
+
+/// A deleted repository that has not been purged.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Deleted {
+    pub(crate) repository_id: Uuid,
+    pub(crate) name: String,
+    pub(crate) storage_id: Uuid,
+    pub(crate) deleted_at: Timestamp,
+    pub(crate) purge_after: Timestamp,
+    #[serde(skip)]
+    pub(crate) is_expired: bool,
+}
+
+/// The new name and path of a repository.
+pub(crate) struct Location<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) storage_id: Uuid,
+    pub(crate) path: &'a [u8],
+}
+
+/// The outcome of [`relocate`].
+#[must_use]
+pub(crate) enum Relocated {
+    Done,
+    /// Another repository has that name or path; the transaction is aborted.
+    Taken,
+}
+
+/// Locks a repository's row until the transaction ends, and returns it.
+pub(crate) async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Repository>, DatabaseError> {
+    let sql = format!("SELECT {COLUMNS} FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE");
+    transaction.query_opt(&sql, &[&id]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Gives a locked repository a new location, and makes it active if it was deleted or detached.
+pub(crate) async fn relocate(
+    transaction: &Transaction<'_>,
+    repository: &Repository,
+    to: &Location<'_>,
+) -> Result<Relocated, DatabaseError> {
+    let updated = transaction
+        .execute(
+            "UPDATE repositories SET name = $2, storage_id = $3, path = $4, purge_after = NULL, updated_at = now(),
+                    state = CASE WHEN state IN ('deleted', 'detached') THEN 'active' ELSE state END
+              WHERE repository_id = $1",
+            &[&repository.repository_id, &to.name, &to.storage_id, &to.path],
+        )
+        .await;
+    match updated {
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => return Ok(Relocated::Taken),
+        other => other?,
+    };
+    // A deleted or detached repository gave up its name, so grants for that name may be meant for a successor.
+    if repository.state.is_followed() && repository.name != to.name {
+        transaction
+            .execute(
+                "WITH moved AS (DELETE FROM token_grants WHERE repository = $1 RETURNING token_id, access)
+                 INSERT INTO token_grants (token_id, access, repository) SELECT token_id, access, $2 FROM moved
+                 ON CONFLICT DO NOTHING",
+                &[&repository.name, &to.name],
+            )
+            .await?;
+    }
+    Ok(Relocated::Done)
+}
+
+/// Replaces all cursors of a locked repository. Per-ref numbers continue, because event ids are derived from them.
+pub(crate) async fn reset_cursors(
+    transaction: &Transaction<'_>,
+    id: Uuid,
+    zero: ObjectId,
+    refs: &BTreeMap<Vec<u8>, (ObjectId, Place)>,
+) -> Result<(), DatabaseError> {
+    let removed =
+        transaction.query("DELETE FROM repository_refs WHERE repository_id = $1 RETURNING ref, seq", &[&id]).await?;
+    let names = removed.iter().map(|row| row.try_get(0)).collect::<Result<Vec<&[u8]>, _>>()?;
+    let numbers = removed.iter().map(|row| row.try_get(1)).collect::<Result<Vec<i64>, _>>()?;
+    super::announce::insert_baseline(transaction, id, refs).await?;
+    transaction
+        .execute(
+            "INSERT INTO repository_refs (repository_id, ref, value, seq, log_offset)
+             SELECT $1, earlier.ref, $2, earlier.seq, 0 FROM unnest($3::bytea[], $4::bigint[]) AS earlier (ref, seq)
+             ON CONFLICT (repository_id, ref) DO UPDATE SET seq = excluded.seq",
+            &[&id, &zero.as_slice(), &names, &numbers],
+        )
+        .await?;
+    Ok(())
+}
+
+/// Lists detached repositories that had this name or path: the best match first, then the most recent.
+pub(crate) async fn detached_like(database: &Database, at: &Location<'_>) -> Result<Vec<Repository>, DatabaseError> {
+    let sql = format!(
+        "SELECT {COLUMNS} FROM repositories WHERE state = 'detached' AND (name = $1 OR (storage_id, path) = ($2, $3))
+          ORDER BY (storage_id, path) = ($2, $3) DESC, name = $1 DESC, updated_at DESC"
+    );
+    let rows = database.session().await?.query(&sql, &[&at.name, &at.storage_id, &at.path]).await?;
+    rows.iter().map(from_row).collect()
+}
+
+/// Starts the retention period of a repository that is being deleted.
+pub(crate) async fn schedule_purge(database: &Database, id: Uuid, days: i32) -> Result<(), DatabaseError> {
+    let sql = "UPDATE repositories SET purge_after = now() + make_interval(days => $2)
+                WHERE repository_id = $1 AND state = 'deleting'";
+    database.session().await?.execute(sql, &[&id, &days]).await.map(drop)
+}
+
+/// Ends the retention period. Returns false if the repository was undeleted or purged since it was listed.
+pub(crate) async fn mark_purged(client: &impl Sql, deleted: &Deleted) -> Result<bool, DatabaseError> {
+    let sql = "UPDATE repositories SET purge_after = NULL WHERE repository_id = $1 AND purge_after = $2";
+    Ok(client.execute(sql, &[&deleted.repository_id, &deleted.purge_after]).await? == 1)
+}
+
+/// Lists deleted repositories that have not been purged, the most recent first.
+pub(crate) async fn list_deleted(database: &Database) -> Result<Vec<Deleted>, DatabaseError> {
+    let sql = "SELECT repository_id, name, storage_id, updated_at, purge_after, purge_after <= now() AS is_expired
+                 FROM repositories WHERE state = 'deleted' AND purge_after IS NOT NULL ORDER BY updated_at DESC";
+    let rows = database.session().await?.query(sql, &[]).await?;
+    rows.iter()
+        .map(|row| {
+            Ok(Deleted {
+                repository_id: row.try_get("repository_id")?,
+                name: row.try_get("name")?,
+                storage_id: row.try_get("storage_id")?,
+                deleted_at: row.try_get("updated_at")?,
+                purge_after: row.try_get("purge_after")?,
+                is_expired: row.try_get("is_expired")?,
+            })
+        })
+        .collect()
+}
