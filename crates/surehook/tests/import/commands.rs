@@ -72,7 +72,7 @@ async fn detached_it_is_as_it_was() {
         assert_eq!(settings_of(bare.path()), before, "{name}");
         let (problem, _) = there.fails(&["repo", "detach", name]);
         assert!(problem.contains(&format!("no repository named {name}")), "{problem}");
-        // Its history can be read, and it can be imported again, as another one.
+        // Its history can be read, and it can be imported again.
         let events = there.world.json(&["event", "list", "--repo", name]);
         assert_eq!(events.as_array().unwrap().len(), 1);
         assert_eq!(there.import(&bare, &[])["events"], 0);

@@ -12,6 +12,7 @@ mod metrics;
 mod pager;
 mod paging;
 mod redeliver;
+mod repositories;
 mod restore;
 mod slow_receivers;
 mod stops;
