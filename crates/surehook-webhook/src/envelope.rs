@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use crate::forge::Forge;
 use crate::secret::Secrets;
 use crate::signature::{standard_signatures, x_signature};
 
@@ -17,6 +18,8 @@ pub const WEBHOOK_ID: &str = "webhook-id";
 pub const WEBHOOK_TIMESTAMP: &str = "webhook-timestamp";
 /// Signatures over id, timestamp and body, one per secret.
 pub const WEBHOOK_SIGNATURE: &str = "webhook-signature";
+/// A response header. With the value `true` it marks a 409 as "already received" rather than "busy".
+pub const X_WEBHOOK_DUPLICATE: &str = "x-webhook-duplicate";
 /// The value of [`CONTENT_TYPE`].
 pub const APPLICATION_JSON: &str = "application/json";
 
@@ -24,6 +27,9 @@ pub const APPLICATION_JSON: &str = "application/json";
 pub const HEADER_NAME_BYTES_MAX: usize = 100;
 /// The longest value of a custom header.
 pub const HEADER_VALUE_BYTES_MAX: usize = 4096;
+
+/// Sent only in the GitLab format.
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// Headers that belong to HTTP itself or to the delivery, and so cannot be set by a person.
 const RESERVED: &[&str] = &[
@@ -38,7 +44,7 @@ const RESERVED: &[&str] = &[
     "content-length",
     "expect",
     "host",
-    "idempotency-key",
+    IDEMPOTENCY_KEY,
     "keep-alive",
     "proxy-authenticate",
     "proxy-authorization",
@@ -106,10 +112,27 @@ pub fn is_reserved_header(name: &str) -> bool {
 /// assert!(check_custom_header("X-Team", "a\r\nX-Signature: b").is_err());
 /// ```
 pub fn check_custom_header(name: &str, value: &str) -> Result<(), HeaderError> {
+    check_header(name, value, is_reserved_header(name))
+}
+
+/// Like [`check_custom_header`], but reserves only HTTP's own headers and those that the endpoint format sends.
+///
+/// ```
+/// use surehook_webhook::envelope::check_custom_header_for;
+/// assert!(check_custom_header_for("native", "X-GitHub-Event", "push").is_ok());
+/// assert!(check_custom_header_for("github", "X-GitHub-Event", "push").is_err());
+/// ```
+pub fn check_custom_header_for(format: &str, name: &str, value: &str) -> Result<(), HeaderError> {
+    let lowercase = name.to_ascii_lowercase();
+    let in_every_format = lowercase != IDEMPOTENCY_KEY && RESERVED.contains(&lowercase.as_str());
+    check_header(name, value, in_every_format || Forge::from_format(format).is_some_and(|forge| forge.sends(name)))
+}
+
+fn check_header(name: &str, value: &str, is_reserved: bool) -> Result<(), HeaderError> {
     if name.is_empty() || name.len() > HEADER_NAME_BYTES_MAX || !name.bytes().all(is_token_character) {
         return Err(HeaderError::Name);
     }
-    if is_reserved_header(name) {
+    if is_reserved {
         return Err(HeaderError::Reserved(name.into()));
     }
     if value.len() > HEADER_VALUE_BYTES_MAX {

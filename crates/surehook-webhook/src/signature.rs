@@ -78,6 +78,12 @@ pub fn verify_standard_signature(
     outcome
 }
 
+/// The digest of `X-Hub-Signature`, which older receivers of GitHub webhooks still require.
+pub(crate) fn sha1_signature(secret: &Secret, body: &[u8]) -> String {
+    let mac = Hmac::<sha1::Sha1>::new_from_slice(secret.text_key()).expect("HMAC takes a key of any length");
+    to_hex(&mac.chain_update(body).finalize().into_bytes())
+}
+
 fn mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     for part in parts {

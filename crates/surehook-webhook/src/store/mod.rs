@@ -19,7 +19,7 @@ pub fn body_hash(body: &[u8]) -> BodyHash {
 pub enum Recorded {
     /// Not seen before: do the work, and answer 202 when it is safe.
     New,
-    /// Seen before: do nothing, and answer 409, which surehook counts as delivered.
+    /// Seen before: do nothing, and answer 409 with `X-Webhook-Duplicate: true`, which surehook counts as delivered.
     Seen {
         /// Whether the bytes are those of the first time. After a restore of the sender the same id can come with other
         /// bytes; it is still the same delivery.
