@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use secrecy::{ExposeSecret, SecretString};
-use surehook_webhook::envelope::check_custom_header;
+use surehook_webhook::envelope::check_custom_header_for;
 use surehook_webhook::secret::Secret;
 use url::{Host, Url};
 use uuid::Uuid;
 
 use crate::address::is_public;
+use crate::send::credentials;
 use crate::subscriber;
 use crate::target::NATIVE;
 use crate::text_enum::text_enum;
@@ -39,7 +40,7 @@ text_enum! {
 text_enum! {
     /// What an answer of 409 means.
     Conflict {
-        /// Success for the native format; elsewhere only if an earlier try may have arrived.
+        /// Success if the receiver marks it as a duplicate or the delivery may have arrived before.
         Auto = "auto",
         /// The receiver has seen this id.
         Success = "success",
@@ -167,7 +168,7 @@ pub struct InvalidSetting {
     pub problem: String,
 }
 
-fn invalid(setting: &'static str, problem: impl Into<String>) -> InvalidSetting {
+pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> InvalidSetting {
     InvalidSetting { setting, problem: problem.into() }
 }
 
@@ -186,7 +187,8 @@ pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
         return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")));
     }
     for (name, value) in &endpoint.headers {
-        check_custom_header(name, value).map_err(|error| invalid("headers", format!("{name:?}: {error}")))?;
+        check_custom_header_for(&endpoint.format, name, value)
+            .map_err(|error| invalid("headers", format!("{name:?}: {error}")))?;
     }
     if endpoint.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
         return Err(invalid("event_types", "an event type is empty; leave the setting out to receive every type"));
@@ -229,22 +231,18 @@ fn check_name(name: &str) -> Result<(), InvalidSetting> {
 /// (`0x7f.1`, `127.1`, `2130706433`) have become what they mean. A name is only checked when it is resolved, at each connect.
 pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
+    let url = url.trim();
+    let shown = credentials::redact(url);
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
         return Err(fault("it contains white space or control characters".into()));
     }
-    let parsed = Url::parse(url).map_err(|error| fault(format!("{url:?} cannot be read: {error}")))?;
+    let parsed = Url::parse(url).map_err(|error| fault(format!("{shown:?} cannot be read: {error}")))?;
     if let Some(name) = subscriber::name_in(url) {
         check_name(name).map_err(|error| fault(format!("the name of the subscriber: {}", error.problem)))?;
         return Ok(parsed);
     }
     if !matches!(parsed.scheme(), "http" | "https") {
-        return Err(fault(format!(
-            "{url:?} begins with {}://; only http:// and https:// are sent to",
-            parsed.scheme()
-        )));
-    }
-    if !parsed.username().is_empty() || parsed.password().is_some() {
-        return Err(fault("it contains a user name or password; webhooks are signed, use the secret instead".into()));
+        return Err(fault(format!("{shown:?} must begin with http:// or https://")));
     }
     if parsed.fragment().is_some() {
         return Err(fault("it contains a fragment (#…), which is never sent".into()));
@@ -256,7 +254,7 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
         return Err(fault("it is longer than 2048 bytes".into()));
     }
     let private = match parsed.host() {
-        None => return Err(fault(format!("{url:?} names no host"))),
+        None => return Err(fault(format!("{shown:?} names no host"))),
         Some(Host::Ipv4(address)) => (!is_public(address.into())).then(|| address.to_string()),
         Some(Host::Ipv6(address)) => (!is_public(address.into())).then(|| address.to_string()),
         Some(Host::Domain(name)) => {

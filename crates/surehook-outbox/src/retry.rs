@@ -7,6 +7,9 @@
 
 use std::time::Duration;
 
+use crate::send::PAGERDUTY;
+use crate::target::Target;
+
 /// The longest wait that a `Retry-After` can ask for.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
@@ -18,6 +21,12 @@ const SILENCE_DELAY_MAX_S: u64 = 60;
 
 /// Chance spreads each wait over at least this, if `retry_max_delay` leaves room for it.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
+
+/// How many retries of a delivery can be quick.
+pub(crate) const QUICK_RETRIES: u32 = 3;
+
+/// The shortest quick wait. It doubles with each retry, and jitter adds up to as much again.
+const QUICK_DELAY: Duration = Duration::from_millis(50);
 
 /// What an answer of 409 means at an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +98,7 @@ pub enum Outcome {
     Strike,
     /// No answer.
     Unanswered,
-    /// 429, 502, 503, 504: the receiver, or something before it, is busy or away.
+    /// 408, 429, 502 to 504, 520 to 524, 530: the receiver, or something before it, is busy or away.
     Busy,
     /// 410: the receiver wants nothing more.
     Gone,
@@ -166,7 +175,49 @@ pub struct Verdict {
 
 /// Judges one attempt. `jitter` gives a random number from 0 up to, not including, 1; it is asked only where there is a wait.
 pub fn judge(policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
-    let outcome = classify(policy, &head, answer);
+    judge_as(classify(policy, &head, answer), policy, head, answer, jitter)
+}
+
+/// [`judge`] with the statuses that mean something else at this endpoint.
+pub(crate) fn judge_for(target: &Target, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
+    let policy = &target.policy;
+    match answer {
+        Answer::Status(status, _) if target.options().accept_statuses.contains(&status) => {
+            judge_as(Outcome::Success, policy, head, answer, jitter)
+        }
+        // PagerDuty asks clients to retry every 5xx and never a 400.
+        Answer::Status(500..=599, _) if target.format == PAGERDUTY => {
+            judge_as(Outcome::Busy, policy, head, answer, jitter)
+        }
+        Answer::Status(400, _) if target.format == PAGERDUTY => {
+            judge(&Policy { max_attempts: 1, ..*policy }, head, answer, jitter)
+        }
+        _ => judge(policy, head, answer, jitter),
+    }
+}
+
+/// A shorter wait for an endpoint that was healthy a moment ago, if the failure looks like a single lost request.
+///
+/// Quick retries replace the first steps of the backoff instead of preceding them, so an outage draws no more requests.
+pub(crate) fn quick_delay(
+    policy: &Policy,
+    verdict: &Verdict,
+    answer: Answer,
+    jitter: impl FnOnce() -> f64,
+) -> Option<Duration> {
+    let Next::Retry(usual) = verdict.next else { return None };
+    let is_transient = match answer {
+        Answer::Silence { sent } => sent,
+        Answer::Status(429, _) | Answer::Status(_, Some(_)) | Answer::Unsendable => false,
+        Answer::Status(_, None) => verdict.outcome == Outcome::Busy,
+    };
+    let earlier_attempts = verdict.head.attempts.saturating_sub(1);
+    // Where every failure counts towards a dead letter, quick retries would use up the allowance.
+    (is_transient && earlier_attempts < QUICK_RETRIES && !policy.count_every_silence)
+        .then(|| (QUICK_DELAY * 2u32.pow(earlier_attempts)).mul_f64(1.0 + jitter()).min(usual))
+}
+
+fn judge_as(outcome: Outcome, policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
     let head = Head { attempts: head.attempts + 1, ..head };
     match outcome {
         Outcome::Success | Outcome::Conflict => Verdict { outcome, head, next: Next::Published },
@@ -186,7 +237,7 @@ fn classify(policy: &Policy, head: &Head, answer: Answer) -> Outcome {
             Conflict::SuccessIfMayHaveArrived | Conflict::Strike => Outcome::Strike,
         },
         Answer::Status(410, _) => Outcome::Gone,
-        Answer::Status(429 | 502 | 503 | 504, _) => Outcome::Busy,
+        Answer::Status(408 | 429 | 502..=504 | 520..=524 | 530, _) => Outcome::Busy,
         Answer::Status(..) | Answer::Unsendable => Outcome::Strike,
     }
 }
@@ -215,7 +266,7 @@ fn judge_silence(
     let may_have_arrived = match answer {
         Answer::Silence { sent } => sent,
         // A gateway's answer says nothing about what the receiver behind it did.
-        Answer::Status(code, _) => matches!(code, 502 | 504),
+        Answer::Status(code, _) => matches!(code, 502 | 504 | 520 | 524),
         Answer::Unsendable => false,
     };
     let head = Head {

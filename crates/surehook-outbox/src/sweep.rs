@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::deliver::chain;
 use crate::loops::Pulse;
-use crate::store::{Database, DatabaseError, upkeep, windows};
+use crate::store::{Database, DatabaseError, repeats, upkeep, windows};
 
 /// How often it runs.
 const EVERY: Duration = Duration::from_secs(60);
@@ -34,6 +34,7 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     if made > 0 {
         tracing::info!(partitions = made, "made storage for the weeks to come");
     }
+    repeats::detect_restore(&session).await?;
     windows::sweep(&session).await?;
     upkeep::forget_lost_workers(&session).await?;
     let mended = upkeep::mend_times(&session).await?;

@@ -1,8 +1,9 @@
 //! An endpoint as the worker sees it: where to send, with which secrets, under which limits. Plain data.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use secrecy::SecretString;
 use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
@@ -45,9 +46,29 @@ pub struct Target {
 
 /// What [`send`](crate::send) makes of a target, once.
 #[derive(Clone, Debug, Default)]
-pub struct Prepared(OnceLock<Result<Route, String>>);
+pub struct Prepared(OnceLock<Result<Route, String>>, Options);
+
+impl Prepared {
+    pub(crate) fn with(options: Options) -> Self {
+        Self(OnceLock::new(), options)
+    }
+}
+
+/// The settings of a target that come only from the database; see [`crate::store::options`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options {
+    pub(crate) credentials: Option<SecretString>,
+    pub(crate) ca_certificates: Option<Arc<str>>,
+    pub(crate) accept_statuses: Vec<u16>,
+    pub(crate) signature_prefix: Option<String>,
+    pub(crate) adaptive_timeout: bool,
+}
 
 impl Target {
+    pub(crate) fn options(&self) -> &Options {
+        &self.route.1
+    }
+
     /// Err: what is wrong with its settings, in words for a person.
     pub(crate) fn route(&self) -> Result<&Route, String> {
         self.route.0.get_or_init(|| Route::new(self)).as_ref().map_err(Clone::clone)

@@ -1,17 +1,150 @@
-//! How this crate's connections trust: the certificates of the system (`SSL_CERT_FILE` and `SSL_CERT_DIR` are honoured).
-//! Reads them from disk; opens no connection.
+//! The certificates that outbound connections trust: the system's, those in `SSL_CERT_FILE` and `SSL_CERT_DIR`, and an
+//! endpoint's own. Reads them from disk once; opens no connection.
 
-/// A client configuration without a certificate of our own.
-pub(crate) fn client_config() -> rustls::ClientConfig {
-    let mut roots = rustls::RootCertStore::empty();
-    for certificate in rustls_native_certs::load_native_certs().certs {
-        // A certificate that rustls cannot read cannot vouch for anybody: it is passed over.
-        let _ = roots.add(certificate);
-    }
-    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
-    rustls::ClientConfig::builder_with_provider(provider)
+use std::sync::{Arc, LazyLock};
+
+use base64::Engine as _;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_cert::Certificate;
+use x509_cert::der::Decode as _;
+
+/// The system roots and the certificates that the environment adds.
+pub(crate) fn system_certificates() -> &'static [CertificateDer<'static>] {
+    static CERTIFICATES: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
+        let loaded = rustls_native_certs::load_native_certs();
+        for error in &loaded.errors {
+            tracing::warn!(%error, "cannot load trusted certificates; check SSL_CERT_FILE and SSL_CERT_DIR");
+        }
+        let mut certificates = loaded.certs;
+        // If either variable is set, even to a missing path, the call above skips the system's directories.
+        for directory in openssl_probe::candidate_cert_dirs() {
+            certificates.extend(rustls_native_certs::load_certs_from_paths(None, Some(directory)).certs);
+        }
+        certificates.sort_unstable_by(|a, b| a.as_ref().cmp(b.as_ref()));
+        certificates.dedup();
+        certificates
+    });
+    &CERTIFICATES
+}
+
+/// A client configuration that trusts the [system certificates](system_certificates).
+pub(crate) fn client_config() -> ClientConfig {
+    client_config_with(Vec::new())
+}
+
+/// A client configuration that also trusts `extra`.
+pub(crate) fn client_config_with(extra: Vec<CertificateDer<'static>>) -> ClientConfig {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(system_certificates().iter().chain(&extra).cloned());
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = Verifier { roots, extra, algorithms: provider.signature_verification_algorithms };
+    ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap_or_else(|error| unreachable!("ring offers the default protocol versions: {error}"))
-        .with_root_certificates(roots)
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth()
+}
+
+/// The certificates in PEM text. Fails if there is none or one is malformed.
+pub(crate) fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|error| format!("invalid PEM: {error}"))?;
+    if certificates.is_empty() {
+        return Err("no certificate found; expected PEM text with a BEGIN CERTIFICATE line".into());
+    }
+    for (certificate, number) in certificates.iter().zip(1..) {
+        RootCertStore::empty().add(certificate.clone()).map_err(|_| format!("certificate {number} is malformed"))?;
+    }
+    Ok(certificates)
+}
+
+/// PEM text reduced to its certificates, so that a private key in the same file is not stored.
+pub(crate) fn certificates_only(pem: &str) -> Result<String, String> {
+    let section = |certificate: &CertificateDer<'_>| {
+        let encode = |line| base64::engine::general_purpose::STANDARD.encode(line) + "\n";
+        let lines: String = certificate.chunks(48).map(encode).collect();
+        format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+    };
+    Ok(parse_certificates(pem)?.iter().map(section).collect())
+}
+
+/// The subject of each certificate in PEM text, for display.
+pub(crate) fn subjects(pem: &str) -> Vec<String> {
+    let subject = |der: &CertificateDer<'_>| {
+        Certificate::from_der(der)
+            .map_or_else(|_| "unreadable subject".into(), |parsed| parsed.tbs_certificate.subject.to_string())
+    };
+    parse_certificates(pem).unwrap_or_default().iter().map(subject).collect()
+}
+
+/// Standard verification, except that a server certificate which is itself trusted needs no chain.
+///
+/// `openssl req -x509` marks its certificates as authorities, and webpki rejects an authority as a server certificate.
+#[derive(Debug)]
+struct Verifier {
+    roots: RootCertStore,
+    extra: Vec<CertificateDer<'static>>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let parsed = ParsedCertificate::try_from(end_entity)?;
+        if self.extra.iter().chain(system_certificates()).any(|trusted| trusted == end_entity) {
+            check_validity(end_entity, now)?;
+        } else {
+            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
+        }
+        verify_server_name(&parsed, server_name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+fn check_validity(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let validity =
+        Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate.validity;
+    if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
+        Err(CertificateError::NotValidYet)
+    } else if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {
+        Err(CertificateError::Expired)
+    } else {
+        Ok(())
+    }
 }

@@ -80,11 +80,18 @@ async fn addresses_that_are_not_public_are_refused_when_saved() {
         new.settings.allow_private = Some(true);
         endpoints::add(&outbox.database, new).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn urls_lose_their_credentials_and_invalid_ones_are_refused() {
+    let outbox = Outbox::new().await;
+    for (name, url) in [("a", "https://user:pw@ci.example.com/"), ("b", "https://user@ci.example.com/")] {
+        let added = endpoints::add(&outbox.database, NewEndpoint::new(name, url, Scope::All)).await.unwrap();
+        assert_eq!(added.url, "https://ci.example.com/");
+    }
     for url in [
         "ftp://ci.example.com/",
         "ci.example.com",
-        "https://user:pw@ci.example.com/",
-        "https://user@ci.example.com/",
         "https://ci.example.com/#top",
         "https://ci.example.com/ x",
         "https://ci.example.com/\r\nx",

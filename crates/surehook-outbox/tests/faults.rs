@@ -262,7 +262,7 @@ async fn gone_pauses_the_endpoint_and_keeps_what_waits() {
 async fn conflict_means_seen() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| Answer::status(409)).await;
-    outbox.endpoint("ci", &receiver.url("/"), "").await;
+    outbox.endpoint("ci", &receiver.url("/"), "conflict = 'success'").await;
     outbox.tell("a", "{}").await;
     let worker = outbox.worker();
     outbox.drained().await;
@@ -324,7 +324,7 @@ async fn what_cannot_be_sent_ends_in_the_dead_letter_queue_and_stops_nothing_els
     ] {
         let outbox = Outbox::new().await;
         let receiver = Receiver::accepting().await;
-        outbox.endpoint("bad", "http://127.0.0.1:9/", settings).await;
+        outbox.endpoint("bad", &receiver.url("/"), settings).await;
         outbox.endpoint("good", &receiver.url("/"), "").await;
         let mut session = outbox.database.session().await.unwrap();
         let transaction = session.transaction().await.unwrap();

@@ -18,6 +18,7 @@ mod operate;
 mod plans;
 mod pooled;
 mod removal;
+mod renderings;
 mod replay;
 mod retention;
 mod states;

@@ -10,6 +10,7 @@ use tokio::sync::futures::Notified;
 use uuid::Uuid;
 
 use super::window::{Circuit, Heard, Window};
+use crate::retry::QUICK_RETRIES;
 use crate::store::windows::WindowState;
 use crate::target::Target;
 
@@ -18,6 +19,9 @@ const FORGET_AFTER: Duration = Duration::from_secs(600);
 
 /// Who had to wait goes on up to two milliseconds late: as much is made up for, or a lane by itself would never reach a high limit.
 const CATCHES_UP: Duration = Duration::from_millis(2);
+
+/// An endpoint counts as healthy for this long after a success.
+const HEALTHY_FOR: Duration = Duration::from_secs(10);
 
 /// Every lane in hand makes one request at a time, so lanes are what is counted.
 #[derive(Debug)]
@@ -38,6 +42,7 @@ struct Door {
     /// The next request is due then, where there is a limit per second.
     next_send: Instant,
     used_at: Instant,
+    succeeded_at: Option<Instant>,
     /// What was last written of it.
     written: Option<WindowState>,
 }
@@ -133,6 +138,15 @@ impl Gate {
             .is_some_and(|door| door.window.circuit() == Circuit::Closed && door.in_hand > door.window.limit(door.max))
     }
 
+    /// Whether a delivery succeeded shortly before `at`, with few failures since. The failures of all lanes count, so an
+    /// endpoint that goes down gets a few quick retries in total rather than a few per lane.
+    pub(super) fn was_healthy(&self, endpoint_id: Uuid, at: Instant) -> bool {
+        self.doors().get(&endpoint_id).is_some_and(|door| {
+            door.window.silences_in_a_row() < QUICK_RETRIES
+                && door.succeeded_at.is_some_and(|success| at.saturating_duration_since(success) < HEALTHY_FOR)
+        })
+    }
+
     /// Learns from a request. Returns the change of the circuit, if it changed.
     pub(super) fn heard(&self, target: &Target, heard: Heard) -> Option<CircuitChange> {
         let now = Instant::now();
@@ -141,6 +155,9 @@ impl Gate {
             let door = door(&mut doors, self.start, target.endpoint_id, now);
             let (before, limit) = (door.window.circuit(), door.window.limit(target.in_flight_max));
             door.window.heard(heard, door.in_hand, now);
+            if matches!(heard, Heard::Success(_)) {
+                door.succeeded_at = Some(now);
+            }
             let change = match (before, door.window.circuit()) {
                 (Circuit::Closed, Circuit::Open { .. }) => Some(CircuitChange::Opened),
                 (Circuit::Open { since, .. }, Circuit::Closed) => {
@@ -233,6 +250,7 @@ fn door(doors: &mut HashMap<Uuid, Door>, start: usize, endpoint_id: Uuid, now: I
         crowded: false,
         next_send: now,
         used_at: now,
+        succeeded_at: None,
         written: None,
     })
 }

@@ -11,17 +11,16 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use super::assess::Assessment;
 use super::feed::Feed;
 use super::fence::Life;
-use super::gate::CircuitChange;
 use super::held::Grip;
 use super::log::log;
 use super::recorder::{Report, Reports};
-use super::window::Heard;
 use super::{AttemptSeen, Shared, chain};
 use crate::crash::point;
-use crate::retry::{self, Answer, DeathReason, Head, Next, Outcome, Verdict};
-use crate::send::Sent;
+use crate::retry::{Answer, DeathReason, Head, Next, Outcome, Verdict};
+use crate::send::{Details, Sent, rendering_error};
 use crate::store::claim::{self, ClaimedLane, Delivery, Range};
 use crate::store::record::{Attempt, DeadLetter, Ends, LaneState, Release};
 use crate::store::workers::Freed;
@@ -83,6 +82,8 @@ struct LaneRun {
     read_to: i64,
     /// How many deliveries one read brings at most.
     read_max: usize,
+    /// The receiver accepted the previous delivery as new.
+    previous_was_new: bool,
 }
 
 /// Whether the lane goes on.
@@ -107,8 +108,20 @@ impl LaneRun {
         let in_hand = VecDeque::from(std::mem::take(&mut lane.deliveries));
         shared.held.add_body_bytes(in_hand.iter().map(size).sum());
         let (read_to, read_max) = (lane.done_seq, shared.deliveries_per_read());
-        let mut run =
-            Self { shared, reports, feed, target, lane, grip, life, in_hand, coming: None, read_to, read_max };
+        let mut run = Self {
+            shared,
+            reports,
+            feed,
+            target,
+            lane,
+            grip,
+            life,
+            in_hand,
+            coming: None,
+            read_to,
+            read_max,
+            previous_was_new: false,
+        };
         run.keep_what_joins_on();
         run
     }
@@ -228,7 +241,7 @@ impl LaneRun {
     }
 
     /// Handles one delivery. None: it was abandoned at a hard stop, and nothing is charged.
-    async fn step(&self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
+    async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
         let Some(delivery) = found else {
             return Some(self.bury_unsent(missing(seq), seq, *head, DeathReason::RowMissing, "its row is missing"));
         };
@@ -239,12 +252,22 @@ impl LaneRun {
             let words = "three workers vanished while they handled it";
             return Some(self.bury_unsent(delivery, seq, *head, DeathReason::CrashedWorker, words));
         }
-        head.may_have_arrived |= delivery.replay;
+        if let Some(error) = rendering_error(&delivery) {
+            return Some(self.bury_unsent(delivery, seq, *head, DeathReason::MaxAttempts, &error));
+        }
         point("send.ready");
-        let sent = self.attempt(&delivery, head).await?;
+        let (mut sent, details) = self.attempt(&delivery, head).await?;
         point("send.answered");
-        let verdict = retry::judge(&self.target.policy, *head, sent.answer, jitter);
-        self.hear(&verdict, &sent);
+        let assessment = Assessment {
+            shared: &self.shared,
+            target: &self.target,
+            lane_id: self.lane.lane_id,
+            delivery: &delivery,
+            previous_was_new: self.previous_was_new,
+        };
+        let verdict = assessment.judge(*head, &mut sent, &details, jitter).await;
+        assessment.update_window(&verdict, &sent);
+        self.previous_was_new = verdict.outcome == Outcome::Success;
         log(&self.target.name, &delivery, &verdict, &sent);
         if let Some(observer) = &self.shared.settings.observer {
             observer(&AttemptSeen { outcome: verdict.outcome, duration: sent.duration });
@@ -253,18 +276,14 @@ impl LaneRun {
     }
 
     /// One request. None: a hard stop came first; the request may have arrived.
-    async fn attempt(&self, delivery: &Delivery, head: &mut Head) -> Option<Sent> {
+    async fn attempt(&self, delivery: &Delivery, head: &mut Head) -> Option<(Sent, Details)> {
         let started = Instant::now();
         let sending = AssertUnwindSafe(self.send(delivery, *head)).catch_unwind();
         tokio::select! {
             biased;
-            ended = sending => Some(ended.unwrap_or_else(|_| Sent {
-                answer: Answer::Unsendable,
-                status_code: None,
-                error: Some("surehook itself failed while sending this (a defect: please report it)".into()),
-                response_body: None,
-                started,
-                duration: started.elapsed(),
+            ended = sending => Some(ended.unwrap_or_else(|_| {
+                let error = "surehook itself failed while sending this (a defect: please report it)";
+                (Sent::failed(Answer::Unsendable, error.into(), started), Details::default())
             })),
             () = self.shared.stops.hard.cancelled() => {
                 head.may_have_arrived = true;
@@ -273,37 +292,14 @@ impl LaneRun {
         }
     }
 
-    async fn send(&self, delivery: &Delivery, head: Head) -> Sent {
+    async fn send(&self, delivery: &Delivery, mut head: Head) -> (Sent, Details) {
         let (shared, target) = (&self.shared, &self.target);
         if let Some(name) = subscriber::name_in(&target.url) {
-            return shared.settings.subscribers.tell(name, delivery, &head, target.timeout).await;
+            head.may_have_arrived |= delivery.replay;
+            return (shared.settings.subscribers.tell(name, delivery, &head, target.timeout).await, Details::default());
         }
         let body = delivery.body.clone().unwrap_or_default();
-        shared.sender.send(target, delivery, body, shared.clock.now().as_second()).await
-    }
-
-    /// Tells the endpoint's window what the way to it was like.
-    fn hear(&self, verdict: &Verdict, sent: &Sent) {
-        let heard = match verdict.outcome {
-            Outcome::Success | Outcome::Conflict => Heard::Success(sent.duration),
-            Outcome::Unanswered => Heard::Silence(sent.duration),
-            Outcome::Busy => Heard::Busy(sent.duration),
-            Outcome::Strike | Outcome::Gone if matches!(sent.answer, Answer::Status(..)) => Heard::Answer,
-            // Nothing was sent.
-            Outcome::Strike | Outcome::Gone | Outcome::NotSent => return,
-        };
-        let endpoint = &self.target.name;
-        match self.shared.gate.heard(&self.target, heard) {
-            None => {}
-            Some(CircuitChange::Opened) => {
-                let error = sent.error.as_deref().unwrap_or("");
-                tracing::warn!(%endpoint, error, "the endpoint is silent: its circuit is open, and only probes go out until it answers");
-            }
-            Some(CircuitChange::Closed(open_for)) => {
-                let open_s = open_for.as_secs();
-                tracing::info!(%endpoint, open_s, "the endpoint answers again: its circuit is closed, and deliveries ramp up");
-            }
-        }
+        shared.sender.attempt(target, delivery, body, shared.clock.now().as_second()).await
     }
 
     /// Reports an attempt and says whether the lane goes on.

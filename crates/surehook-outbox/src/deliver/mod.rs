@@ -3,6 +3,7 @@
 //! Tasks: the scout; the claim loop; one per lane in hand; the feed; the recorder; the heartbeat. All are joined by
 //! [`Worker::stop`].
 
+mod assess;
 mod claims;
 mod doubt;
 mod feed;
@@ -156,7 +157,7 @@ struct Shared {
     scout: Scout,
     watched: Watched,
     pulses: Pulses,
-    /// The lanes that producers have handed over; the claim loop waits for them at its end.
+    /// The lanes that producers have handed over, and retry timers; the claim loop waits for them at its end.
     handed: TaskTracker,
     /// Where they run, whoever hands them over.
     runtime: Handle,

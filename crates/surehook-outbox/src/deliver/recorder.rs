@@ -23,6 +23,8 @@ const GROUP_MAX: usize = 1000;
 const NOTE_SUCCESS_EVERY: Duration = Duration::from_secs(1);
 /// Pause before a database that is away is tried again.
 const AGAIN: Duration = Duration::from_millis(50);
+/// Retries that wait longer than this are found by polling.
+const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// What a lane says after one of its deliveries.
 #[derive(Debug, Default)]
@@ -294,8 +296,24 @@ fn note(shared: &Shared, report: &Report, written: &Written, began: Instant) {
         }
         // The lane gave itself up because nothing is left in it; its task learns that nobody listens any more.
         (None, None) => shared.held.lose(lane.lane_id, lane.epoch),
-        (Some(_), _) => shared.held.remove(lane.lane_id, lane.epoch),
+        (Some(release), _) => {
+            shared.held.remove(lane.lane_id, lane.epoch);
+            if let Release::After(delay) = release {
+                wake_after(shared, delay);
+            }
+        }
     });
+}
+
+/// Wakes the claim loop for a quick retry, which would otherwise wait for the next poll.
+fn wake_after(shared: &Shared, delay: Duration) {
+    if delay < shared.settings.poll.min(TIMER_DELAY_MAX) {
+        let wake = shared.wake.clone();
+        shared.handed.spawn(shared.stops.soft.clone().run_until_cancelled_owned(async move {
+            tokio::time::sleep(delay).await;
+            wake.wake_here();
+        }));
+    }
 }
 
 fn with_lane(report: &Report, act: impl FnOnce(&LaneState)) {

@@ -7,14 +7,15 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
 use crate::address;
 
-/// Where a name has several addresses, none of them may use up the whole deadline.
-const ONE_ADDRESS_OF_SEVERAL: Duration = Duration::from_millis(2500);
+/// How long one address is tried alone before the next joins the race (RFC 8305).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Why no connection could be had.
 #[derive(Debug, thiserror::Error)]
@@ -93,27 +94,33 @@ async fn connect_to_one(
     if let Some(private) = addresses.iter().find(|address| !allow_private && !address::is_public(address.ip())) {
         return Err(ConnectError::NotPublic { host: host.to_owned(), address: private.ip() });
     }
-    let several = addresses.len() > 1;
+    let mut waiting = interleave_families(addresses).into_iter();
+    let mut racing = FuturesUnordered::new();
     let mut last = ConnectError::NoAddress(host.to_owned());
-    for address in addresses {
-        let attempt = TcpStream::connect(address);
-        let outcome = if several {
-            tokio::time::timeout(ONE_ADDRESS_OF_SEVERAL, attempt)
-                .await
-                .unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()))
-        } else {
-            attempt.await
+    loop {
+        racing.extend(waiting.next().map(|address| async move { (address, TcpStream::connect(address).await) }));
+        let finished = tokio::select! {
+            finished = racing.next() => finished,
+            () = tokio::time::sleep(ATTEMPT_DELAY), if waiting.len() > 0 => continue,
         };
-        match outcome {
-            Ok(stream) => {
+        match finished {
+            Some((_, Ok(stream))) => {
                 // Small requests must not wait for the acknowledgement of the one before.
                 let _ = stream.set_nodelay(true);
                 return Ok(stream);
             }
-            Err(source) => last = ConnectError::Tcp { address, source },
+            Some((address, Err(source))) => last = ConnectError::Tcp { address, source },
+            None => return Err(last),
         }
     }
-    Err(last)
+}
+
+/// Alternates between IPv6 and IPv4, starting with the resolver's first choice.
+fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
+    let (preferred, other): (Vec<_>, Vec<_>) =
+        addresses.into_iter().partition(|address| address.is_ipv6() == prefers_ipv6);
+    (0..preferred.len().max(other.len())).flat_map(|n| [preferred.get(n), other.get(n)]).flatten().copied().collect()
 }
 
 #[cfg(test)]
@@ -124,6 +131,13 @@ mod tests {
 
     /// A group of hosts takes no connections: the system refuses at once, as it does where no network leads on.
     const UNREACHABLE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(224, 0, 0, 1)), 80);
+
+    #[test]
+    fn address_families_alternate() {
+        let parse = |list: &str| list.split(' ').map(|address| address.parse().unwrap()).collect::<Vec<SocketAddr>>();
+        let ordered = interleave_families(parse("[::1]:1 [::1]:2 [::1]:3 127.0.0.1:4"));
+        assert_eq!(ordered, parse("[::1]:1 127.0.0.1:4 [::1]:2 [::1]:3"));
+    }
 
     #[tokio::test]
     async fn a_look_up_that_brings_nothing_is_not_taken_for_a_private_address() {

@@ -14,7 +14,7 @@ use crate::store::claim::Delivery;
 use crate::target::Target;
 
 /// Where such a message goes.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Direct {
     /// Absolute URL.
     pub url: String,
@@ -26,6 +26,13 @@ pub struct Direct {
     pub allow_private: bool,
     /// Deadline of one attempt.
     pub timeout: Duration,
+}
+
+impl std::fmt::Debug for Direct {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let url = super::credentials::redact(&self.url);
+        f.debug_struct("Direct").field("url", &url).field("format", &self.format).finish_non_exhaustive()
+    }
 }
 
 impl Sender {

@@ -6,33 +6,39 @@
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{Request, Response, Uri};
+use http::{Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
+use tokio::time::timeout_at;
 use tower::Service;
 
 use super::connect::Connector;
 use super::route::Origin;
+use super::traffic::{Observed, Traffic};
+use crate::tls;
 
 /// A connection that nobody needed for so long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+/// An older connection is not reused, so that a busy endpoint follows DNS changes.
+const AGE_MAX: Duration = Duration::from_secs(60);
+/// The most TLS configurations cached for endpoints with their own certificates.
+const TLS_CONFIGS_MAX: usize = 64;
 /// Idle connections to one origin at most.
 const IDLE_PER_ORIGIN_MAX: usize = 256;
 /// Headers of an answer at most.
 const HEADERS_MAX: usize = 200;
 
 type Body = Full<Bytes>;
-type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
+type Stream = TokioIo<Observed<TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>>>;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why there was no answer.
@@ -42,11 +48,18 @@ pub(super) enum ExchangeError {
     Connect(BoxError),
     /// The connection broke: the request may have arrived.
     Broken(BoxError),
+    /// The deadline passed before there was a connection.
+    ConnectTimeout,
+    /// The deadline passed while sending, or while waiting for the response if the request `is_written`.
+    Timeout { is_written: bool },
+    /// Only the status of the response could be read.
+    Malformed(StatusCode),
 }
 
 pub(super) struct Pool {
-    public_only: HttpsConnector<Connector>,
-    private_too: HttpsConnector<Connector>,
+    tls: Arc<rustls::ClientConfig>,
+    /// By the PEM text of the additional certificates.
+    custom_tls: Mutex<HashMap<Arc<str>, Arc<rustls::ClientConfig>>>,
     idle: Mutex<HashMap<Origin, Vec<Idle>>>,
 }
 
@@ -62,44 +75,31 @@ impl std::fmt::Debug for Pool {
 }
 
 impl Pool {
-    pub(super) fn new(tls: &rustls::ClientConfig) -> Self {
-        let connector = |allow_private| {
-            hyper_rustls::HttpsConnectorBuilder::new()
-                .with_tls_config(tls.clone())
-                .https_or_http()
-                .enable_http1()
-                .wrap_connector(Connector { allow_private })
-        };
-        Self { public_only: connector(false), private_too: connector(true), idle: Mutex::default() }
+    pub(super) fn new() -> Self {
+        Self { tls: Arc::new(tls::client_config()), custom_tls: Mutex::default(), idle: Mutex::default() }
     }
 
-    /// Sends a request and waits for the head of the answer. An idle connection that turns out to be closed is replaced as long
-    /// as nothing of the request has left. `leaves` is set as soon as something of it may. Dropping the future closes the connection.
+    /// Sends a request and waits for the head of the response. Dropping the future closes the connection.
+    ///
+    /// If a reused connection closes before any response byte, the request is sent again on a new one: the server has
+    /// most likely just closed it as idle. `was_resent` is set if the first copy may have arrived all the same.
     pub(super) async fn exchange(
         &self,
         origin: &Origin,
-        mut request: Request<Body>,
-        leaves: &AtomicBool,
+        request: Request<Body>,
+        deadline: Instant,
+        was_resent: &mut bool,
     ) -> Result<(Response<Incoming>, Box<Connection>), ExchangeError> {
-        while let Some(mut connection) = self.take(origin).await {
-            leaves.store(true, Ordering::Relaxed);
-            match connection.send(request).await {
-                Ok(response) => return Ok((response, connection)),
-                Err(mut failed) => match failed.take_message() {
-                    Some(unsent) => {
-                        request = unsent;
-                        leaves.store(false, Ordering::Relaxed);
-                    }
-                    None => return Err(ExchangeError::Broken(failed.into_error().into())),
-                },
+        if let Some(mut connection) = self.take(origin).await {
+            match connection.send(request.clone(), deadline).await {
+                Err(ExchangeError::Connect(_)) => {}
+                Err(ExchangeError::Broken(_)) if !connection.traffic.has_response_begun() => *was_resent = true,
+                result => return Ok((result?, connection)),
             }
         }
-        let mut connection = Box::pin(self.connect(origin)).await.map_err(ExchangeError::Connect)?;
-        leaves.store(true, Ordering::Relaxed);
-        match connection.send(request).await {
-            Ok(response) => Ok((response, connection)),
-            Err(failed) => Err(ExchangeError::Broken(failed.into_error().into())),
-        }
+        let connected = timeout_at(deadline.into(), Box::pin(self.connect(origin))).await;
+        let mut connection = connected.map_err(|_| ExchangeError::ConnectTimeout)?.map_err(ExchangeError::Connect)?;
+        Ok((connection.send(request, deadline).await?, connection))
     }
 
     /// Keeps a connection whose answer was read to its end.
@@ -136,10 +136,32 @@ impl Pool {
     }
 
     async fn connect(&self, origin: &Origin) -> Result<Box<Connection>, BoxError> {
-        let mut connector = if origin.allow_private { self.private_too.clone() } else { self.public_only.clone() };
-        let stream = Service::<Uri>::call(&mut connector, origin.uri.clone()).await?;
-        let (sender, driver) = http1::Builder::new().max_headers(HEADERS_MAX).handshake(stream).await?;
-        Ok(Box::new(Connection { sender, driver, has_ended: false }))
+        let mut connector =
+            HttpsConnector::from((Connector { allow_private: origin.allow_private }, self.tls_for(origin)?));
+        let stream = TokioIo::new(Service::<Uri>::call(&mut connector, origin.uri.clone()).await?);
+        let traffic = Traffic::default();
+        let (sender, driver) = http1::Builder::new()
+            .max_headers(HEADERS_MAX)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
+            .handshake(TokioIo::new(Observed { stream, traffic: traffic.clone() }))
+            .await?;
+        Ok(Box::new(Connection { sender, driver, traffic, opened: Instant::now(), has_ended: false }))
+    }
+
+    fn tls_for(&self, origin: &Origin) -> Result<Arc<rustls::ClientConfig>, String> {
+        let Some(pem) = &origin.ca_certificates else { return Ok(Arc::clone(&self.tls)) };
+        let mut configs = self.custom_tls.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(config) = configs.get(pem) {
+            return Ok(Arc::clone(config));
+        }
+        if configs.len() >= TLS_CONFIGS_MAX {
+            configs.clear();
+        }
+        let config = Arc::new(tls::client_config_with(tls::parse_certificates(pem)?));
+        configs.insert(Arc::clone(pem), Arc::clone(&config));
+        Ok(config)
     }
 
     fn idle(&self) -> MutexGuard<'_, HashMap<Origin, Vec<Idle>>> {
@@ -152,16 +174,27 @@ impl Pool {
 pub(super) struct Connection {
     sender: http1::SendRequest<Body>,
     driver: http1::Connection<Stream, Body>,
+    traffic: Traffic,
+    opened: Instant,
     has_ended: bool,
 }
 
 impl Connection {
-    async fn send(
-        &mut self,
-        request: Request<Body>,
-    ) -> Result<Response<Incoming>, hyper::client::conn::TrySendError<Request<Body>>> {
-        let answer = self.sender.try_send_request(request);
-        self.drive(answer).await
+    async fn send(&mut self, request: Request<Body>, deadline: Instant) -> Result<Response<Incoming>, ExchangeError> {
+        self.traffic.begin_exchange();
+        let response = self.sender.try_send_request(request);
+        let mut failed = match timeout_at(deadline.into(), self.drive(response)).await {
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(failed)) => failed,
+            Err(_) => return Err(ExchangeError::Timeout { is_written: self.traffic.is_request_written() }),
+        };
+        let is_unsent = failed.take_message().is_some();
+        let error = failed.into_error();
+        Err(match self.traffic.status() {
+            _ if is_unsent => ExchangeError::Connect(error.into()),
+            Some(status) if error.is_parse() => ExchangeError::Malformed(status),
+            _ => ExchangeError::Broken(error.into()),
+        })
     }
 
     /// Runs `work` together with what moves the bytes.
@@ -176,6 +209,9 @@ impl Connection {
 
     /// Whether it is open and can take another request, as far as can be seen without waiting.
     async fn is_ready(&mut self) -> bool {
+        if self.opened.elapsed() >= AGE_MAX {
+            return false;
+        }
         poll_fn(|cx| {
             self.poll_driver(cx);
             Poll::Ready(!self.has_ended && matches!(self.sender.poll_ready(cx), Poll::Ready(Ok(()))))

@@ -13,7 +13,7 @@ pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ
 use super::{DatabaseError, Session, column};
 use crate::clock::milliseconds;
 use crate::retry::{Conflict, Head, Policy};
-use crate::target::{NATIVE, Prepared, Target};
+use crate::target::{NATIVE, Options, Prepared, Target};
 
 /// What a lease adds to the time that its deliveries may take, for recording them.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(10);
@@ -108,6 +108,11 @@ pub async fn scene(session: &Session, known: &[Uuid]) -> Result<Scene, DatabaseE
         has_suspect: row.get("has_suspect"),
     });
     Ok(Scene { now: rows.first().map(|row| row.get("now")), endpoints: endpoints.collect() })
+}
+
+/// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
+pub async fn target_of(session: &Session, endpoint_id: Uuid) -> Result<Option<Target>, DatabaseError> {
+    Ok(session.query_opt(super::claim_statements::TARGET, &[&endpoint_id]).await?.as_ref().map(target))
 }
 
 /// How many lanes to take from an endpoint.
@@ -320,7 +325,6 @@ fn target(row: &Row) -> Target {
     let conflict = match row.get("conflict") {
         "success" => Conflict::Success,
         "strike" => Conflict::Strike,
-        _ if format == NATIVE => Conflict::Success,
         _ => Conflict::SuccessIfMayHaveArrived,
     };
     let secrets = std::iter::once(row.get::<_, String>("secret")).chain(row.get::<_, Option<String>>("secret_next"));
@@ -344,7 +348,13 @@ fn target(row: &Row) -> Target {
             retry_max_delay: milliseconds("retry_max_delay_ms"),
             conflict,
         },
-        route: Prepared::default(),
+        route: Prepared::with(Options {
+            credentials: row.get::<_, Option<&str>>("url_credentials").map(Into::into),
+            ca_certificates: row.get::<_, Option<&str>>("ca_certificates").map(Into::into),
+            accept_statuses: super::options::accept_statuses(row),
+            signature_prefix: row.get("signature_prefix"),
+            adaptive_timeout: row.get("adaptive_timeout"),
+        }),
     }
 }
 

@@ -1,8 +1,55 @@
 //! The statements of claiming and reading. Text alone: [`super::claim`] says them.
 
+/// Whether the timeout of endpoint `e` adapts. A value other than the default is explicit, however it was stored.
+macro_rules! timeout_is_adaptive {
+    () => {
+        "(NOT e.timeout_fixed AND e.timeout_ms = 10000)"
+    };
+}
+
+/// The timeout in force at endpoint `e`.
+macro_rules! timeout_ms {
+    () => {
+        concat!("coalesce(CASE WHEN ", timeout_is_adaptive!(), " THEN e.adaptive_timeout_ms END, e.timeout_ms)")
+    };
+}
+
+pub(super) use {timeout_is_adaptive, timeout_ms};
+
+/// The columns of endpoint `e` that make a target, other than its options.
+macro_rules! target_columns {
+    () => {
+        concat!(
+            "e.endpoint_id, e.name, e.url, e.secret, e.secret_next, e.headers::text AS headers, e.format, e.allow_private, ",
+            timeout_ms!(),
+            " AS timeout_ms, e.in_flight_max, e.rate_max_per_s, e.on_dead, e.conflict, e.max_attempts, e.max_unanswered,
+             e.count_every_silence, e.max_age_s, e.retry_max_delay_ms"
+        )
+    };
+}
+
+macro_rules! option_columns {
+    () => {
+        concat!(
+            "e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix, ",
+            timeout_is_adaptive!(),
+            " AS adaptive_timeout"
+        )
+    };
+}
+
+/// One endpoint that is not removed.
+pub(super) const TARGET: &str = concat!(
+    "SELECT ",
+    target_columns!(),
+    ", ",
+    option_columns!(),
+    " FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'"
+);
+
 /// The active endpoints that have work, and those that are known (`$1`), with what is due at each. A loose index scan: its
 /// cost is the number of endpoints with work.
-pub const SCENE: &str = "
+pub const SCENE: &str = concat!("
     WITH RECURSIVE busy AS (
         (SELECT endpoint_id FROM outbox_lanes WHERE ready_at IS NOT NULL ORDER BY endpoint_id LIMIT 1)
         UNION ALL
@@ -10,17 +57,15 @@ pub const SCENE: &str = "
                  WHERE l.ready_at IS NOT NULL AND l.endpoint_id > busy.endpoint_id ORDER BY l.endpoint_id LIMIT 1)
           FROM busy WHERE busy.endpoint_id IS NOT NULL
     )
-    SELECT clock_timestamp() AS now, e.endpoint_id, e.name, e.url, e.secret, e.secret_next, e.headers::text AS headers, e.format,
-           e.allow_private, e.timeout_ms, e.in_flight_max, e.rate_max_per_s, e.on_dead, e.conflict, e.max_attempts, e.max_unanswered,
-           e.count_every_silence, e.max_age_s, e.retry_max_delay_ms, e.updated_at,
+    SELECT clock_timestamp() AS now, ", target_columns!(), ", e.updated_at,
            (SELECT l.ready_at FROM outbox_lanes AS l
              WHERE l.endpoint_id = e.endpoint_id AND l.ready_at <= statement_timestamp()
              ORDER BY l.ready_at LIMIT 1) AS due_since,
            EXISTS (SELECT 1 FROM outbox_lanes AS l WHERE l.endpoint_id = e.endpoint_id AND l.crashes > 0 AND l.ready_at <= statement_timestamp()
-                      AND l.crashes + (l.owner IS NOT NULL)::integer >= 2) AS has_suspect
+                      AND l.crashes + (l.owner IS NOT NULL)::integer >= 2) AS has_suspect, ", option_columns!(), "
       FROM (SELECT endpoint_id FROM busy WHERE endpoint_id IS NOT NULL UNION SELECT unnest($1::uuid[])) AS b
       JOIN endpoints AS e ON e.endpoint_id = b.endpoint_id
-     WHERE e.state = 'active'";
+     WHERE e.state = 'active'");
 
 /// What a delivery brings along, by the place of each column; `c` has lane_id and format. Renderings and dead letters are
 /// sub-selects, which are run for those deliveries alone that need them; as joins they would be looked for at each one. Where
@@ -91,10 +136,10 @@ macro_rules! event {
     };
 }
 
-/// A replay brings what it sends along with its dead letter.
+/// A replay brings what it sends along with its dead letter. A redelivery has none and needs its event.
 macro_rules! found {
     (at_place) => {
-        "(e.event_id IS NOT NULL OR d.replay) AND "
+        "(e.event_id IS NOT NULL OR (d.replay AND d.event_place IS NULL)) AND "
     };
     (anywhere) => {
         ""
@@ -122,7 +167,7 @@ macro_rules! claim {
         concat!(
             "
     WITH quota AS MATERIALIZED (
-        SELECT e.endpoint_id, e.timeout_ms, e.format, s.last_success_at, q.quota, q.after
+        SELECT e.endpoint_id, ", timeout_ms!(), " AS timeout_ms, e.format, s.last_success_at, q.quota, q.after
           FROM unnest($2::uuid[], $3::bigint[], $4::timestamptz[], $5::timestamptz[]) AS q (endpoint_id, quota, after, version)
           JOIN endpoints AS e ON e.endpoint_id = q.endpoint_id AND e.state = 'active' AND e.updated_at = q.version
           LEFT JOIN endpoint_successes AS s ON s.endpoint_id = q.endpoint_id
@@ -139,6 +184,7 @@ macro_rules! claim {
                first_tried_at = l.first_tried_at + CASE WHEN l.owner IS NOT NULL THEN interval '0'
                                                         ELSE statement_timestamp() - CASE WHEN q.last_success_at > l.updated_at THEN l.ready_at ELSE l.updated_at END END,
                may_have_arrived = l.may_have_arrived OR l.owner IS NOT NULL,
+               uncertain_seq = CASE WHEN l.owner IS NOT NULL THEN l.last_seq ELSE l.uncertain_seq END,
                leased_until = statement_timestamp() + (least(l.last_seq - l.done_seq, $6) * q.timeout_ms + $7) * interval '1 millisecond',
                ready_at = statement_timestamp() + (least(l.last_seq - l.done_seq, $6) * q.timeout_ms + $7) * interval '1 millisecond'
           FROM chosen AS q

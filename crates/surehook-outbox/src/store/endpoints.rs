@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::upkeep::{self, Cancelled};
 use super::{Database, DatabaseError, Sql};
 use crate::endpoint::{Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check};
+use crate::send::credentials;
 use crate::target::NATIVE;
 
 /// An endpoint to be added. Settings that are not chosen take the defaults of the schema.
@@ -89,10 +90,10 @@ pub async fn add(database: &Database, new: NewEndpoint) -> Result<Endpoint, Endp
 }
 
 /// The same within a transaction, which the caller commits.
-pub(super) async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
+pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
     let secret = new.secret.map_or_else(generate_secret, Ok)?;
     let now = client.query_one("SELECT clock_timestamp()", &[]).await?.get(0);
-    let mut endpoint = Endpoint {
+    let endpoint = Endpoint {
         endpoint_id: Uuid::new_v4(),
         name: new.name,
         url: String::new(),
@@ -121,10 +122,8 @@ pub(super) async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoi
         created_at: now,
         updated_at: now,
     };
-    EndpointChange { url: Some(new.url), scope: Some(new.scope), secret: Some(secret), ..new.settings }
-        .apply(&mut endpoint);
-    check(&mut endpoint)?;
-    save(client, &endpoint).await
+    let change = EndpointChange { url: Some(new.url), scope: Some(new.scope), secret: Some(secret), ..new.settings };
+    save(client, endpoint, change).await
 }
 
 /// Makes the endpoint of a subscriber within the process, unless it is there. Ok: events go to it from now on, and are kept until a
@@ -171,12 +170,18 @@ pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<Endpoin
 pub async fn set(database: &Database, name_or_id: &str, change: EndpointChange) -> Result<Endpoint, EndpointError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let mut endpoint = find_in(&transaction, name_or_id, true).await?;
-    change.apply(&mut endpoint);
-    check(&mut endpoint)?;
-    let endpoint = save(&transaction, &endpoint).await?;
+    let endpoint = set_in(&transaction, name_or_id, change).await?;
     transaction.commit().await?;
     Ok(endpoint)
+}
+
+/// Like [`set`], within a transaction that the caller commits.
+pub async fn set_in(
+    transaction: &impl Sql,
+    name_or_id: &str,
+    change: EndpointChange,
+) -> Result<Endpoint, EndpointError> {
+    save(transaction, find_in(transaction, name_or_id, true).await?, change).await
 }
 
 /// Holds every delivery to an endpoint. One row is written, however much waits. May be repeated.
@@ -252,16 +257,23 @@ pub(super) async fn find_in(client: &impl Sql, name_or_id: &str, for_update: boo
     Ok(from_row(&row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
 }
 
-async fn save(client: &impl Sql, endpoint: &Endpoint) -> Result<Endpoint, EndpointError> {
+/// Applies, checks and stores a change. Credentials are stored apart from the URL, which is displayed in many places.
+async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange) -> Result<Endpoint, EndpointError> {
+    let (sets_url, sets_timeout) = (change.url.is_some(), change.timeout_ms.is_some());
+    change.apply(&mut endpoint);
+    check(&mut endpoint)?;
+    let (url, credentials) = credentials::split(&endpoint.url);
     let sql = format!(
         "INSERT INTO endpoints (endpoint_id, name, url, aggregate_id, aggregate_group, event_types, format, headers, secret, secret_next,
                 ordered, on_dead, conflict, allow_private, timeout_ms, retry_max_delay_ms, max_attempts, max_unanswered,
-                count_every_silence, max_age_s, in_flight_max, rate_max_per_s)
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22)
+                count_every_silence, max_age_s, in_flight_max, rate_max_per_s, url_credentials, timeout_fixed)
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24)
          ON CONFLICT (endpoint_id) DO UPDATE
             SET (url, aggregate_id, aggregate_group, event_types, headers, secret, secret_next, ordered, on_dead, conflict, allow_private,
                  timeout_ms, retry_max_delay_ms, max_attempts, max_unanswered, count_every_silence, max_age_s, in_flight_max, rate_max_per_s, updated_at)
-              = ($3, $4, $5, $6, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, clock_timestamp())
+              = ($3, $4, $5, $6, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, clock_timestamp()),
+                url_credentials = coalesce($23, CASE WHEN NOT $25 THEN endpoints.url_credentials END),
+                timeout_fixed = endpoints.timeout_fixed OR $24
          RETURNING {COLUMNS}"
     );
     let headers = serde_json::to_string(&endpoint.headers)
@@ -272,7 +284,7 @@ async fn save(client: &impl Sql, endpoint: &Endpoint) -> Result<Endpoint, Endpoi
             &[
                 &endpoint.endpoint_id,
                 &endpoint.name,
-                &endpoint.url,
+                &url,
                 &endpoint.aggregate_id,
                 &endpoint.aggregate_group,
                 &endpoint.event_types,
@@ -292,6 +304,9 @@ async fn save(client: &impl Sql, endpoint: &Endpoint) -> Result<Endpoint, Endpoi
                 &endpoint.max_age_s,
                 &endpoint.in_flight_max,
                 &endpoint.rate_max_per_s,
+                &credentials.as_ref().map(ExposeSecret::expose_secret),
+                &sets_timeout,
+                &sets_url,
             ],
         )
         .await;

@@ -55,6 +55,10 @@ pub const OUTBOX: &[Migration] = &[
         name: "20261225_lanes_replica_identity",
         sql: include_str!("../../migrations/20261225_lanes_replica_identity.sql"),
     },
+    Migration {
+        name: "20261225_delivery_options",
+        sql: include_str!("../../migrations/20261225_delivery_options.sql"),
+    },
 ];
 
 /// What [`migrate`] did.

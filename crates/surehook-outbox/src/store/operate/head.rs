@@ -95,6 +95,7 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
             "UPDATE outbox_lanes
                 SET done_seq = done_seq + 1, ready_at = CASE WHEN done_seq + 1 < last_seq THEN clock_timestamp() END,
                     leased_until = NULL, owner = NULL, epoch = epoch + 1, attempts = 0, strikes = 0, unanswered = 0, crashes = 0,
+                    uncertain_seq = CASE WHEN owner IS NOT NULL THEN last_seq ELSE uncertain_seq END,
                     may_have_arrived = false, first_tried_at = NULL, last_error = NULL, updated_at = clock_timestamp()
               WHERE lane_id = $1",
             &[&lane.lane_id],

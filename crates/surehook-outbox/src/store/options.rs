@@ -1,0 +1,148 @@
+//! The delivery options of an endpoint: trusted certificates, accepted statuses, signature prefix and adaptive timeout.
+
+use std::time::Duration;
+
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::claim_statements::{timeout_is_adaptive, timeout_ms};
+use super::endpoints::EndpointError;
+use super::{DatabaseError, Session, Sql};
+use crate::clock::milliseconds;
+use crate::endpoint::invalid;
+use crate::tls;
+
+/// The most PEM text that an endpoint can store, in bytes.
+pub const CA_BYTES_MAX: usize = 1024 * 1024;
+
+/// The options of an endpoint, without secrets.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct DeliveryOptions {
+    /// The subjects of the certificates that are trusted in addition to the system roots.
+    pub ca_subjects: Vec<String>,
+    /// Statuses that count as success in addition to 2xx.
+    pub accept_statuses: Vec<u16>,
+    /// Text sent before the digest in `X-Signature`.
+    pub signature_prefix: Option<String>,
+    /// Whether the URL was given with credentials.
+    pub basic_auth: bool,
+    /// Whether the timeout grows when the receiver is slow.
+    pub adaptive_timeout: bool,
+    /// The timeout of the next attempt.
+    pub current_timeout_ms: i32,
+}
+
+/// A change of [`DeliveryOptions`]. `None` keeps the stored value and `Some(None)` removes it.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DeliveryOptionsChange {
+    /// PEM text. Only its certificates are stored, never a private key.
+    pub ca_certificates: Option<Option<String>>,
+    /// Statuses from 200 to 599.
+    pub accept_statuses: Option<Vec<u16>>,
+    /// `sha256=` is the only prefix.
+    pub signature_prefix: Option<Option<String>>,
+    /// Returns to the default timeout, which adapts.
+    pub reset_timeout: bool,
+}
+
+/// Reads the options of an endpoint.
+pub async fn get(client: &impl Sql, endpoint_id: Uuid) -> Result<DeliveryOptions, EndpointError> {
+    let sql = concat!(
+        "SELECT ca_certificates, accept_statuses, signature_prefix, url_credentials IS NOT NULL AS basic_auth, ",
+        timeout_is_adaptive!(),
+        " AS adaptive, ",
+        timeout_ms!(),
+        " AS timeout_ms FROM endpoints AS e WHERE endpoint_id = $1"
+    );
+    let row = client.query_opt(sql, &[&endpoint_id]).await?;
+    let row = row.ok_or_else(|| EndpointError::NotFound(endpoint_id.to_string()))?;
+    Ok(DeliveryOptions {
+        ca_subjects: row.try_get::<_, Option<&str>>("ca_certificates")?.map(tls::subjects).unwrap_or_default(),
+        accept_statuses: accept_statuses(&row),
+        signature_prefix: row.try_get("signature_prefix")?,
+        basic_auth: row.try_get("basic_auth")?,
+        adaptive_timeout: row.try_get("adaptive")?,
+        current_timeout_ms: row.try_get("timeout_ms")?,
+    })
+}
+
+/// Validates and stores a change, which workers apply from their next claim. On error nothing changes. May be repeated.
+pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsChange) -> Result<(), EndpointError> {
+    let pem = change.ca_certificates.as_ref().and_then(Option::as_deref);
+    if pem.is_some_and(|pem| pem.len() > CA_BYTES_MAX) {
+        return Err(invalid("ca_certificates", format!("larger than {CA_BYTES_MAX} bytes")).into());
+    }
+    let pem = pem.map(tls::certificates_only).transpose().map_err(|problem| invalid("ca_certificates", problem))?;
+    if let Some(status) = change.accept_statuses.iter().flatten().find(|status| !(200..=599).contains(*status)) {
+        return Err(invalid("accept_statuses", format!("{status} is not between 200 and 599")).into());
+    }
+    let statuses = change.accept_statuses.as_ref().map(|statuses| {
+        let distinct: std::collections::BTreeSet<i32> = statuses.iter().copied().map(i32::from).collect();
+        Vec::from_iter(distinct)
+    });
+    let prefix = change.signature_prefix.as_ref().and_then(Option::as_deref);
+    if prefix.is_some_and(|prefix| prefix != "sha256=") {
+        return Err(invalid("signature_prefix", "the only supported prefix is sha256=").into());
+    }
+    let sql = "UPDATE endpoints
+                  SET ca_certificates = CASE WHEN $2 THEN $3 ELSE ca_certificates END,
+                      accept_statuses = coalesce($4, accept_statuses),
+                      signature_prefix = CASE WHEN $5 THEN $6 ELSE signature_prefix END,
+                      timeout_fixed = timeout_fixed AND NOT $7,
+                      timeout_ms = CASE WHEN $7 THEN 10000 ELSE timeout_ms END,
+                      adaptive_timeout_ms = CASE WHEN NOT $7 THEN adaptive_timeout_ms END,
+                      updated_at = clock_timestamp()
+                WHERE endpoint_id = $1";
+    let (sets_pem, sets_prefix) = (change.ca_certificates.is_some(), change.signature_prefix.is_some());
+    match client
+        .execute(sql, &[&endpoint_id, &sets_pem, &pem, &statuses, &sets_prefix, &prefix, &change.reset_timeout])
+        .await?
+    {
+        0 => Err(EndpointError::NotFound(endpoint_id.to_string())),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn accept_statuses(row: &Row) -> Vec<u16> {
+    row.get::<_, Vec<i32>>("accept_statuses").into_iter().filter_map(|status| status.try_into().ok()).collect()
+}
+
+/// What an attempt showed about an adaptive timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimeoutChange {
+    /// A request timed out: wait this long from now on.
+    Extend(Duration),
+    /// A response needed the extension.
+    Confirm,
+    /// A retry succeeded promptly: drop the extension unless a response needed it in the last day.
+    Reset,
+}
+
+/// A new timeout moves `updated_at`, so no worker can claim with a lease that was sized for the old one.
+pub(crate) async fn adapt_timeout(
+    session: &Session,
+    endpoint_id: Uuid,
+    change: TimeoutChange,
+) -> Result<(), DatabaseError> {
+    match change {
+        TimeoutChange::Extend(timeout) => {
+            let sql = "UPDATE endpoints SET adaptive_timeout_ms = $2, updated_at = clock_timestamp()
+                        WHERE endpoint_id = $1 AND coalesce(adaptive_timeout_ms, 0) < $2";
+            session.execute(sql, &[&endpoint_id, &milliseconds(timeout)]).await?
+        }
+        TimeoutChange::Confirm => {
+            let sql = "UPDATE endpoints SET slow_response_at = clock_timestamp()
+                        WHERE endpoint_id = $1 AND (slow_response_at > clock_timestamp() - interval '1 minute') IS NOT TRUE";
+            session.execute(sql, &[&endpoint_id]).await?
+        }
+        TimeoutChange::Reset => {
+            let sql = "UPDATE endpoints SET adaptive_timeout_ms = NULL, updated_at = clock_timestamp()
+                        WHERE endpoint_id = $1 AND adaptive_timeout_ms IS NOT NULL
+                          AND (slow_response_at > clock_timestamp() - interval '1 day') IS NOT TRUE";
+            session.execute(sql, &[&endpoint_id]).await?
+        }
+    };
+    Ok(())
+}
