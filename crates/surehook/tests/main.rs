@@ -14,6 +14,7 @@ mod kills;
 mod receive;
 mod receive_kills;
 mod receiver_world;
+mod sending;
 mod serve;
 mod workers;
 mod world;

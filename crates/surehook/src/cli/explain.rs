@@ -39,6 +39,7 @@ impl Explained {
             }
             DeliveryStatus::Published | DeliveryStatus::Skipped | DeliveryStatus::Cancelled => {}
         }
+        explanation.extend(diagnosis(&facts));
         Self { facts, explanation, next }
     }
 
@@ -63,6 +64,27 @@ impl Explained {
             text.push_str(&self.next.join("\n  "));
         }
         text
+    }
+}
+
+/// Explains a timeout or a 409 of this delivery, or of the one that it waits for.
+fn diagnosis(facts: &Explanation) -> Option<String> {
+    let error = match facts.delivery.status {
+        DeliveryStatus::Pending => facts.head_last_error.as_deref(),
+        _ => facts.attempts.iter().rev().find_map(|attempt| attempt.error.as_deref()),
+    }?;
+    if error.starts_with("no answer within") {
+        Some(format!(
+            "A request was sent in full but timed out ({}). The receiver may have processed it, and may process each retry too.",
+            cell(error, 200)
+        ))
+    } else if error.starts_with("HTTP 409") && facts.delivery.status != DeliveryStatus::Published {
+        Some(format!(
+            "The 409 response counts as a rejection. If this receiver uses 409 only for duplicates, run: surehook endpoint set {} --conflict success",
+            facts.delivery.endpoint_name
+        ))
+    } else {
+        None
     }
 }
 

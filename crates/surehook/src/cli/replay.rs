@@ -158,7 +158,7 @@ fn refusal(delivery_id: Uuid, replayed: &Replayed) -> CliError {
             let newer = if *published { "was delivered" } else { "waits to be delivered before it" };
             (
                 format!(
-                    "A newer push of {} {newer} ({by}): the receiver would see the older one last.",
+                    "A newer event for {} {newer} ({by}): the receiver would see the older one last.",
                     cell(subject, 200)
                 ),
                 format!(

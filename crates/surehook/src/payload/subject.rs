@@ -2,14 +2,18 @@
 
 /// What a push is about, so that an older one is not delivered after a newer one: its ref. Where its name is not UTF-8,
 /// two names may look alike; then the exact one stands beside it. None: no other message can outdate it.
+///
+/// An alert is about its `dedup_key`, so that a `trigger` is not replayed after its `resolve`.
 pub fn subject_of(payload: &[u8]) -> Option<String> {
     #[derive(serde::Deserialize)]
     struct Push {
         r#ref: Option<String>,
         ref_base64: Option<String>,
+        dedup_key: Option<String>,
     }
     let push: Push = serde_json::from_slice(payload).ok()?;
-    push.ref_base64.map(|exact| format!("base64:{exact}")).or(push.r#ref)
+    let alert = push.dedup_key.map(|key| format!("alert {key}"));
+    push.ref_base64.map(|exact| format!("base64:{exact}")).or(push.r#ref).or(alert)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use http_body_util::BodyExt as _;
 use serde_json::json;
 use surehook_outbox::crash::point;
 use surehook_webhook::body_hash;
+use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 use tokio::net::TcpListener;
 
 use super::Shared;
@@ -110,7 +111,7 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
             };
             tracing::info!(webhook_id, build_id, same_body, "delivery seen before");
             let body = json!({ "status": "seen", "build": build_id, "same_body": same_body, "message": message });
-            answer(StatusCode::CONFLICT, body)
+            ([(X_WEBHOOK_DUPLICATE, "true")], answer(StatusCode::CONFLICT, body)).into_response()
         }
         // Read-only, full, locked: that passes. Only what is wrong with the delivery itself is refused.
         Ok(Err(error)) if !error.is_about_values() => {

@@ -34,6 +34,8 @@ pub(super) struct Due {
     pub(super) say: Say,
     pub(super) message_id: Uuid,
     pub(super) began: Instant,
+    /// An earlier attempt at this message may have arrived.
+    pub(super) may_have_arrived: bool,
 }
 
 /// What came of an attempt.
@@ -41,6 +43,8 @@ pub(super) struct Due {
 pub(super) enum Told {
     /// It was accepted.
     Yes,
+    /// It is invalid, and sending it again would not help.
+    Rejected,
     /// It was not, and the receiver may have seen it or not.
     No {
         /// Whether it may have arrived all the same.
@@ -68,6 +72,8 @@ pub(super) struct Incident {
     open: Option<(Instant, String)>,
     knows: Knows,
     message_id: Uuid,
+    may_have_arrived: bool,
+    is_rejected: bool,
     failures: u32,
     next_try: Option<Instant>,
 }
@@ -82,6 +88,8 @@ impl Incident {
             open: None,
             knows: if may_be_open { Knows::Perhaps } else { Knows::Nothing },
             message_id: Uuid::new_v4(),
+            may_have_arrived: false,
+            is_rejected: false,
             failures: 0,
             next_try: None,
         }
@@ -118,7 +126,7 @@ impl Incident {
 
     /// What is to be told now.
     pub(super) fn due(&self, now: Instant) -> Option<Due> {
-        if self.next_try.is_some_and(|at| now < at) {
+        if self.is_rejected || self.next_try.is_some_and(|at| now < at) {
             return None;
         }
         let (say, began) = match (&self.open, self.knows) {
@@ -127,7 +135,7 @@ impl Incident {
             (None, Knows::Trigger | Knows::Perhaps) if self.wrong_since.is_none() => (Say::Resolve, now),
             _ => return None,
         };
-        Some(Due { say, message_id: self.message_id, began })
+        Some(Due { say, message_id: self.message_id, began, may_have_arrived: self.may_have_arrived })
     }
 
     /// Notes what came of telling it.
@@ -135,11 +143,12 @@ impl Incident {
         match (told, say) {
             (Told::Yes, Say::Trigger(_)) => self.knows = Knows::Trigger,
             (Told::Yes, Say::Resolve) => self.knows = Knows::Nothing,
-            (Told::No { perhaps: true, .. }, _) => self.knows = Knows::Perhaps,
+            (Told::No { perhaps: true, .. }, _) => (self.knows, self.may_have_arrived) = (Knows::Perhaps, true),
+            (Told::Rejected, _) => (self.knows, self.is_rejected) = (Knows::Perhaps, true),
             (Told::No { perhaps: false, .. }, _) => {}
         }
         self.next_try = match told {
-            Told::Yes => {
+            Told::Yes | Told::Rejected => {
                 self.failures = 0;
                 None
             }
@@ -154,6 +163,7 @@ impl Incident {
     /// Something new is to be told: under an id of its own, and at once.
     fn anew(&mut self) {
         self.message_id = Uuid::new_v4();
+        (self.may_have_arrived, self.is_rejected) = (false, false);
         self.failures = 0;
         self.next_try = None;
     }

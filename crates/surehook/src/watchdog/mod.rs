@@ -210,7 +210,10 @@ impl Watchdog {
         let body = self.render(vital, &due, clock);
         let sent = sender.send_direct(&self.to, due.message_id, body, clock.now()).await;
         let told = match sent.answer {
-            Answer::Status(200..=299 | 409, _) => Told::Yes,
+            Answer::Status(200..=299, _) => Told::Yes,
+            Answer::Status(409, _) if due.may_have_arrived => Told::Yes,
+            Answer::Status(400, _) if self.to.format == PAGERDUTY => Told::Rejected,
+            Answer::Status(409 | 429, wait) => Told::No { perhaps: false, wait },
             Answer::Status(_, wait) => Told::No { perhaps: true, wait },
             Answer::Silence { sent } => Told::No { perhaps: sent, wait: None },
             Answer::Unsendable => Told::No { perhaps: false, wait: None },
@@ -223,7 +226,11 @@ impl Watchdog {
         } else {
             self.counts.failed.fetch_add(1, Ordering::Relaxed);
             let error = sent.error.unwrap_or_default();
-            tracing::warn!(kind, error, "the watchdog was not heard; it says it again");
+            if told == Told::Rejected {
+                tracing::error!(kind, error, "PagerDuty rejected the watchdog's event; check the routing key");
+            } else {
+                tracing::warn!(kind, error, "the watchdog was not heard; it says it again");
+            }
         }
     }
 

@@ -1,0 +1,104 @@
+//! A 409 response counts as delivered only if it can be about a duplicate.
+
+use std::collections::HashSet;
+
+use surehook_testkit::postgres;
+use surehook_testkit::receiver::{Answer, Receiver};
+
+use super::{HURRIED, add, attempts, enqueue, outcomes};
+use crate::world::World;
+
+async fn answering(statuses: &[u16]) -> Receiver {
+    Receiver::with_answers(statuses.iter().copied().map(Answer::status), Answer::status(200)).await
+}
+
+#[tokio::test]
+async fn a_409_is_retried_unless_the_delivery_may_have_arrived() {
+    let world = World::new().await;
+    let _server = world.serve();
+    let status = Answer::status;
+    let body = br#"{"build":1,"same_body":true,"status":"seen"}"#.to_vec();
+    for (name, answers, expected) in [
+        ("busy", vec![status(409), status(409)], &["strike", "strike", "success"][..]),
+        ("throttled", vec![status(429), status(409)], &["busy", "strike", "success"]),
+        ("lost-response", vec![Answer::Close, status(409)], &["unanswered", "conflict"]),
+        ("failed-late", vec![status(500), status(409)], &["strike", "conflict"]),
+        ("marked", vec![Answer::with_header(409, "X-Webhook-Duplicate", "true")], &["conflict"]),
+        ("old-receiver", vec![Answer::Status { code: 409, headers: Vec::new(), body }], &["conflict"]),
+    ] {
+        let receiver = Receiver::with_answers(answers, status(200)).await;
+        add(&world, name, &receiver.url("/"), HURRIED);
+        enqueue(&world, name, "{}").await;
+        assert_eq!(outcomes(&world, name).await, expected, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_lost_claim_explains_409s_until_a_delivery_is_new_to_the_receiver() {
+    let world = World::new().await;
+    let receiver = answering(&[409, 409, 200, 409, 409]).await;
+    add(&world, "ci", &receiver.url("/"), HURRIED);
+    for _ in 0..4 {
+        enqueue(&world, "ci", "{}").await;
+    }
+    let abandon = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now(), ready_at = now()";
+    world.sql.execute(abandon, &[]).await.unwrap();
+    let _server = world.serve();
+    assert_eq!(outcomes(&world, "ci").await, ["conflict", "conflict", "success", "strike", "strike", "success"]);
+}
+
+#[tokio::test]
+async fn a_replay_explains_a_409_unless_its_id_is_new() {
+    let world = World::new().await;
+    let _server = world.serve();
+    for (name, flags, expected) in [("same", &[][..], "conflict"), ("new", &["--new-id"], "strike")] {
+        let receiver = answering(&[500, 409]).await;
+        add(&world, name, &receiver.url("/"), &["--max-attempts", "1"]);
+        enqueue(&world, name, "{}").await;
+        let id = &attempts(&world, name, "delivery_id", 1).await[0];
+        world.run(&[&["dlq", "replay", id], flags].concat());
+        assert_eq!(outcomes(&world, name).await, ["strike", expected], "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_restore_explains_409s_and_makes_no_dead_letters() {
+    let mut world = World::new().await;
+    let server = world.serve();
+    let url = world.repository(&server, "app");
+    let mut seen = HashSet::new();
+    let receiver = Receiver::start(move |request| {
+        Answer::status(if seen.insert(request.header("x-webhook-id").unwrap().to_owned()) { 202 } else { 409 })
+    })
+    .await;
+    world.endpoint("recaptured", "app", &receiver.url("/"), HURRIED);
+    add(&world, "pending", &receiver.url("/"), HURRIED);
+    world.run(&["endpoint", "pause", "pending"]);
+    enqueue(&world, "pending", "1").await;
+    enqueue(&world, "pending", "2").await;
+    let [backup, data] = ["backup", "restored"].map(|name| world.data().join(name).display().to_string());
+    world.run(&["backup", &backup]);
+    world.run(&["endpoint", "resume", "pending"]);
+    let work = world.checkout(&url).await;
+    for text in ["1", "2", "3"] {
+        work.commit("file", text).await;
+        work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
+    }
+    receiver.wait_for(5).await;
+    drop(server);
+
+    // The database goes back to the backup while the repository keeps its newer pushes.
+    let restored = postgres::empty_database().await;
+    (world.database_url, world.sql) = (restored.url().to_owned(), restored.client().await);
+    world.run(&["restore", &backup, "--data", &data]);
+    world.run(&["endpoint", "resume", "pending"]);
+    let _server = world.serve();
+    assert_eq!(attempts(&world, "recaptured", "outcome", 3).await, ["conflict"; 3]);
+    assert_eq!(outcomes(&world, "pending").await, ["conflict"; 2]);
+
+    // A later event may be new, so it gets every retry before its 409 is believed.
+    receiver.answer_all(Answer::status(409));
+    enqueue(&world, "pending", "3").await;
+    assert_eq!(outcomes(&world, "pending").await[2..], ["strike", "strike", "strike", "strike", "conflict"]);
+    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq").await, 0);
+}

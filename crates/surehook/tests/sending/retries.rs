@@ -1,0 +1,97 @@
+//! Transient statuses, quick retries and the adaptive timeout.
+
+use std::time::Duration;
+
+use surehook_testkit::receiver::{Answer, Receiver};
+
+use super::{HURRIED, add, attempts, enqueue, outcomes};
+use crate::world::World;
+
+#[tokio::test]
+async fn request_timeouts_and_cdn_errors_are_transient() {
+    let world = World::new().await;
+    let answers = [408, 520, 521, 522, 523, 524, 530].map(Answer::status);
+    let receiver = Receiver::with_answers(answers, Answer::status(200)).await;
+    add(&world, "ci", &receiver.url("/"), HURRIED);
+    enqueue(&world, "ci", "{}").await;
+    let _server = world.serve();
+    assert_eq!(outcomes(&world, "ci").await, [&["busy"; 7][..], &["success"]].concat());
+}
+
+#[tokio::test]
+async fn only_the_first_retries_after_a_success_are_quick() {
+    let world = World::new().await;
+    let _server = world.serve();
+    let mut receivers = Vec::new();
+    for (name, successes, then, expected) in [
+        ("healthy", 1, Answer::HalfHead, &[true, true, true, false][..]),
+        ("down", 0, Answer::HalfHead, &[false]),
+        ("throttled", 1, Answer::status(429), &[false]),
+        ("rejecting", 1, Answer::status(500), &[false]),
+    ] {
+        let receiver = Receiver::with_answers(vec![Answer::status(200); successes], then).await;
+        add(&world, name, &receiver.url("/"), &[]);
+        receivers.push(receiver);
+        enqueue(&world, name, "1").await;
+        enqueue(&world, name, "2").await;
+        attempts(&world, name, "outcome", successes + expected.len()).await;
+        // The log has the delays that were chosen, which do not depend on the speed of this machine.
+        let log = std::fs::read_to_string(world.data().join("log")).unwrap();
+        let delays = log.lines().filter(|line| line.contains(name)).filter_map(|line| {
+            line.split_once("retry_in_ms")?.1.split(|c: char| !c.is_ascii_digit()).find_map(|n| n.parse::<u32>().ok())
+        });
+        assert_eq!(delays.map(|ms| ms <= 400).take(expected.len()).collect::<Vec<_>>(), expected, "{name}\n{log}");
+    }
+}
+
+#[tokio::test]
+async fn the_timeout_doubles_unless_it_was_set() {
+    let world = World::new().await;
+    let receiver = Receiver::start(|_| Answer::Hang).await;
+    add(&world, "adaptive", &receiver.url("/"), HURRIED);
+    add(&world, "fixed", &receiver.url("/"), &["--timeout", "500ms", "--retry-max-delay", "50ms"]);
+    // Start lower than 10 s to keep the test short.
+    world.sql.execute("UPDATE endpoints SET adaptive_timeout_ms = 500", &[]).await.unwrap();
+    enqueue(&world, "adaptive", "{}").await;
+    enqueue(&world, "fixed", "{}").await;
+    let _server = world.serve();
+    let raised = ["no answer within 500ms; timeout raised to 1s", "no answer within 1s; timeout raised to 2s"];
+    assert_eq!(attempts(&world, "adaptive", "error", 2).await[..2], raised);
+    assert!(attempts(&world, "fixed", "error", 2).await[1].contains("within 500ms"));
+    let explained = world.run(&["delivery", "explain", &attempts(&world, "adaptive", "delivery_id", 1).await[0]]);
+    assert!(explained.contains("sent in full but timed out") && explained.contains("raised to"), "{explained}");
+    for (flags, adaptive) in
+        [(&["--timeout", "10s"][..], false), (&["--max-attempts", "6"], false), (&["--adaptive-timeout"], true)]
+    {
+        assert_eq!(world.json(&[&["endpoint", "set", "fixed"], flags].concat())["adaptive_timeout"], adaptive);
+    }
+}
+
+#[tokio::test]
+async fn a_prompt_retry_resets_the_timeout_unless_the_receiver_was_slow_recently() {
+    let world = World::new().await;
+    let _server = world.serve();
+    for (name, hours_since_slow, expected_ms) in [("recovered", 25, 10_000), ("slow", 1, 40_000)] {
+        let receiver = Receiver::with_answers([Answer::Close], Answer::status(200)).await;
+        add(&world, name, &receiver.url("/"), HURRIED);
+        let sql =
+            "UPDATE endpoints SET adaptive_timeout_ms = 40000, slow_response_at = now() - make_interval(hours => $1)";
+        world.sql.execute(sql, &[&hours_since_slow]).await.unwrap();
+        enqueue(&world, name, "{}").await;
+        world.drained().await;
+        assert_eq!(world.json(&["endpoint", "show", name])["current_timeout_ms"], expected_ms, "{name}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: waits for a receiver that takes 12 s"]
+async fn a_receiver_slower_than_the_default_timeout_sees_one_duplicate() {
+    let world = World::new().await;
+    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_secs(12))).await;
+    add(&world, "ci", &receiver.url("/"), &[]);
+    enqueue(&world, "ci", "1").await;
+    enqueue(&world, "ci", "2").await;
+    let _server = world.serve();
+    assert_eq!(attempts(&world, "ci", "outcome", 3).await, ["unanswered", "success", "success"]);
+    assert_eq!(world.count("SELECT count(slow_response_at) FROM endpoints").await, 1);
+}
