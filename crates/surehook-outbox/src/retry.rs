@@ -198,7 +198,7 @@ pub(crate) fn judge_for(target: &Target, head: Head, answer: Answer, jitter: imp
 
 /// A shorter wait for an endpoint that was healthy a moment ago, if the failure looks like a single lost request.
 ///
-/// Quick retries replace the first steps of the backoff instead of preceding them, so an outage draws no more requests.
+/// Quick retries replace the first steps of the backoff instead of adding to them, which spares an endpoint that went down.
 pub(crate) fn quick_delay(
     policy: &Policy,
     verdict: &Verdict,

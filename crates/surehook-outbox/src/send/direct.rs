@@ -9,7 +9,7 @@ use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
 use super::{Sender, Sent};
-use crate::retry::{Conflict, Policy};
+use crate::retry::{Answer, Conflict, Policy};
 use crate::store::claim::Delivery;
 use crate::target::Target;
 
@@ -37,6 +37,8 @@ impl std::fmt::Debug for Direct {
 
 impl Sender {
     /// Makes one attempt within the deadline. `message_id` is sent as `X-Webhook-Id`; `now` is database time.
+    ///
+    /// A 409 that this attempt alone shows to be a duplicate has the `answer` of a success; `status_code` keeps the 409.
     pub async fn send_direct(&self, to: &Direct, message_id: Uuid, body: Vec<u8>, now: Timestamp) -> Sent {
         let target = Target {
             endpoint_id: Uuid::nil(),
@@ -73,6 +75,10 @@ impl Sender {
             headers: "{}".into(),
             body: None,
         };
-        self.send(&target, &delivery, Bytes::from(body), now.as_second()).await
+        let (mut sent, details) = self.attempt(&target, &delivery, Bytes::from(body), now.as_second()).await;
+        if sent.status_code == Some(409) && (details.is_duplicate || details.was_resent) {
+            sent.answer = Answer::Status(200, None);
+        }
+        sent
     }
 }

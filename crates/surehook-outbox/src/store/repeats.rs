@@ -41,7 +41,7 @@ const EVIDENCE: &str = "
                                       JOIN outbox_dlq AS original ON original.endpoint_id = letter.endpoint_id AND original.replaced_by = letter.delivery_id
                                      WHERE letter.delivery_id = d.delivery_id AND letter.state = 'replaying' AND letter.replays = 1) AS same_id_replay,
            coalesce(d.seq <= l.uncertain_seq OR d.created_at <= i.since, false) AS unrecorded,
-           EXISTS (SELECT FROM outbox_attempts AS a WHERE a.lane_id = $1 AND a.seq = $2 - 1 AND a.outcome = 'success'
+           EXISTS (SELECT FROM outbox_attempts AS a WHERE a.lane_id = $1 AND a.seq = $2::bigint - 1 AND a.outcome = 'success'
                       AND a.created_at > i.since) AS previous_was_new,
            coalesce(r.events > (SELECT count(*) FROM (SELECT FROM outbox_events AS e
                                                        WHERE e.aggregate_id = r.aggregate_id AND e.created_at >= r.detected_at
