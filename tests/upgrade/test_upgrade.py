@@ -14,7 +14,7 @@ from scenario import FIXTURE
 
 EXPECTED = json.loads((FIXTURE / "expected.json").read_text())
 # Text for people, and values that depend on the current time.
-UNSTABLE_FIELDS = {"as_of", "explanation", "next"}
+UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook"}
 
 
 class UpgradeTest(unittest.TestCase):
@@ -50,7 +50,9 @@ class UpgradeTest(unittest.TestCase):
 
     def drain(self):
         self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
-        return scenario.drain(self.site)[1]
+        _, address = scenario.drain(self.site)
+        self.assertNotIn("no partition of relation", (self.site.root / "log").read_text())
+        return address
 
     def assert_contains(self, actual, expected, path):
         """Equality, except that objects may have gained fields."""
