@@ -91,7 +91,7 @@ step_interop() {
 
 step_drill() {
     binaries
-    drill everything --duration 30s --settle 80s
+    drill everything --duration 30s --settle 80s --forge github
 }
 
 step_demo() {

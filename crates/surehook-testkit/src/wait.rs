@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 const BETWEEN_LOOKS: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Looks at `condition` until it gives something, at most for `deadline`; panics after that.
 ///
@@ -37,12 +38,14 @@ where
 pub async fn try_eventually<T>(deadline: Duration, mut condition: impl AsyncFnMut() -> Option<T>) -> Option<T> {
     let end = Instant::now() + deadline;
     loop {
-        let left = end.saturating_duration_since(Instant::now()).max(BETWEEN_LOOKS);
+        let started = Instant::now();
+        let left = end.saturating_duration_since(started).max(BETWEEN_LOOKS);
         match tokio::time::timeout(left, condition()).await {
             Ok(Some(found)) => return Some(found),
             Err(_) => return None,
             Ok(None) if Instant::now() >= end => return None,
-            Ok(None) => tokio::time::sleep(BETWEEN_LOOKS).await,
+            // An expensive condition is polled less often, so that it leaves the CPU to the work that it waits for.
+            Ok(None) => tokio::time::sleep((started.elapsed() * 3).clamp(BETWEEN_LOOKS, PAUSE_MAX)).await,
         }
     }
 }

@@ -176,7 +176,7 @@ const BEGINS: &str = "announce.cursors_read";
 const AFTER_THE_REFS: &str = "git.refs_settled";
 
 /// Worlds in which the cases of one test go on side by side: they wait more than they work.
-const WORLDS: usize = 3;
+const WORLDS: usize = 2;
 
 /// Walks through all cases of these rows.
 fn walk(rows: &'static [Row]) {
