@@ -70,6 +70,8 @@ async fn an_unmounted_volume_is_one_alert_and_no_event() {
             "SELECT (count(*) = 2)::int::bigint FROM repositories WHERE state = 'unavailable'",
         )
         .await;
+    // A scan that was already running reports the repositories one by one. The next scan reports the volume.
+    world.until("the storage alert", "SELECT count(*) FROM alerts WHERE kind = 'storage_unavailable'").await;
     let doctor = world.command(&world.database_url, &["doctor"]).output().unwrap();
     let text = String::from_utf8_lossy(&doctor.stdout).into_owned();
     assert!(!doctor.status.success() && text.contains("is its volume mounted?"), "{text}");
