@@ -1,15 +1,22 @@
 //! The pulse of a process: when each of its loops last came round. A loop that hangs cannot say so itself; whoever watches
 //! it can see it here. May read the monotonic clock, and touches nothing else.
 
+mod failures;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+pub use self::failures::Failure;
+use self::failures::Failures;
+pub(crate) use self::failures::Tracker;
 
 /// The pulses of all loops of a process. Cloning shares them.
 #[derive(Clone, Debug)]
 pub struct Pulse {
     since: Instant,
     loops: Arc<Mutex<Vec<Beat>>>,
+    failures: Failures,
 }
 
 /// The pulse of one loop: the loop beats, others look. Cloning shares it, so that a loop that is started anew goes on with it.
@@ -34,7 +41,7 @@ pub struct Age {
 
 impl Default for Pulse {
     fn default() -> Self {
-        Self { since: Instant::now(), loops: Arc::default() }
+        Self { since: Instant::now(), loops: Arc::default(), failures: Failures::default() }
     }
 }
 
@@ -52,6 +59,15 @@ impl Pulse {
         ages.sort_by_key(|age| (age.name, std::cmp::Reverse(age.age)));
         ages.dedup_by_key(|age| age.name);
         ages
+    }
+
+    /// The worker loops whose database operations keep failing. While there is one, the worker is not delivering.
+    pub fn failures(&self) -> Vec<Failure> {
+        self.failures.current()
+    }
+
+    pub(crate) fn track_failures(&self, name: &'static str) -> Tracker {
+        self.failures.track(name)
     }
 
     fn loops(&self) -> MutexGuard<'_, Vec<Beat>> {
@@ -87,8 +103,11 @@ mod tests {
 
     #[test]
     fn the_loop_that_is_furthest_behind_is_shown() {
-        let pulse =
-            Pulse { since: Instant::now().checked_sub(Duration::from_secs(60)).unwrap(), loops: Arc::default() };
+        let pulse = Pulse {
+            since: Instant::now().checked_sub(Duration::from_secs(60)).unwrap(),
+            loops: Arc::default(),
+            failures: Failures::default(),
+        };
         let (slow, fast, idle) = (pulse.of("claims"), pulse.of("claims"), pulse.of("recorder"));
         slow.at_ms.store(0, Ordering::Relaxed);
         fast.beat();

@@ -21,6 +21,7 @@ mod removal;
 mod renderings;
 mod replay;
 mod retention;
+mod session_settings;
 mod states;
 mod subscribers;
 mod windows;

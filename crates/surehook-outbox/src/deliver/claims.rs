@@ -66,6 +66,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
     let mut books = Books::default();
     let mut scenes = shared.scout.follow();
     let mut failures = 0u32;
+    let mut tracker = shared.settings.pulse.track_failures("claims");
     let mut woken = false;
     while !shared.stops.soft.is_cancelled() {
         shared.watched.claims.works();
@@ -73,7 +74,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
         // Registered before the look, so that work which arrives during it is not missed.
         let (notified, room) = (shared.wake.notified(), shared.gate.room());
         let mut looked = Looked::Satisfied { lanes: 0 };
-        match look(&shared, &reports, &feed, &mut books, &scenes).await {
+        match tracker.record(look(&shared, &reports, &feed, &mut books, &scenes).await) {
             Ok(found) => {
                 failures = 0;
                 looked = found;

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::fence::{Beaten, HELD_FOR_ALIVE};
 use super::{Shared, chain};
+use crate::pulse::Tracker;
 use crate::store::workers::{self, Heartbeat};
 use crate::store::{DatabaseError, windows};
 
@@ -29,11 +30,12 @@ const SETTLE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut judge_from = Instant::now();
+    let mut tracker = shared.settings.pulse.track_failures("heartbeat");
     shared.pulses.heartbeat.beat();
     // Until the lanes are given back the worker is alive, so the beat goes on during a soft stop.
     while !shared.stops.recorder.is_cancelled() && !shared.stops.give_up.is_cancelled() {
         shared.watched.heartbeat.works();
-        if let Err(error) = watch(&shared, &mut judge_from).await {
+        if let Err(error) = watch(&shared, &mut judge_from, &mut tracker).await {
             tracing::debug!(error = %chain(&error), "heartbeat interrupted; what was seen of other workers is forgotten");
         }
         if shared.watched.heartbeat.busy_for() < IN_VAIN {
@@ -49,14 +51,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
     shared.pulses.heartbeat.rest();
 }
 
-/// The loop of this worker that stands still although the process goes on.
+/// The loop of this worker that hangs although the process goes on, or whose statements the database keeps rejecting.
 fn stalled(shared: &Shared) -> Option<&'static str> {
     let ages = [shared.pulses.claims.age(), shared.pulses.recorder.age()];
-    ages.into_iter().find(|age| age.age >= shared.settings.stalled_after).map(|age| age.name)
+    // A heartbeat that gets written has stopped failing.
+    let failures = shared.settings.pulse.failures();
+    let rejected = failures.iter().find(|failure| failure.is_rejection && failure.name != "heartbeat");
+    let hanging = ages.into_iter().find(|age| age.age >= shared.settings.stalled_after).map(|age| age.name);
+    hanging.or(rejected.map(|failure| failure.name))
 }
 
 /// Beats and looks over one session until it breaks or the worker stops.
-async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant) -> Result<(), DatabaseError> {
+async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant, tracker: &mut Tracker) -> Result<(), DatabaseError> {
     let session = shared.database.worker_session().await?;
     // Beside the beat: where very many lanes have work it takes long to find those of one worker, and others wait for each other there.
     let mut taking_over = JoinSet::new();
@@ -66,8 +72,8 @@ async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant) -> Result<(), Dat
     loop {
         let sent = Instant::now();
         shared.watched.heartbeat.works();
-        let (count, started_at) =
-            workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await?;
+        let (count, started_at) = tracker
+            .record(workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.pulses.heartbeat.beat();
         note(shared, shared.fence.beaten(sent, count, started_at));
         let (changed, forgotten) = shared.gate.changed();

@@ -165,6 +165,7 @@ fn merge(old: &mut Report, new: Report) {
 pub(super) async fn run(shared: Arc<Shared>, mut inbox: mpsc::UnboundedReceiver<Report>) {
     let mut waiting = Waiting::default();
     let mut failures = 0u32;
+    let mut tracker = shared.settings.pulse.track_failures("recorder");
     loop {
         shared.pulses.recorder.rest();
         if waiting.lanes.is_empty() {
@@ -182,7 +183,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut inbox: mpsc::UnboundedReceiver<
             waiting.add(report);
         }
         shared.watched.recorder.works();
-        let pause = match flush(&shared, &mut waiting).await {
+        let pause = match tracker.record(flush(&shared, &mut waiting).await) {
             Ok(()) if waiting.lanes.is_empty() => {
                 failures = 0;
                 GATHER

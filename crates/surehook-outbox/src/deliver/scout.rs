@@ -74,12 +74,13 @@ impl Scout {
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut failures = 0u32;
+    let mut tracker = shared.settings.pulse.track_failures("scout");
     while !shared.stops.soft.is_cancelled() {
         shared.watched.scout.works();
         // Registered before the look, so that who asks during it is heard.
         let asked = shared.scout.asked.notified();
         let began = Instant::now();
-        let looked = look(&shared).await;
+        let looked = tracker.record(look(&shared).await);
         shared.watched.scout.rests();
         match looked {
             Ok(()) => {

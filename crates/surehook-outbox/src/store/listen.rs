@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use deadpool_postgres::{PoolError, TimeoutType};
 use tokio::sync::Notify;
 use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::sync::CancellationToken;
@@ -45,11 +44,6 @@ pub enum Heard {
 
 /// Begins to listen. Ok: what others say from now on is heard, until [`Heard::End`].
 pub async fn listen(database: &Database) -> Result<(Speaking, Hearing), DatabaseError> {
-    let opened = tokio::time::timeout(database.open_within(), open(database)).await;
-    opened.unwrap_or(Err(DatabaseError::Session(PoolError::Timeout(TimeoutType::Create))))
-}
-
-async fn open(database: &Database) -> Result<(Speaking, Hearing), DatabaseError> {
     let news = Arc::new(Notify::new());
     let ended = CancellationToken::new();
     let (heard, at_the_end) = (Arc::clone(&news), ended.clone().drop_guard());

@@ -3,17 +3,22 @@
 
 pub mod claim;
 mod claim_statements;
+mod connection;
 pub mod database;
 pub mod endpoints;
 pub mod enqueue;
+mod error;
+mod guarantees;
 pub mod jobs;
 pub mod listen;
 pub mod migrate;
 pub mod operate;
 pub mod options;
 mod plans;
+mod pool;
 pub mod pooler;
 pub mod record;
+mod remedy;
 pub mod repeats;
 pub mod retention;
 pub mod session;
@@ -21,6 +26,7 @@ pub mod upkeep;
 pub mod windows;
 pub mod workers;
 
+pub use connection::{ConnectionSettings, SettingsError};
 pub use database::{Database, DatabaseError, Sessions};
 pub use plans::SETTINGS;
 pub use pooler::Pooler;

@@ -6,9 +6,13 @@
 
 use std::time::{Duration, Instant};
 
-use deadpool_postgres::{ClientWrapper, HookError, Metrics};
+use deadpool::managed::{HookError, Metrics};
+use futures_util::future::BoxFuture;
 
-use super::database::Boxed;
+use super::connection::ConnectError;
+use super::pool::Connection;
+
+type HookResult = Result<(), HookError<ConnectError>>;
 
 /// What a worker's sessions begin with. A transaction whose client has vanished behind somebody who keeps the connection up does not
 /// hold its locks for ever.
@@ -18,20 +22,24 @@ pub const SETTINGS: &str = "SET plan_cache_mode = force_generic_plan; SET enable
 const AGAIN_EVERY_S: u64 = 16;
 
 /// For a session that was just opened.
-pub(super) fn begin<'a>(client: &'a mut ClientWrapper, _: &Metrics) -> Boxed<'a, Result<(), HookError>> {
-    Box::pin(async move { client.batch_execute(SETTINGS).await.map_err(HookError::Backend) })
+pub(super) fn begin<'a>(connection: &'a mut Connection, _: &Metrics) -> BoxFuture<'a, HookResult> {
+    Box::pin(execute(connection, SETTINGS))
 }
 
 /// For a session that is taken again.
-pub(super) fn renew<'a>(client: &'a mut ClientWrapper, metrics: &Metrics) -> Boxed<'a, Result<(), HookError>> {
+pub(super) fn renew<'a>(connection: &'a mut Connection, metrics: &Metrics) -> BoxFuture<'a, HookResult> {
     let taken_before = metrics.recycled.map_or(Duration::ZERO, |recycled| recycled.duration_since(metrics.created));
     let now = Instant::now().duration_since(metrics.created);
     Box::pin(async move {
         if are_outgrown(taken_before, now) {
-            client.batch_execute("DISCARD PLANS").await.map_err(HookError::Backend)?;
+            execute(connection, "DISCARD PLANS").await?;
         }
         Ok(())
     })
+}
+
+async fn execute(connection: &Connection, sql: &str) -> HookResult {
+    connection.client.batch_execute(sql).await.map_err(|error| HookError::Backend(ConnectError::Rejected(error)))
 }
 
 /// Whether plans are due to be made again between two ages of a session: at 1, 2, 4, 8 and 16 seconds, then every 16. A table

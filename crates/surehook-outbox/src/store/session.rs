@@ -4,11 +4,14 @@
 use std::future::Future;
 
 use deadpool_postgres::StatementCache;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
 use super::DatabaseError;
+use super::guarantees::{self, Autocommit};
+use super::pool::Object;
 use super::pooler::ParameterTypes;
 
 /// The values of a statement's parameters `$1`, `$2`, ….
@@ -22,8 +25,9 @@ const PREPARED_MAX: usize = 256;
 /// was lost, the change is made or not as a whole.
 #[derive(Debug)]
 pub struct Session {
-    object: deadpool_postgres::Object,
+    object: Object,
     types: Option<ParameterTypes>,
+    autocommit: Autocommit,
 }
 
 /// A transaction of a [`Session`]; rolled back when dropped. Every method: Err aborts it.
@@ -72,8 +76,8 @@ mod sealed {
 }
 
 impl Session {
-    pub(super) fn new(object: deadpool_postgres::Object, types: Option<ParameterTypes>) -> Self {
-        Self { object, types }
+    pub(super) fn new(object: Object, types: Option<ParameterTypes>) -> Self {
+        Self { object, types, autocommit: Autocommit::default() }
     }
 
     /// Whether a pooler may give each of its transactions to another server process.
@@ -81,9 +85,14 @@ impl Session {
         self.types.is_some()
     }
 
-    /// Begins a transaction.
+    /// Begins a READ COMMITTED transaction that commits durably and uses no JIT compilation, whatever the database's
+    /// defaults are. For another isolation level, run `SET TRANSACTION` first.
     pub async fn transaction(&mut self) -> Result<Transaction<'_>, DatabaseError> {
-        Ok(Transaction { driver: self.object.transaction().await?, types: self.types.as_ref() })
+        let driver = self.object.client.transaction().await?;
+        if self.types.is_some() {
+            guarantees::apply_to_transaction(driver.client()).await?;
+        }
+        Ok(Transaction { driver, types: self.types.as_ref() })
     }
 }
 
@@ -101,31 +110,33 @@ impl Transaction<'_> {
 
 impl sealed::Spoken for Session {
     fn line(&self) -> Line<'_> {
-        Line { client: &self.object, how: How::of(self.types.as_ref(), &self.object.statement_cache) }
+        let client = &self.object.client;
+        let autocommit = self.is_pooled().then_some(&self.autocommit);
+        Line { client, how: How::of(self.types.as_ref(), &client.statement_cache), autocommit }
     }
 }
 
 impl sealed::Spoken for Transaction<'_> {
     fn line(&self) -> Line<'_> {
-        Line { client: self.driver.client(), how: How::of(self.types, &self.driver.statement_cache) }
+        Line { client: self.driver.client(), how: How::of(self.types, &self.driver.statement_cache), autocommit: None }
     }
 }
 
 impl sealed::Spoken for Client {
     fn line(&self) -> Line<'_> {
-        Line { client: self, how: How::PreparedEachTime }
+        Line { client: self, how: How::PreparedEachTime, autocommit: None }
     }
 }
 
 impl sealed::Spoken for tokio_postgres::Transaction<'_> {
     fn line(&self) -> Line<'_> {
-        Line { client: self.client(), how: How::PreparedEachTime }
+        Line { client: self.client(), how: How::PreparedEachTime, autocommit: None }
     }
 }
 
 impl sealed::Spoken for deadpool_postgres::Transaction<'_> {
     fn line(&self) -> Line<'_> {
-        Line { client: self.client(), how: How::PreparedOnce(&self.statement_cache) }
+        Line { client: self.client(), how: How::PreparedOnce(&self.statement_cache), autocommit: None }
     }
 }
 
@@ -165,7 +176,8 @@ macro_rules! say_statements {
 
             /// Says several statements without parameters, as one.
             pub async fn batch_execute(&self, sql: &str) -> Result<(), DatabaseError> {
-                Ok(sealed::Spoken::line(self).client.batch_execute(sql).await?)
+                let line = sealed::Spoken::line(self);
+                line.run(sql, line.client.batch_execute(sql).boxed()).await
             }
         }
     };
@@ -179,6 +191,8 @@ say_statements!(Transaction<'_>);
 pub struct Line<'a> {
     client: &'a Client,
     how: How<'a>,
+    /// Set outside a transaction behind a pooler.
+    autocommit: Option<&'a Autocommit>,
 }
 
 #[derive(Clone, Copy)]
@@ -207,13 +221,24 @@ macro_rules! in_each_way {
             How::PreparedEachTime => Ok($line.client.$named($sql, $params).await?),
             How::Unnamed(types) => {
                 let typed = types.add_to($line.client, $sql, $params).await?;
-                Ok($line.client.$unnamed($sql, &typed).await?)
+                $line.run($sql, $line.client.$unnamed($sql, &typed).boxed()).await
             }
         }
     };
 }
 
 impl Line<'_> {
+    async fn run<T: Send>(
+        self,
+        sql: &str,
+        statement: BoxFuture<'_, Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, DatabaseError> {
+        Ok(match self.autocommit {
+            Some(autocommit) => autocommit.run(self.client, sql, statement).boxed().await?,
+            None => statement.await?,
+        })
+    }
+
     async fn query(self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
         in_each_way!(self, sql, params, query, query_typed)
     }

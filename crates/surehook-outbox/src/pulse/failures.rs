@@ -1,0 +1,82 @@
+//! Tracks worker loops whose database operations keep failing. Such a loop still runs, so its pulse looks healthy.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use crate::DatabaseError;
+
+/// Shorter runs of failures, such as a deadlock or a reconnect, are not reported.
+const REPORT_AFTER: Duration = Duration::from_secs(3);
+
+/// A loop whose every attempt has failed for several seconds.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Failure {
+    /// The loop.
+    pub name: &'static str,
+    /// The server's message and the remedy. Connection errors are not quoted, because they name hosts and files.
+    pub cause: String,
+    /// Whether the server was reachable and rejected a statement.
+    pub(crate) is_rejection: bool,
+}
+
+type Slot = Mutex<Option<Failure>>;
+
+/// The trackers of one process.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Failures(Arc<Mutex<Vec<Weak<Slot>>>>);
+
+/// Records the results of one loop. Dropping it withdraws its report.
+#[derive(Debug)]
+pub(crate) struct Tracker {
+    name: &'static str,
+    failing_since: Option<Instant>,
+    slot: Arc<Slot>,
+}
+
+impl Failures {
+    pub(crate) fn track(&self, name: &'static str) -> Tracker {
+        let slot = Arc::default();
+        let mut slots = lock(&self.0);
+        slots.retain(|slot| slot.strong_count() > 0);
+        slots.push(Arc::downgrade(&slot));
+        Tracker { name, failing_since: None, slot }
+    }
+
+    pub(crate) fn current(&self) -> Vec<Failure> {
+        let mut failures: Vec<Failure> =
+            lock(&self.0).iter().filter_map(Weak::upgrade).filter_map(|slot| lock(&slot).clone()).collect();
+        failures.sort_by_key(|failure| failure.name);
+        failures.dedup_by_key(|failure| failure.name);
+        failures
+    }
+}
+
+impl Tracker {
+    /// Records a result and passes it on.
+    pub(crate) fn record<T>(&mut self, result: Result<T, DatabaseError>) -> Result<T, DatabaseError> {
+        match &result {
+            Ok(_) if self.failing_since.take().is_some() => *lock(&self.slot) = None,
+            Ok(_) => {}
+            Err(error) => self.record_failure(error),
+        }
+        result
+    }
+
+    fn record_failure(&mut self, error: &DatabaseError) {
+        let is_connection_error = |state: &str| state.starts_with("08") || state.starts_with("57P");
+        let is_rejection = !matches!(error, DatabaseError::Session(_))
+            && error.sqlstate().is_some_and(|state| !is_connection_error(state));
+        if self.failing_since.get_or_insert_with(Instant::now).elapsed() < REPORT_AFTER {
+            return;
+        }
+        let problem =
+            if is_rejection { error.to_string() } else { "no usable database connection; see the log".into() };
+        let cause = format!("{problem}. {}", error.remedy().unwrap_or_default()).trim_end().to_owned();
+        *lock(&self.slot) = Some(Failure { name: self.name, cause, is_rejection });
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

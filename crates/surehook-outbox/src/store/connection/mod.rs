@@ -1,0 +1,14 @@
+//! Connects to PostgreSQL as libpq does: the same parameters, defaults, files and TLS modes.
+
+mod chain;
+mod connector;
+mod files;
+mod parameters;
+mod settings;
+mod syntax;
+mod tls;
+mod verifier;
+
+pub(super) use connector::{ConnectError, Connector};
+pub use parameters::SettingsError;
+pub use settings::ConnectionSettings;

@@ -1,0 +1,75 @@
+//! Applies the settings that every transaction relies on, whatever the server, database or role defaults are: READ
+//! COMMITTED, durable commits and no JIT compilation.
+//!
+//! A direct connection gets session settings. Behind a transaction pooler those would leak to other clients and miss our
+//! next transaction, so each transaction sets its own. Only `synchronous_commit = off` is overridden.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::{BoxFuture, join3};
+use tokio_postgres::{Client, Error, SimpleQueryMessage};
+
+/// For a direct connection. Pinning `synchronous_commit` protects against a reload that turns it off; repeating this
+/// picks up a reload that strengthens it.
+///
+/// The TCP settings make the server notice a lost client, whose locks would otherwise remain for hours.
+pub(super) const FOR_SESSION: &str = "SET default_transaction_isolation = 'read committed'; SET jit = off;
+    SET tcp_keepalives_idle = 15; SET tcp_keepalives_interval = 5; SET tcp_user_timeout = 30000;
+    RESET synchronous_commit;
+    SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), false)";
+
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off;
+    SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true)";
+
+/// Commands that have forms which cannot run in a transaction block.
+const STANDALONE: [&str; 9] = ["ALTER", "CALL", "CLUSTER", "CREATE", "DISCARD", "DO", "DROP", "REINDEX", "VACUUM"];
+
+/// For a transaction that has just begun behind a pooler. Takes no snapshot, so the caller can still `SET TRANSACTION`.
+pub(super) async fn apply_to_transaction(client: &Client) -> Result<(), Error> {
+    let sql = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off; SHOW synchronous_commit";
+    let rows = client.simple_query(sql).await?;
+    if rows.iter().any(|row| matches!(row, SimpleQueryMessage::Row(row) if row.get(0) == Some("off"))) {
+        client.batch_execute("SET LOCAL synchronous_commit = on").await?;
+    }
+    Ok(())
+}
+
+/// Gives each single statement of a session behind a pooler a transaction with the settings.
+#[derive(Debug, Default)]
+pub(super) struct Autocommit {
+    /// Set once the caller has sent its own BEGIN: our COMMIT would end that transaction early.
+    is_manual: AtomicBool,
+    /// Keeps the messages of concurrent statements from interleaving.
+    sending: tokio::sync::Mutex<()>,
+}
+
+impl Autocommit {
+    /// Runs `statement`, which must send `sql` on `client` when it is first polled.
+    pub(super) async fn run<T>(
+        &self,
+        client: &Client,
+        sql: &str,
+        statement: BoxFuture<'_, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let _sending = self.sending.lock().await;
+        if sql.split(';').any(|statement| starts_with_any(statement, &["BEGIN", "START"])) {
+            self.is_manual.store(true, Ordering::Relaxed);
+        }
+        if self.is_manual.load(Ordering::Relaxed) || starts_with_any(sql, &STANDALONE) {
+            return statement.await;
+        }
+        // The first poll queues all three in order. That costs one round trip, and a cancelled caller leaves no open
+        // transaction. After an error, COMMIT rolls back.
+        let (begun, result, committed) =
+            join3(client.batch_execute(BEGIN), statement, client.batch_execute("COMMIT")).await;
+        begun?;
+        let value = result?;
+        committed.map(|()| value)
+    }
+}
+
+fn starts_with_any(sql: &str, keywords: &[&str]) -> bool {
+    let code = sql.lines().filter(|line| !line.trim_start().starts_with("--"));
+    let first = code.flat_map(str::split_whitespace).next().unwrap_or_default().trim_end_matches(';');
+    keywords.iter().any(|keyword| first.eq_ignore_ascii_case(keyword))
+}
