@@ -5,6 +5,8 @@
 //! then everything else. What comes in meanwhile is more than the refs need. Upkeep, which removes things, is kept out by the
 //! lock of the repository.
 
+pub(crate) mod coverage;
+
 use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom};
 use std::path::Path;

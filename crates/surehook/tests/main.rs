@@ -5,6 +5,7 @@ mod announce;
 mod cli;
 #[cfg(feature = "crash-points")]
 mod crash;
+mod databases;
 mod disk;
 mod documents;
 mod embedded;

@@ -139,7 +139,9 @@ impl Cluster {
 
     /// How to connect to one of its databases as its superuser: `host=… user=… dbname=…`.
     pub fn url(&self, database: &str) -> String {
-        format!("host={} user=postgres dbname={database}", self.folder.display())
+        let port = self.settings.more.iter().find(|setting| setting.starts_with("port="));
+        let port = port.map_or_else(String::new, |setting| format!(" {setting}"));
+        format!("host={}{port} user=postgres dbname={database}", self.folder.display())
     }
 
     /// The folder of its socket.

@@ -9,20 +9,19 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::migrate;
 use surehook_outbox::store::operate::database_time;
-use surehook_outbox::{Database, DatabaseError, Pooler};
+use surehook_outbox::store::{ConnectionSettings, migrate};
+use surehook_outbox::{Database, Pooler};
 
-use super::connect::{connect, data_dir, pooler};
+use super::connect::{connect_existing, data_dir, pooler};
 use super::failure::chain;
-use super::output::Out;
+use super::installation::require_registered_storage;
+use super::output::{Out, count};
 use super::{CliError, Globals};
-use crate::backup::{Copied, copy_storage};
-use crate::capture::storage::STORAGE_ID_FILE;
+use crate::backup::{Copied, copy_storage, coverage};
 use crate::config::file::DatabaseConfig;
 use crate::embedded::{self, EmbeddedError, Role, dump};
 use crate::owner::hand_over;
-use crate::store::lookup;
 
 /// Options of `backup` and `restore`.
 #[derive(Clone, Debug, Args)]
@@ -30,6 +29,9 @@ pub struct BackupArgs {
     /// The folder of the backup
     #[arg(value_name = "DIR")]
     folder: PathBuf,
+    /// Accept a backup that lacks some hosted repositories, such as those of other servers
+    #[arg(long)]
+    partial: bool,
 }
 
 const DUMP: &str = "database.dump";
@@ -48,35 +50,29 @@ struct Manifest {
     repositories: u64,
     files: u64,
     bytes: u64,
+    /// Hosted repositories that the database lists and the backup lacks.
+    #[serde(default)]
+    omitted: Vec<String>,
 }
 
 /// Writes a backup while everything goes on.
 pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Result<ExitCode, CliError> {
     let to = &args.folder;
     needs_a_session(globals)?;
-    make_private(to)?;
-    let connected = connect(globals).await?;
+    let connected = connect_existing(globals).await?;
     let taken = async {
-        let database_time = database_time(&connected.database).await?;
-        let version = connected.database.major_version().await?;
-        dump::dump(&connected.url, version, &to.join(DUMP)).await.map_err(not_dumped)?;
-        let from = data_dir(globals).join(REPOSITORIES);
-        let known = lookup::repository_names(&connected.database).await?.len();
-        if known > 0 && !from.join(STORAGE_ID_FILE).exists() {
-            return Err(CliError::new(
-                format!("The database knows {known} repositories, and there are none in {}.", from.display()),
-                "Name their data directory with --data. Is its volume mounted?",
-            ));
+        if !args.partial {
+            require_registered_storage(globals, &connected.database).await?;
         }
-        let copied = copy_storage(&from, &to.join(REPOSITORIES)).await.map_err(|error| unusable(&from, &error))?;
-        let Copied { repositories, files, bytes } = copied;
-        let version = env!("CARGO_PKG_VERSION").to_owned();
-        Ok(Manifest { format: FORMAT, surehook: version, database_time, repositories, files, bytes })
+        make_private(to)?;
+        let taken = take(&connected.database, &data_dir(globals).join(REPOSITORIES), to).await;
+        // This command created the directory. If it cannot be removed, the missing manifest still marks it as unusable.
+        taken.inspect_err(|_| drop(std::fs::remove_dir_all(to)))
     };
     let taken: Result<Manifest, CliError> = taken.await;
     connected.close().await;
     let manifest = taken?;
-    write_manifest(to, &manifest).map_err(|error| unusable(to, &error))?;
+    check_complete(&manifest, &args)?;
     out.one(&manifest, || {
         format!(
             "{}: the database of {}, and {} repositories of then or later ({} bytes).",
@@ -89,11 +85,54 @@ pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
     Ok(ExitCode::SUCCESS)
 }
 
+async fn take(database: &Database, from: &Path, to: &Path) -> Result<Manifest, CliError> {
+    let _layout = crate::hosting::freeze_layout(from).await.map_err(|error| unusable(from, &error))?;
+    let expected = coverage::hosted(database).await?;
+    let database_time = database_time(database).await?;
+    let server = database.major_version().await?;
+    let client = dump::dump_with(database.settings(), server, &to.join(DUMP)).await.map_err(not_dumped)?;
+    if client != server {
+        eprintln!(
+            "warning: pg_dump {client} wrote this backup, so restoring it may need PostgreSQL {client} or later. Install \
+             pg_dump {server} to match the server."
+        );
+    }
+    let copy = to.join(REPOSITORIES);
+    let Copied { repositories, files, bytes } =
+        copy_storage(from, &copy).await.map_err(|error| unusable(from, &error))?;
+    let omitted = coverage::omitted(database, expected, &copy).await?;
+    let surehook = env!("CARGO_PKG_VERSION").to_owned();
+    let manifest = Manifest { format: FORMAT, surehook, database_time, repositories, files, bytes, omitted };
+    write_manifest(to, &manifest).map_err(|error| unusable(to, &error))?;
+    Ok(manifest)
+}
+
+/// An incomplete backup is kept, because one lost repository must not leave the others without a backup.
+fn check_complete(manifest: &Manifest, args: &BackupArgs) -> Result<(), CliError> {
+    let Some(first) = manifest.omitted.first() else { return Ok(()) };
+    let omitted = i64::try_from(manifest.omitted.len()).unwrap_or(i64::MAX);
+    let problem = format!(
+        "The backup in {} is incomplete: it lacks {} (first: {first}; all are listed in {MANIFEST}).",
+        args.folder.display(),
+        count(omitted, "hosted repository", "hosted repositories"),
+    );
+    if args.partial {
+        eprintln!("warning: {problem}");
+        return Ok(());
+    }
+    Err(CliError::new(
+        problem,
+        "They were not in the data directory (--data). If other servers host them, back up each server. Pass --partial \
+         to accept an incomplete backup.",
+    ))
+}
+
 /// Fills an empty data directory and an empty database from a backup.
 pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Result<ExitCode, CliError> {
     let from = &args.folder;
     needs_a_session(globals)?;
     let manifest = read_manifest(from)?;
+    check_complete(&manifest, &args)?;
     let place = data_dir(globals).join(REPOSITORIES);
     // Removes the folder if it is empty, and only then.
     if std::fs::remove_dir(&place).is_err() && place.exists() {
@@ -106,8 +145,13 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
         Some(_) => None,
         None => Some(embedded::open(&data_dir(globals), Role::Surehook).await.map_err(not_dumped)?),
     };
-    let url = own.as_ref().map_or_else(|| globals.database_url.clone().unwrap_or_default(), |own| own.url().to_owned());
-    let filled = fill(&url, from, &place).await;
+    let settings = match &own {
+        Some(own) => ConnectionSettings::parse(own.url()),
+        None => ConnectionSettings::with_environment(globals.database_url.as_deref().unwrap_or_default()),
+    };
+    let database = Database::connect_with(Pooler::None, settings?, "surehook", 2)?;
+    let filled = fill(&database, from, &place).await;
+    database.close().await;
     if let Some(own) = &own
         && let Err(error) = own.stop().await
     {
@@ -136,16 +180,10 @@ fn needs_a_session(globals: &Globals) -> Result<(), CliError> {
 }
 
 /// What may take long and fail comes first, and can be begun again.
-async fn fill(url: &str, from: &Path, place: &Path) -> Result<(), CliError> {
-    let database = Database::connect(url, "surehook", 2)?;
-    let applied = async {
-        database.refuse_unknown_pooler().await?;
-        Ok::<_, DatabaseError>((migrate::was_applied(&database).await?, database.major_version().await?))
-    };
-    let found = applied.await;
-    database.close().await;
-    let (applied, version) = found?;
-    if applied {
+async fn fill(database: &Database, from: &Path, place: &Path) -> Result<(), CliError> {
+    database.refuse_unknown_pooler().await?;
+    let version = database.major_version().await?;
+    if migrate::was_applied(database).await? {
         return Err(CliError::new(
             "The database is not empty: it has the tables of surehook.",
             "Restore into an empty one: CREATE DATABASE surehook ENCODING 'UTF8' TEMPLATE template0. If it is surehook's own, into another --data.",
@@ -161,8 +199,11 @@ async fn fill(url: &str, from: &Path, place: &Path) -> Result<(), CliError> {
         hand_over(&unfinished)
     };
     copied.await.map_err(|error| unusable(place, &error))?;
-    dump::restore(url, version, &from.join(DUMP)).await.map_err(not_dumped)?;
-    std::fs::rename(&unfinished, place).map_err(|error| unusable(place, &error))
+    dump::restore_with(database.settings(), version, &from.join(DUMP)).await.map_err(not_dumped)?;
+    std::fs::rename(&unfinished, place).map_err(|error| unusable(place, &error))?;
+    // pg_restore commits asynchronously if that is the default. A durable commit of ours flushes its work too.
+    migrate::migrate(database, "outbox", &[]).await?;
+    Ok(())
 }
 
 fn make_private(folder: &Path) -> Result<(), CliError> {
@@ -200,7 +241,7 @@ fn read_manifest(folder: &Path) -> Result<Manifest, CliError> {
 }
 
 fn not_dumped(error: EmbeddedError) -> CliError {
-    CliError::new(format!("{}.", chain(&error)), "Correct that, and begin with an empty folder and database again.")
+    CliError::new(format!("{}.", chain(&error)), "Correct that, and run the command again.")
 }
 
 fn unusable(path: &Path, error: &std::io::Error) -> CliError {

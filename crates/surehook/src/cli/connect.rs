@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
-use surehook_outbox::store::migrate::migrate;
-use surehook_outbox::{Database, Pooler, Sessions, news};
+use surehook_outbox::store::ConnectionSettings;
+use surehook_outbox::store::migrate::{migrate, was_applied};
+use surehook_outbox::{Database, DatabaseError, Pooler, Sessions, news};
 
 use super::failure::chain;
+use super::installation::IfMissing;
 use super::{CliError, Globals};
 use crate::config::file::DatabaseConfig;
 use crate::embedded::{Embedded, Role};
@@ -26,7 +28,12 @@ const SESSIONS_MAX: usize = 3;
 
 /// Connects to the database that the options name and brings its schema up to date. Err: says what to do.
 pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
-    connect_with(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX).await
+    open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await
+}
+
+/// Like [`connect`], but fails without creating anything where there is no installation.
+pub(super) async fn connect_existing(globals: &Globals) -> Result<Connected, CliError> {
+    open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Fail).await
 }
 
 /// The same for the receiver, which has a database of its own: `surehook_receive` of surehook's own PostgreSQL, or the one
@@ -52,21 +59,62 @@ pub(super) async fn connect_with(
     config: &DatabaseConfig,
     sessions_max: impl Into<Sessions>,
 ) -> Result<Connected, CliError> {
-    if let Some(url) = &globals.database_url {
-        return Ok(Connected {
-            database: open_database(pooler(globals, config), url, role, sessions_max).await?,
-            url: url.clone(),
-            embedded: None,
-        });
+    open(globals, role, config, sessions_max.into(), IfMissing::Create).await
+}
+
+async fn open(
+    globals: &Globals,
+    role: Role,
+    config: &DatabaseConfig,
+    sessions: Sessions,
+    if_missing: IfMissing,
+) -> Result<Connected, CliError> {
+    let Some(url) = &globals.database_url else { return open_embedded(globals, role, sessions, if_missing).await };
+    let settings = ConnectionSettings::with_environment(url)?;
+    let database = Database::connect_with(pooler(globals, config), settings, "surehook", sessions)?;
+    let failed = |error| CliError::of_database(error, database.settings());
+    database.refuse_unknown_pooler().await.map_err(failed)?;
+    let is_new = !was_applied(&database).await.map_err(failed)?;
+    if is_new && if_missing == IfMissing::Fail {
+        if_missing.report(database.settings())?;
     }
-    let embedded = crate::embedded::open(&data_dir(globals), role).await.map_err(|error| {
+    prepare(&database, role).await.map_err(failed)?;
+    if is_new {
+        if_missing.report(database.settings())?;
+    }
+    Ok(Connected { database, url: url.clone(), embedded: None })
+}
+
+async fn open_embedded(
+    globals: &Globals,
+    role: Role,
+    sessions: Sessions,
+    if_missing: IfMissing,
+) -> Result<Connected, CliError> {
+    let data = data_dir(globals);
+    let data = std::path::absolute(&data).unwrap_or(data);
+    let is_new = crate::embedded::is_absent(&data);
+    if is_new {
+        if_missing.report(&data.display())?;
+    }
+    let embedded = crate::embedded::open(&data, role).await.map_err(|error| {
         CliError::new(
             format!("surehook's own PostgreSQL cannot be used: {}.", chain(&error)),
             "`surehook doctor` looks closer; or name another database with --database-url.",
         )
     })?;
     let url = embedded.url().to_owned();
-    let database = match open_database(Pooler::None, &url, role, sessions_max).await {
+    let opened = async {
+        // PG* variables are meant for other servers, and this call ignores them.
+        let database = Database::connect(&url, "surehook", sessions)?;
+        prepare(&database, role).await?;
+        // An earlier command with the same mistyped --data has left an empty cluster.
+        if !is_new && role == Role::Surehook && store::installation::is_unused(&database).await? {
+            if_missing.report(&data.display())?;
+        }
+        Ok::<_, CliError>(database)
+    };
+    let database = match opened.await {
         Ok(database) => database,
         Err(error) => {
             stop(&embedded).await;
@@ -83,20 +131,11 @@ async fn stop(embedded: &Embedded) {
     }
 }
 
-async fn open_database(
-    pooler: Pooler,
-    url: &str,
-    role: Role,
-    sessions_max: impl Into<Sessions>,
-) -> Result<Database, CliError> {
-    let database = Database::connect_through(pooler, url, "surehook", sessions_max)?;
+async fn prepare(database: &Database, role: Role) -> Result<(), DatabaseError> {
     match role {
-        Role::Surehook => store::prepare(&database).await?,
-        Role::Receive => {
-            migrate(&database, "inbox", INBOX).await?;
-        }
+        Role::Surehook => store::prepare(database).await,
+        Role::Receive => migrate(database, "inbox", INBOX).await.map(drop),
     }
-    Ok(database)
 }
 
 /// The data directory.
@@ -107,7 +146,7 @@ pub(super) fn data_dir(globals: &Globals) -> PathBuf {
 impl Connected {
     /// Another pool on the same database, which has made no session yet.
     pub(super) fn another(&self, sessions_max: usize) -> Result<Database, CliError> {
-        Ok(Database::connect_through(self.database.pooler(), &self.url, "surehook", sessions_max)?)
+        Ok(Database::connect_with(self.database.pooler(), self.database.settings().clone(), "surehook", sessions_max)?)
     }
 
     /// Closes the sessions, and ends the embedded server if nobody else uses it.
@@ -139,7 +178,8 @@ pub(super) async fn with_receive_database<T>(
     globals: &Globals,
     work: impl AsyncFnOnce(&Database) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    with(connect_receive(globals).await?, work).await
+    let config = DatabaseConfig::default();
+    with(open(globals, Role::Receive, &config, SESSIONS_MAX.into(), IfMissing::Warn).await?, work).await
 }
 
 async fn with<T>(

@@ -10,9 +10,10 @@ use surehook_outbox::Database;
 use surehook_outbox::store::retention::pins::{Pin, Why};
 use surehook_outbox::store::retention::{self, Standing};
 
-use super::connect::connect;
+use super::connect::connect_existing;
 use super::failure::chain;
 use super::imported;
+use super::installation::require_registered_storage;
 use super::locks::stale_locks;
 use super::output::{Out, count, span_words};
 use super::{CliError, Globals};
@@ -22,6 +23,7 @@ use crate::git::command::{Git, GitSettings};
 use crate::store::alerts::{self, AlertKind};
 use crate::store::lookup::{self, Health, Storage};
 use crate::store::repositories::{self, Origin};
+use crate::store::{installation, scopes};
 
 /// So many holders of old weeks are named.
 const PINS_MAX: i64 = 20;
@@ -70,9 +72,10 @@ struct Report {
 /// Exit code 1 if something fails; warnings alone leave it at 0.
 pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliError> {
     let mut findings = vec![look_for_git().await];
-    match connect(globals).await {
+    match connect_existing(globals).await {
         Ok(connected) => {
             findings.push(Finding::ok("database", "reachable, and its schema is up to date"));
+            findings.extend(check_data_directory(globals, &connected.database).await);
             match look(&connected.database).await {
                 Ok(more) => findings.extend(more),
                 Err(error) => findings.push(Finding::fail("database", error.problem, error.advice)),
@@ -107,6 +110,15 @@ fn line(finding: &Finding) -> String {
 async fn look(database: &Database) -> Result<Vec<Finding>, CliError> {
     let health = lookup::health(database).await?;
     let mut findings = judge(&health);
+    findings.extend(check_database(database).await?);
+    for (name, node) in installation::unserved_repositories(database).await? {
+        let found = format!("no server is known to host {name}, which is in a data directory on {node}");
+        let advice = "Start or upgrade `surehook serve` with that directory, or delete the repository there.";
+        findings.push(Finding::warn("repository", found, advice));
+    }
+    for endpoint in scopes::unmatched_endpoints(database).await? {
+        findings.push(Finding::warn("endpoint", endpoint.problem, endpoint.advice));
+    }
     findings.extend(look_at_retention(database).await?);
     for alert in alerts::list_open(database).await? {
         let (check, advice) = alert_words(&alert);
@@ -128,6 +140,36 @@ async fn look(database: &Database) -> Result<Vec<Finding>, CliError> {
     }
     for storage in lookup::storages(database).await? {
         findings.extend(look_at_storage(database, &storage).await?);
+    }
+    Ok(findings)
+}
+
+/// Checks a data directory that was named together with a database. A machine that only runs workers has an empty one.
+async fn check_data_directory(globals: &Globals, database: &Database) -> Option<Finding> {
+    let data = globals.data.as_ref().filter(|_| globals.database_url.is_some())?;
+    let CliError { problem, advice } = require_registered_storage(globals, database).await.err()?;
+    let finding = if data.exists() { Finding::warn } else { Finding::fail };
+    Some(finding("data directory", problem, advice))
+}
+
+/// Finds conditions under which a reachable database blocks delivery or weakens the guarantees.
+async fn check_database(database: &Database) -> Result<Vec<Finding>, CliError> {
+    let mut findings = Vec::new();
+    if let Err(error) = installation::probe_writes(database).await {
+        let CliError { problem, advice } = CliError::of_database(error, database.settings());
+        findings.push(Finding::fail("workers", format!("cannot claim or record deliveries: {problem}"), advice));
+    }
+    for (node, name) in installation::stalled_workers(database).await? {
+        let found = format!("{node} makes no progress: its {name} loop hangs or keeps failing");
+        findings.push(Finding::fail("workers", found, "See its /readyz or its log for the cause."));
+    }
+    if database.skipped_certificate_verification() {
+        let advice = "Set sslmode=verify-full, and sslrootcert to the CA's certificate file or to system.";
+        findings.push(Finding::warn("TLS", "the database server's certificate is not verified", advice));
+    }
+    if !installation::has_fsync(database).await? {
+        let found = "fsync is off: a power failure can lose or corrupt committed data";
+        findings.push(Finding::warn("durability", found, "Set fsync = on in postgresql.conf."));
     }
     Ok(findings)
 }

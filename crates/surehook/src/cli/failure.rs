@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::endpoints::EndpointError;
+use surehook_outbox::store::{ConnectionSettings, SettingsError};
 
 use crate::store::tokens::TokenError;
 
@@ -36,6 +37,17 @@ impl CliError {
         Self::new(format!("There is no {noun} named {name}."), advice)
     }
 
+    /// A database error, with the database and the role that it concerns.
+    pub(super) fn of_database(error: DatabaseError, settings: &ConnectionSettings) -> Self {
+        let is_from_server = error.sqlstate().is_some();
+        let Self { problem, advice } = error.into();
+        let role = format!("\"{}\"", settings.user().replace('"', "\"\""));
+        Self::new(
+            if is_from_server { format!("{settings}: {problem}") } else { problem },
+            advice.replace("<role>", &role),
+        )
+    }
+
     /// Prints both lines to standard error and gives the exit code.
     pub fn report(&self) -> ExitCode {
         eprintln!("error: {}\n{}", one_line(&self.problem), one_line(&self.advice));
@@ -45,6 +57,9 @@ impl CliError {
 
 impl From<DatabaseError> for CliError {
     fn from(error: DatabaseError) -> Self {
+        if let Some(remedy) = error.remedy() {
+            return Self::new(error.to_string(), remedy);
+        }
         let advice = match &error {
             DatabaseError::Url(_) => "Correct --database-url or SUREHOOK_DATABASE_URL.",
             DatabaseError::MigrationChanged { .. } => "Use the program that made this database, or another database.",
@@ -53,10 +68,21 @@ impl From<DatabaseError> for CliError {
                 "Say so with --pooler transaction (or SUREHOOK_POOLER=transaction, or pooler = \"transaction\" under [database] in \
                  the settings), or give the address of PostgreSQL itself."
             }
-            error if error.is_away() => "Is PostgreSQL running, and is the URL right? `surehook doctor` looks closer.",
+            error if error.is_away() => {
+                "Check that PostgreSQL is running, and check --database-url and the PG* variables. See docs/databases.md."
+            }
             _ => "Try again; if it stays, please report it together with what PostgreSQL's log says.",
         };
         Self::new(chain(&error), advice)
+    }
+}
+
+impl From<SettingsError> for CliError {
+    fn from(error: SettingsError) -> Self {
+        Self::new(
+            format!("Invalid database connection settings: {error}."),
+            "Correct --database-url, SUREHOOK_DATABASE_URL or the PG* variables. See docs/databases.md.",
+        )
     }
 }
 

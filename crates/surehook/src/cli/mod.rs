@@ -18,6 +18,7 @@ mod failure;
 mod filter;
 pub mod import;
 mod imported;
+mod installation;
 pub mod job;
 mod locks;
 mod output;

@@ -302,6 +302,7 @@ async fn find(database: &Database, name: &str) -> Result<Repository, CliError> {
 }
 
 async fn storage(globals: &Globals, database: &Database) -> Result<Storage, CliError> {
+    super::installation::require_registered_storage(globals, database).await?;
     Ok(Storage::open(&data_dir(globals), database).await?)
 }
 

@@ -39,12 +39,17 @@ impl Binaries {
         }
     }
 
-    /// Those that have this program, which not every folder has: of this version if they are installed, else the newest.
-    pub(super) fn having(program: &str, version: u32) -> Result<Self, EmbeddedError> {
-        let found: Vec<Self> = Self::find().into_iter().filter(|found| found.program(program).is_file()).collect();
-        let of_version = found.iter().find(|binaries| binaries.version == version);
-        let newest = found.iter().max_by_key(|binaries| binaries.version);
-        of_version.or(newest).cloned().ok_or_else(|| EmbeddedError::NotInstalled { found: versions(&found) })
+    /// Every installation of a client program, oldest first. Client packages have no server beside it.
+    pub(super) fn having(program: &str) -> Vec<Self> {
+        let mut found: Vec<Self> =
+            Self::folders().into_iter().filter_map(|folder| Self::of_program(folder, program)).collect();
+        found.sort_by_key(|binaries| binaries.version);
+        found
+    }
+
+    /// The major version.
+    pub(super) fn version(&self) -> u32 {
+        self.version
     }
 
     /// The version that made the cluster: no other can run it.
@@ -64,6 +69,11 @@ impl Binaries {
 
     /// All that are installed, those in `PATH` first.
     fn find() -> Vec<Self> {
+        let servers = Self::folders().into_iter().filter(|folder| folder.join("initdb").is_file());
+        servers.filter_map(|folder| Self::of_program(folder, "postgres")).collect()
+    }
+
+    fn folders() -> Vec<PathBuf> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut folders: Vec<PathBuf> = std::env::split_paths(&path).filter(|folder| folder.is_absolute()).collect();
         folders.extend(configured());
@@ -74,14 +84,15 @@ impl Binaries {
                 seen.push(folder);
             }
         }
-        seen.into_iter().filter_map(Self::in_folder).collect()
+        seen
     }
 
-    fn in_folder(folder: PathBuf) -> Option<Self> {
-        if !folder.join("initdb").is_file() {
+    fn of_program(folder: PathBuf, program: &str) -> Option<Self> {
+        // Debian's wrapper chooses a version from the environment. The programs that it wraps are found directly.
+        if folder.join(program).canonicalize().ok()?.ends_with("pg_wrapper") {
             return None;
         }
-        let said = ask(&folder.join("postgres"), "--version")?;
+        let said = ask(&folder.join(program), "--version")?;
         // "postgres (PostgreSQL) 15.18 (Debian …)", "… 17devel"
         let number: String = said.split_whitespace().nth(2)?.chars().take_while(char::is_ascii_digit).collect();
         Some(Self { version: number.parse().ok()?, folder })

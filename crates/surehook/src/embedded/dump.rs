@@ -7,7 +7,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use tokio_postgres::config::{Host, SslMode};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use surehook_outbox::store::ConnectionSettings;
+use tempfile::NamedTempFile;
 
 use super::EmbeddedError;
 use super::binaries::Binaries;
@@ -17,26 +19,61 @@ use super::binaries::Binaries;
 /// Both programs are those of the server's own major version, if they are installed: an older pg_restore cannot read what a newer pg_dump
 /// writes, and a newer one makes settings that an older server does not know.
 pub async fn dump(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
-    let mut arguments = vec![OsString::from("--format=custom"), "--no-owner".into(), "--no-privileges".into()];
-    arguments.push(option("--file=", file));
-    run("pg_dump", version, url, arguments).await
+    dump_with(&parse(url)?, version, file).await.map(drop)
 }
 
 /// Fills the empty database at `url`, whose server has this major version, from such a file. Ok: all of it is there. Err: nothing is.
 pub async fn restore(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
-    let name = config(url)?.get_dbname().unwrap_or("surehook").to_owned();
-    let mut arguments = vec![OsString::from("--single-transaction"), "--exit-on-error".into(), "--no-owner".into()];
-    arguments.extend([OsString::from("--no-privileges"), format!("--dbname={name}").into(), file.into()]);
-    run("pg_restore", version, url, arguments).await
+    restore_with(&parse(url)?, version, file).await
 }
 
-async fn run(program: &'static str, version: u32, url: &str, arguments: Vec<OsString>) -> Result<(), EmbeddedError> {
+/// Like [`dump`]. Returns the major version of the pg_dump that it used: the oldest that supports the server.
+pub(crate) async fn dump_with(settings: &ConnectionSettings, version: u32, file: &Path) -> Result<u32, EmbeddedError> {
+    let found = Binaries::having("pg_dump");
+    let chosen = found.iter().find(|found| found.version() >= version).ok_or_else(|| missing("pg_dump", version))?;
+    run(chosen, "pg_dump", settings, &["--format=custom".into(), option("--file=", file)]).await?;
+    Ok(chosen.version())
+}
+
+/// Like [`restore`].
+pub(crate) async fn restore_with(
+    settings: &ConnectionSettings,
+    version: u32,
+    file: &Path,
+) -> Result<(), EmbeddedError> {
+    let found = Binaries::having("pg_restore");
+    let chosen = found.iter().find(|found| found.version() >= version).or(found.last());
+    let chosen = chosen.ok_or_else(|| missing("pg_restore", version))?;
+    // Like owners and privileges, replication is the administrator's: creating it can need a superuser.
+    let options = ["--single-transaction", "--exit-on-error", "--no-publications", "--no-subscriptions"];
+    let arguments: Vec<OsString> = options.into_iter().map(OsString::from).chain([file.into()]).collect();
+    run(chosen, "pg_restore", settings, &arguments).await
+}
+
+async fn run(
+    binaries: &Binaries,
+    program: &'static str,
+    settings: &ConnectionSettings,
+    arguments: &[OsString],
+) -> Result<(), EmbeddedError> {
     let failed = |message: String| EmbeddedError::Dump { program, message };
-    let mut command = Command::new(Binaries::having(program, version)?.program(program));
-    command.args(arguments).env_clear().env("LC_ALL", "C").envs(environment(&config(url)?));
-    if let Some(path) = std::env::var_os("PATH") {
-        command.env("PATH", path);
+    let mut command = Command::new(binaries.program(program));
+    command.args(["--no-owner", "--no-privileges", "--no-password"]);
+    command.arg(format!("--dbname={}", settings.libpq_argument())).args(arguments);
+    // The settings already include the PG* variables that apply.
+    let is_inherited = |name: &[u8]| !name.starts_with(b"PG") && !name.starts_with(b"SUREHOOK_");
+    command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name.as_bytes())));
+    let environment = settings.libpq_environment();
+    let has_several_hosts =
+        environment.iter().any(|(name, value)| name.starts_with("PGHOST") && value.as_bytes().contains(&b','));
+    command.env("LC_ALL", "C").envs(environment);
+    if has_several_hosts {
+        // The program chooses a host on its own, and a standby can be arbitrarily far behind.
+        command.env("PGTARGETSESSIONATTRS", "read-write");
     }
+    let roots = settings.system_roots().map(|roots| write_pem(&roots)).transpose();
+    let roots = roots.map_err(|error| failed(format!("cannot write the root certificates: {error}")))?;
+    command.envs(roots.as_ref().map(|file| ("PGSSLROOTCERT", file.path())));
     command.stdin(Stdio::null()).stdout(Stdio::null());
     let mut command = tokio::process::Command::from(command);
     let output = command.kill_on_drop(true).output().await.map_err(|error| failed(error.to_string()))?;
@@ -46,34 +83,28 @@ async fn run(program: &'static str, version: u32, url: &str, arguments: Vec<OsSt
     Err(failed(String::from_utf8_lossy(&output.stderr).lines().take(5).collect::<Vec<_>>().join("; ")))
 }
 
-fn config(url: &str) -> Result<tokio_postgres::Config, EmbeddedError> {
-    url.parse().map_err(|error: tokio_postgres::Error| EmbeddedError::Dump {
-        program: "the database URL",
-        message: error.to_string(),
-    })
+fn parse(url: &str) -> Result<ConnectionSettings, EmbeddedError> {
+    ConnectionSettings::parse(url)
+        .map_err(|error| EmbeddedError::Dump { program: "the database URL", message: error.to_string() })
 }
 
-/// The variables that libpq reads.
-fn environment(config: &tokio_postgres::Config) -> Vec<(&'static str, OsString)> {
-    let joined = |parts: Vec<OsString>| parts.join(&OsString::from(","));
-    let hosts = config.get_hosts().iter().map(|host| match host {
-        Host::Tcp(name) => name.into(),
-        Host::Unix(folder) => folder.clone().into_os_string(),
-    });
-    let ports = config.get_ports().iter().map(|port| port.to_string().into());
-    let ssl_mode = match config.get_ssl_mode() {
-        SslMode::Disable => "disable",
-        SslMode::Require => "require",
-        _ => "prefer",
+fn missing(program: &'static str, version: u32) -> EmbeddedError {
+    let message = format!(
+        "version {version} or later was not found; add it to PATH or install it (on Debian and Ubuntu: apt-get install \
+         postgresql-client-{version})"
+    );
+    EmbeddedError::Dump { program, message }
+}
+
+fn write_pem(certificates: &[Vec<u8>]) -> std::io::Result<NamedTempFile> {
+    const BYTES_PER_LINE: usize = 48;
+    let section = |der: &Vec<u8>| {
+        let lines: Vec<String> = der.chunks(BYTES_PER_LINE).map(|line| BASE64_STANDARD.encode(line)).collect();
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
     };
-    let mut variables = vec![("PGHOST", joined(hosts.collect())), ("PGPORT", joined(ports.collect()))];
-    variables.push(("PGSSLMODE", ssl_mode.into()));
-    variables.extend(config.get_user().map(|user| ("PGUSER", user.into())));
-    variables.extend(config.get_dbname().map(|name| ("PGDATABASE", name.into())));
-    let password = config.get_password().map(|password| std::ffi::OsStr::from_bytes(password).to_owned());
-    variables.extend(password.map(|password| ("PGPASSWORD", password)));
-    variables.retain(|(_, value)| !value.is_empty());
-    variables
+    let file = NamedTempFile::new()?;
+    std::fs::write(&file, certificates.iter().map(section).collect::<String>())?;
+    Ok(file)
 }
 
 fn option(name: &str, path: &Path) -> OsString {

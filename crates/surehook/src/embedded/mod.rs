@@ -101,6 +101,11 @@ pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
     Ok(Embedded { url, keeper, stop, task: Mutex::new(Some(task)) })
 }
 
+/// Whether `data` certainly has no cluster. If it cannot be inspected, [`open`] reports why.
+pub(crate) fn is_absent(data: &Path) -> bool {
+    matches!(data.join("postgres").try_exists(), Ok(false))
+}
+
 async fn bring_up_or_join(keeper: &mut Keeper, role: Role) -> Result<String, EmbeddedError> {
     let deadline = Instant::now() + OPEN_WITHIN;
     let socket = loop {

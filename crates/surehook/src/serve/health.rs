@@ -10,7 +10,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use surehook_outbox::store::{retention, upkeep};
-use surehook_outbox::{Database, DatabaseError, Loops};
+use surehook_outbox::{Database, DatabaseError, Loops, Pulse};
 
 use super::Engine;
 use super::loops::NEEDED;
@@ -25,6 +25,7 @@ struct Health {
     database: Database,
     metrics: Metrics,
     loops: Loops,
+    pulse: Pulse,
     ready: Arc<AtomicBool>,
 }
 
@@ -33,6 +34,7 @@ pub(super) fn router(database: &Database, engine: &Engine) -> Router {
         database: database.clone(),
         metrics: engine.metrics.clone(),
         loops: engine.keeper.loops.clone(),
+        pulse: engine.pulse.clone(),
         ready: Arc::clone(&engine.ready),
     };
     Router::new()
@@ -42,8 +44,8 @@ pub(super) fn router(database: &Database, engine: &Engine) -> Router {
         .with_state(state)
 }
 
-/// Ready: not stopping, no loop down without which nothing is delivered or told, and the database answers. Other loops that are
-/// down are named.
+/// Ready: not stopping, no loop down without which nothing is delivered or told, the database responds, and it accepts the
+/// statements of the workers. Other loops that are down are named.
 async fn ready(State(health): State<Health>) -> Response {
     if !health.ready.load(Ordering::SeqCst) {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
@@ -53,7 +55,11 @@ async fn ready(State(health): State<Health>) -> Response {
     if down.iter().any(|(name, _)| NEEDED.contains(name)) {
         return (StatusCode::SERVICE_UNAVAILABLE, down.iter().map(named).collect::<String>()).into_response();
     }
+    let failures = health.pulse.failures().into_iter();
+    let failures: String =
+        failures.map(|failure| format!("the {} loop keeps failing: {}\n", failure.name, failure.cause)).collect();
     match ask(async || upkeep::ping(&health.database.session().await?).await).await {
+        Ok(()) if !failures.is_empty() => (StatusCode::SERVICE_UNAVAILABLE, failures).into_response(),
         Ok(()) => format!("ready\n{}", down.iter().map(named).collect::<String>()).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }

@@ -1,0 +1,40 @@
+//! Compares a data directory, or a copy of it, with the storages and repositories that the database lists.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use surehook_outbox::{Database, DatabaseError};
+
+use crate::capture::storage::read_id;
+use crate::store::lookup::{self, Storage};
+use crate::store::repositories::{self, Origin, Repository};
+
+/// The registered storages, if `root` is none of them. Empty if it is one, or if none is registered yet.
+pub(crate) async fn storages_elsewhere(database: &Database, root: &Path) -> Result<Vec<Storage>, DatabaseError> {
+    // Whoever opens an unreadable storage reports that more precisely.
+    let Ok(id) = read_id(root) else { return Ok(Vec::new()) };
+    let storages = lookup::storages(database).await?;
+    Ok(if storages.iter().any(|storage| Some(storage.storage_id) == id) { Vec::new() } else { storages })
+}
+
+/// The repositories that a complete backup contains.
+pub(crate) async fn hosted(database: &Database) -> Result<Vec<Repository>, DatabaseError> {
+    let mut all = repositories::list(database).await?;
+    all.retain(|repository| repository.origin == Origin::Hosted && repository.state.is_followed());
+    Ok(all)
+}
+
+/// The names of the `expected` repositories that `copy` lacks, except those deleted in the meantime.
+pub(crate) async fn omitted(
+    database: &Database,
+    expected: Vec<Repository>,
+    copy: &Path,
+) -> Result<Vec<String>, DatabaseError> {
+    let remaining: HashSet<_> = hosted(database).await?.iter().map(|repository| repository.repository_id).collect();
+    let storage_id = read_id(copy).ok().flatten();
+    let is_omitted = |repository: &Repository| {
+        let is_copied = Some(repository.storage_id) == storage_id && repository.git_dir(copy).join("HEAD").exists();
+        !is_copied && remaining.contains(&repository.repository_id)
+    };
+    Ok(expected.into_iter().filter(is_omitted).map(|repository| repository.name).collect())
+}

@@ -1,0 +1,42 @@
+//! Queries that show whether a database holds an installation, and whether that installation can deliver.
+
+use surehook_outbox::store::{Database, DatabaseError};
+
+/// Whether an embedded cluster was only ever opened by commands that stored nothing in it.
+pub(crate) async fn is_unused(database: &Database) -> Result<bool, DatabaseError> {
+    let sql = "SELECT NOT (EXISTS (SELECT FROM storages) OR EXISTS (SELECT FROM endpoints) OR EXISTS (SELECT FROM tokens)
+                        OR EXISTS (SELECT FROM outbox_events) OR EXISTS (SELECT FROM pg_database WHERE datname = 'surehook_receive'))";
+    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Fails if privileges or a publication prevent the writes that delivery needs. Changes no row.
+pub(crate) async fn probe_writes(database: &Database) -> Result<(), DatabaseError> {
+    let sql = "SET LOCAL lock_timeout = '10s';
+               UPDATE outbox_lanes SET epoch = epoch WHERE false;
+               UPDATE outbox_workers SET heartbeat = heartbeat WHERE false;
+               INSERT INTO outbox_attempts (lane_id) SELECT 0 WHERE false";
+    database.session().await?.batch_execute(sql).await
+}
+
+/// The running workers that make no progress: the node, and the loop that hangs or fails.
+pub(crate) async fn stalled_workers(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
+    let sql = "SELECT DISTINCT node, stalled FROM outbox_workers
+                WHERE stalled IS NOT NULL AND heartbeat_at > now() - interval '15 s' ORDER BY node LIMIT 100";
+    let rows = database.session().await?.query(sql, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Repositories in a storage on which no server has started although one has on another: the name, and the node.
+pub(crate) async fn unserved_repositories(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
+    // Only `serve` sets public_url.
+    let sql = "SELECT r.name, s.node FROM repositories AS r JOIN storages AS s USING (storage_id)
+                WHERE r.state = 'active' AND s.public_url IS NULL AND EXISTS (SELECT FROM storages WHERE public_url IS NOT NULL)
+                ORDER BY r.name LIMIT 20";
+    let rows = database.session().await?.query(sql, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Whether the server flushes to disk. No session can override this setting.
+pub(crate) async fn has_fsync(database: &Database) -> Result<bool, DatabaseError> {
+    Ok(database.session().await?.query_one("SELECT current_setting('fsync')::boolean", &[]).await?.try_get(0)?)
+}

@@ -1,0 +1,74 @@
+//! Backups of external databases: the right server, all connection settings, and no unreported omission.
+
+use surehook_testkit::postgres::{self, Cluster, Settings, connect};
+
+use super::server::Server;
+use super::{assert_mentions, exits};
+use crate::world::{World, script};
+
+#[tokio::test]
+async fn a_paused_standby_is_never_dumped() {
+    let (world, primary) = (World::new().await, Cluster::start(Settings::default()).await);
+    let run =
+        |code, url: &str, arguments: &[&str]| exits(code, world.command(url, arguments).current_dir(world.data()));
+    run(0, &primary.url("postgres"), &["repo", "create", "early"]);
+    let standby = primary.replica().await;
+    connect(&standby.url("postgres")).await.batch_execute("SELECT pg_wal_replay_pause()").await.unwrap();
+    run(0, &primary.url("postgres"), &["repo", "create", "recent"]);
+    let hosts = [&standby, &primary].map(|cluster| cluster.data().parent().unwrap().display().to_string()).join(",");
+    let both = format!("host={hosts} user=postgres dbname=postgres");
+    run(0, &format!("{both} target_session_attrs=read-write"), &["backup", "backup"]);
+    let empty = postgres::empty_database().await;
+    run(0, empty.url(), &["restore", "backup", "--data", "restored"]);
+    assert_mentions(&run(0, empty.url(), &["repo", "list"]), &["recent"]);
+    assert_mentions(&run(1, &both, &["backup", "stale"]), &["target_session_attrs=read-write"]);
+}
+
+#[tokio::test]
+async fn backup_and_restore_use_the_certificates() {
+    let Some(server) = Server::start().await else { return };
+    server.present("modern").await;
+    let url = "user=certified sslmode=verify-full sslrootcert=ca.crt sslcert=client.crt sslkey=client.key";
+    exits(0, server.surehook(url).args(["repo", "create", "app"]));
+    exits(0, server.surehook(url).args(["backup", "backup"]));
+    connect(&server.cluster.url("postgres")).await.batch_execute("CREATE DATABASE \"a=b c\"").await.unwrap();
+    let url = format!("{url} dbname='a=b c'");
+    exits(0, server.surehook(&url).args(["restore", "backup", "--data", "restored"]));
+    exits(0, server.surehook(&url).args(["repo", "show", "app"]));
+}
+
+#[tokio::test]
+async fn a_pg_dump_without_a_server_beside_it_is_found() {
+    let world = World::new().await;
+    let version = world.count("SELECT current_setting('server_version_num')::bigint / 10000").await;
+    let text = format!(
+        "#!/bin/sh\n[ \"$1\" = --version ] && echo 'pg_dump (PostgreSQL) {version}.1' && exit\n\
+         echo \"client only: $PGOPTIONS $*\" >&2\nexit 1\n"
+    );
+    script(world.data(), "pg_dump", &text);
+    let url = format!("{} password=s3cret options=-cwork_mem=9MB keepalives_idle=7", world.database_url);
+    let error =
+        exits(1, world.command(&url, &["backup", "backup"]).current_dir(world.data()).env("PATH", world.data()));
+    assert_mentions(&error, &["client only", "work_mem=9MB", "keepalives_idle=7"]);
+    assert!(!error.contains("s3cret") && !world.data().join("backup").exists(), "{error}");
+}
+
+#[tokio::test]
+async fn omitted_repositories_fail_the_backup_unless_accepted() {
+    let (world, other) = (World::new().await, World::new().await);
+    other.command(&world.database_url, &["repo", "create", "remote"]).output().unwrap();
+    drop(world.serve());
+    for name in ["kept", "lost"] {
+        world.run(&["repo", "create", name]);
+    }
+    std::fs::remove_dir_all(world.data().join("repositories/lost.git")).unwrap();
+    let run =
+        |code, url: &str, arguments: &[&str]| exits(code, world.command(url, arguments).current_dir(world.data()));
+    assert_mentions(&run(1, &world.database_url, &["backup", "one"]), &["lacks 2 hosted repositories", "--partial"]);
+    let accepted = world.json(&["backup", world.data().join("two").to_str().unwrap(), "--partial"]);
+    assert_eq!(accepted["omitted"], serde_json::json!(["lost", "remote"]));
+    let empty = postgres::empty_database().await;
+    assert_mentions(&run(1, empty.url(), &["restore", "one", "--data", "restored"]), &["incomplete"]);
+    run(0, empty.url(), &["restore", "one", "--data", "restored", "--partial"]);
+    assert!(world.data().join("restored/repositories/kept.git/HEAD").exists());
+}

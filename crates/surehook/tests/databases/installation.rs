@@ -1,0 +1,64 @@
+//! A mistyped or mismatched location never looks like success.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use surehook_testkit::postgres;
+
+use super::{assert_mentions, exits};
+use crate::world::World;
+
+#[tokio::test]
+async fn a_mistyped_data_directory_is_reported_and_pg_variables_do_not_affect_it() {
+    let world = World::new().await;
+    std::fs::set_permissions(world.data(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    let (typo, backup) = (world.data().join("typo"), world.data().join("backup"));
+    let run = |code, arguments: &[&str]| {
+        let mut command = world.command("", arguments);
+        command.env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &typo).current_dir(world.data());
+        command.envs([("PGPORT", "1"), ("PGSERVICE", "absent"), ("PGOPTIONS", "-x"), ("PGCHANNELBINDING", "require")]);
+        exits(code, &mut command)
+    };
+    let missing = ["no surehook installation", typo.to_str().unwrap()];
+    for has_empty_cluster in [false, true] {
+        assert_mentions(&run(1, &["doctor"]), &missing);
+        assert_mentions(&run(1, &["backup", "backup"]), &missing);
+        assert_eq!((typo.exists(), backup.exists()), (has_empty_cluster, false));
+        assert_mentions(&run(0, &["alert", "list"]), &missing);
+    }
+    run(0, &["repo", "create", "app"]);
+    run(0, &["doctor"]);
+    assert!(!run(0, &["backup", "backup"]).contains("warning"));
+}
+
+#[tokio::test]
+async fn an_empty_database_is_reported() {
+    let (world, empty) = (World::new().await, postgres::empty_database().await);
+    for (code, arguments) in [(1, &["doctor"][..]), (1, &["backup", "backup"]), (0, &["alert", "list"])] {
+        let output = exits(code, world.command(empty.url(), arguments).current_dir(world.data()));
+        assert_mentions(&output, &["no surehook installation", empty.name()]);
+    }
+}
+
+#[tokio::test]
+async fn only_a_server_adds_a_data_directory_to_a_database() {
+    let (production, laptop) = (World::new().await, World::new().await);
+    production.run(&["repo", "create", "real"]);
+    let bare = laptop.git.init_bare("bare.git").await;
+    let run = |code, arguments: &[&str]| {
+        exits(code, laptop.command(&production.database_url, arguments).current_dir(laptop.data()))
+    };
+    for arguments in [
+        &["repo", "create", "x"][..],
+        &["repo", "delete", "real", "--yes"],
+        &["repo", "import", bare.path().to_str().unwrap(), "--name", "x"],
+        &["backup", "backup"],
+        &["doctor", "--data", "typo"],
+    ] {
+        assert_mentions(&run(1, arguments), &[production.data().to_str().unwrap(), "--data"]);
+    }
+    assert_eq!(production.count("SELECT count(*) FROM storages").await, 1);
+    assert_mentions(&run(0, &["repo", "list"]), &["real"]);
+    let _second_server = laptop.serve_with(&production.database_url);
+    run(0, &["repo", "create", "x"]);
+    assert_mentions(&run(0, &["doctor"]), &["no server is known to host real"]);
+}
