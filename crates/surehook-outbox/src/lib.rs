@@ -18,6 +18,7 @@ pub mod news;
 pub mod pulse;
 pub mod retention;
 pub mod retry;
+pub mod routing;
 pub mod send;
 pub mod store;
 pub mod subscriber;

@@ -9,8 +9,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::deliver::chain;
+use crate::routing::Router;
 use crate::store::Database;
-use crate::store::jobs::{JobKind, Stepped, release_lane, step};
+use crate::store::jobs::{JobKind, Stepped, release_lane_routed, step_routed};
 use crate::store::operate::SubjectOf;
 use crate::wake::Wake;
 
@@ -42,17 +43,29 @@ impl std::fmt::Debug for JobSettings {
 
 /// Works on jobs until stopped; a step under way is finished first, or undone if it takes long. Failures are logged and tried again.
 pub async fn run(database: Database, wake: Wake, settings: JobSettings, stop: CancellationToken) {
+    run_routed(database, wake, settings, None, stop).await;
+}
+
+/// Like [`run`]. Given a router, it also serves [routed](crate::routing) endpoints: their backfills, and events that were
+/// recorded without a decision for them.
+pub async fn run_routed(
+    database: Database,
+    wake: Wake,
+    settings: JobSettings,
+    router: Option<&dyn Router>,
+    stop: CancellationToken,
+) {
     while !stop.is_cancelled() {
         let late = async {
             stop.cancelled().await;
             tokio::time::sleep(STEP_ENDS_WITHIN).await;
         };
         let stepped = tokio::select! {
-            stepped = step(&database, None, settings.subject_of, &settings.node) => stepped,
+            stepped = step_routed(&database, None, settings.subject_of, &settings.node, router) => stepped,
             () = late => return,
         };
         let wait = match stepped {
-            Ok(stepped) => note(&stepped, &database, &wake, &settings).await,
+            Ok(stepped) => note(&stepped, &database, &wake, &settings, router).await,
             Err(error) => {
                 tracing::debug!(error = %chain(&error), "jobs cannot be worked on for the moment");
                 POLL
@@ -68,8 +81,8 @@ pub async fn run(database: Database, wake: Wake, settings: JobSettings, stop: Ca
 }
 
 /// No step is due: lets go of a lane that no job holds any more, if there is one. Returns how long to wait for the next look.
-async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>) -> Duration {
-    match release_lane(database).await {
+async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>, router: Option<&dyn Router>) -> Duration {
+    match release_lane_routed(database, router).await {
         Ok(Some(deliveries)) => {
             if deliveries > 0 {
                 wake.wake();
@@ -86,9 +99,15 @@ async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>) -> Dur
 }
 
 /// Says what has happened to whoever wants to know; returns how long to wait for the next look.
-async fn note(stepped: &Stepped, database: &Database, wake: &Wake, settings: &JobSettings) -> Duration {
+async fn note(
+    stepped: &Stepped,
+    database: &Database,
+    wake: &Wake,
+    settings: &JobSettings,
+    router: Option<&dyn Router>,
+) -> Duration {
     match stepped {
-        Stepped::Nothing { due_in } => rest(database, wake, *due_in).await,
+        Stepped::Nothing { due_in } => rest(database, wake, *due_in, router).await,
         Stepped::Did { job_id, kind, done, skipped, ended } => {
             if *done > 0 {
                 wake.wake();

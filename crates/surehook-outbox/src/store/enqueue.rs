@@ -68,13 +68,14 @@ impl Enqueued {
 pub const FORMAT_NOT_RENDERED: &str = "SH001";
 
 /// Records one event in the caller's transaction. Ok: it is delivered if and only if the transaction commits. Err: the
-/// transaction is aborted by PostgreSQL. Endpoints of formats other than native are passed over.
+/// transaction is aborted by PostgreSQL. [Routed](crate::routing) endpoints get it through the job service; other
+/// endpoints get it only if their format is native.
 ///
 /// Until the transaction ends nobody else records events under the same ordering keys. So call this late in it. Two transactions that call
 /// it more than once, for keys in another order, may wait for each other: PostgreSQL aborts one of them then (SQLSTATE 40P01), which may be
 /// repeated; [`enqueue_many`] takes all keys in one order. Above READ COMMITTED expect 40001 (repeat it, too) where a lane is busy.
 pub async fn enqueue(transaction: &impl Sql, event: &NewEvent<'_>) -> Result<Enqueued, DatabaseError> {
-    let mut enqueued = call(transaction, std::slice::from_ref(event), None, &[]).await?;
+    let mut enqueued = enqueue_many(transaction, std::slice::from_ref(event), None, &[]).await?;
     enqueued.pop().ok_or_else(|| DatabaseError::Unsuitable("outbox_enqueue_many returned no row".into()))
 }
 
@@ -86,18 +87,21 @@ pub async fn enqueue_many(
     rendered_formats: Option<&[&str]>,
     renderings: &[Rendering<'_>],
 ) -> Result<Vec<Enqueued>, DatabaseError> {
-    call(transaction, events, rendered_formats, renderings).await
+    fan_out(transaction, events, rendered_formats, renderings, None).await
 }
 
-async fn call(
+/// `decisions` is a JSON array with one value of `outbox_events.routes` per event.
+pub(super) async fn fan_out(
     transaction: &impl Sql,
     events: &[NewEvent<'_>],
     rendered_formats: Option<&[&str]>,
     renderings: &[Rendering<'_>],
+    decisions: Option<&str>,
 ) -> Result<Vec<Enqueued>, DatabaseError> {
     let rows = transaction
         .query(
-            "SELECT event_id, already FROM outbox_enqueue_many($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ORDER BY event_position",
+            "SELECT event_id, already FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14::text::jsonb)
+              ORDER BY event_position",
             &[
                 &column(events, |e| e.event_type),
                 &column(events, |e| e.aggregate_id),
@@ -112,6 +116,7 @@ async fn call(
                 &column(renderings, |r| r.webhook_name),
                 &column(renderings, |r| r.headers),
                 &column(renderings, |r| r.body),
+&decisions,
             ],
         )
         .await?;

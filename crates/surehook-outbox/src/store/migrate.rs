@@ -59,6 +59,7 @@ pub const OUTBOX: &[Migration] = &[
         name: "20261225_delivery_options",
         sql: include_str!("../../migrations/20261225_delivery_options.sql"),
     },
+    Migration { name: "20261225_routing", sql: include_str!("../../migrations/20261225_routing.sql") },
 ];
 
 /// What [`migrate`] did.

@@ -21,6 +21,7 @@ pub mod record;
 mod remedy;
 pub mod repeats;
 pub mod retention;
+pub mod routing;
 pub mod session;
 pub mod upkeep;
 pub mod windows;

@@ -3,8 +3,10 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{COLUMNS, Job, from_row, hold, untold};
+use super::scan::Scanner;
+use super::{COLUMNS, Job, from_row, hold, routed, untold};
 use crate::endpoint::{Endpoint, EndpointState};
+use crate::routing::Router;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 use crate::store::{Database, DatabaseError, Sql, Transaction};
 
@@ -92,10 +94,24 @@ pub async fn count_backfill(
     endpoint_id: Uuid,
     since: Timestamp,
 ) -> Result<Vec<BackfillCount>, BackfillError> {
+    count_backfill_routed(database, endpoint_id, since, None).await
+}
+
+/// Like [`count_backfill`]. Given a router, it also counts for a [routed](crate::routing) endpoint.
+pub async fn count_backfill_routed(
+    database: &Database,
+    endpoint_id: Uuid,
+    since: Timestamp,
+    router: Option<&dyn Router>,
+) -> Result<Vec<BackfillCount>, BackfillError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = alive(&transaction, endpoint_id).await?;
     refuse_since(&transaction, since).await?;
+    if let Some(scanner) = Scanner::of(&transaction, endpoint_id, router).await? {
+        let keys = hold::missing(&transaction, &hold::Of::endpoint(&endpoint), since, None).await?.keys;
+        return Ok(routed::count(&transaction, &scanner, &keys, since).await?);
+    }
     untold::compile_nothing(&transaction).await?;
     let rows =
         transaction.query(COUNT, &[&endpoint.endpoint_id, &endpoint.format, &since, &endpoint.aggregate_id]).await?;
@@ -120,7 +136,7 @@ pub async fn create_backfill(database: &Database, endpoint_id: Uuid, wanted: &Ba
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = alive(&transaction, endpoint_id).await?;
-    let job = create_in(&transaction, &endpoint, wanted).await?;
+    let job = create_backfill_in(&transaction, &endpoint, wanted).await?;
     transaction.commit().await?;
     Ok(job)
 }
@@ -135,7 +151,7 @@ pub async fn add_with_backfill(
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = endpoints::add_in(&transaction, new).await?;
-    let job = create_in(&transaction, &endpoint, wanted).await?;
+    let job = create_backfill_in(&transaction, &endpoint, wanted).await?;
     transaction.commit().await?;
     Ok((endpoint, job))
 }
@@ -148,7 +164,8 @@ async fn alive(client: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, Backfil
     }
 }
 
-async fn create_in(
+/// Like [`create_backfill`], in the caller's transaction, which may also have added the endpoint.
+pub async fn create_backfill_in(
     transaction: &Transaction<'_>,
     endpoint: &Endpoint,
     wanted: &Backfill,
@@ -175,7 +192,8 @@ pub(super) async fn begin_anew(transaction: &Transaction<'_>, job: &Job) -> Resu
     let endpoint = alive(transaction, endpoint_id).await?;
     let missing = hold::missing(transaction, &hold::Of::endpoint(&endpoint), since, job.until).await?;
     may_run(transaction, endpoint_id, since).await?;
-    let sql = "UPDATE outbox_jobs SET after_lane_id = NULL, after_event_at = NULL, settled = false, items_total = items_done + $2
+    let sql = "UPDATE outbox_jobs SET after_lane_id = NULL, after_event_at = NULL, settled = false, skipped = '{}',
+                      items_total = items_done + $2
                 WHERE job_id = $1";
     transaction.execute(sql, &[&job.job_id, &missing.items]).await?;
     hold::hold(transaction, endpoint_id, &missing.keys).await?;

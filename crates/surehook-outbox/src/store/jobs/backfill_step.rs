@@ -10,8 +10,10 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::others::{self, Others};
+use super::scan::Scanner;
 use super::step::Progress;
-use super::{Job, JobState, hold, untold};
+use super::{Job, JobState, hold, routed, untold};
+use crate::routing::Router;
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// What one step enqueues beyond the rate, of events that would have gone out at once without the job.
@@ -26,11 +28,15 @@ const LANE_COMES_BACK: (u32, Duration) = (100, Duration::from_millis(10));
 /// How the job stands, and what there is to know of its endpoint.
 const STANDING: &str = "
     SELECT j.after_lane_id, j.after_event_at, j.settled, p.state = 'removed' AS removed, p.endpoint_id, p.format, p.aggregate_id,
-           clock_timestamp() < j.created_at + interval '2 seconds' AS young,
+           j.after_position, j.after_event_id, clock_timestamp() < j.created_at + interval '2 seconds' AS young,
            EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = j.endpoint_id AND l.held_since IS NOT NULL) AS holds
       FROM outbox_jobs AS j JOIN endpoints AS p ON p.endpoint_id = j.endpoint_id WHERE j.job_id = $1";
 
-pub(super) async fn work(transaction: &Transaction<'_>, job: &Job) -> Result<Progress, DatabaseError> {
+pub(super) async fn work(
+    transaction: &Transaction<'_>,
+    job: &Job,
+    router: Option<&dyn Router>,
+) -> Result<Progress, DatabaseError> {
     let standing = transaction.query_one(STANDING, &[&job.job_id]).await?;
     if standing.try_get("removed")? {
         // Its lanes that are held are let go by whoever looks for such.
@@ -49,7 +55,10 @@ pub(super) async fn work(transaction: &Transaction<'_>, job: &Job) -> Result<Pro
     if (settled || !standing.try_get::<_, bool>("young")?)
         && let Some(lane) = held_lane(transaction, job.endpoint_id, standing.try_get("after_lane_id")?).await?
     {
-        return fill_lane(transaction, job, &standing, lane).await;
+        return match Scanner::of(transaction, standing.try_get("endpoint_id")?, router).await? {
+            Some(scanner) => routed::fill_lane(transaction, &scanner, job, &standing, &lane).await,
+            None => fill_lane(transaction, job, &standing, lane).await,
+        };
     }
     if settled && !standing.try_get::<_, bool>("holds")? {
         return Ok(Progress { ends: Some(JobState::Done), ..Progress::default() });
@@ -70,14 +79,15 @@ async fn settle(transaction: &Transaction<'_>, job: &Job, standing: &Row) -> Res
     let sql = "UPDATE outbox_jobs SET settled = true, after_lane_id = NULL, after_event_at = NULL, items_total = items_done + $2
                 WHERE job_id = $1";
     transaction.execute(sql, &[&job.job_id, &missing.items]).await?;
-    Ok(Progress::default())
+    Ok(Progress { restarts: true, ..Progress::default() })
 }
 
 /// A lane, locked.
-struct Lane {
-    lane_id: i64,
-    ordering_key: String,
-    last_seq: i64,
+pub(super) struct Lane {
+    pub(super) lane_id: i64,
+    pub(super) ordering_key: String,
+    pub(super) last_seq: i64,
+    pub(super) held_since: Timestamp,
 }
 
 fn read_lane(row: &Row) -> Result<Lane, DatabaseError> {
@@ -85,6 +95,7 @@ fn read_lane(row: &Row) -> Result<Lane, DatabaseError> {
         lane_id: row.try_get("lane_id")?,
         ordering_key: row.try_get("ordering_key")?,
         last_seq: row.try_get("last_seq")?,
+        held_since: row.try_get("held_since")?,
     })
 }
 
@@ -95,9 +106,9 @@ async fn held_lane(
     endpoint_id: Option<Uuid>,
     at: Option<i64>,
 ) -> Result<Option<Lane>, DatabaseError> {
-    const HELD: &str = "SELECT lane_id, ordering_key, last_seq FROM outbox_lanes
+    const HELD: &str = "SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
                          WHERE endpoint_id = $1 AND held_since IS NOT NULL ORDER BY lane_id LIMIT 1 FOR UPDATE";
-    const THIS: &str = "SELECT lane_id, ordering_key, last_seq FROM outbox_lanes
+    const THIS: &str = "SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
                          WHERE lane_id = $1 AND held_since IS NOT NULL FOR UPDATE SKIP LOCKED";
     for _ in 0..at.map_or(0, |_| LANE_COMES_BACK.0) {
         if let Some(row) = transaction.query_opt(THIS, &[&at]).await? {
@@ -179,11 +190,15 @@ async fn fill(
 }
 
 /// `$2` more deliveries; and held as before, or from `$4` on, or let go (`$3`).
-const MOVE_END: &str = "
+pub(super) const MOVE_END: &str = "
     UPDATE outbox_lanes
        SET last_seq = last_seq + $2, ready_at = CASE WHEN $2::bigint > 0 THEN coalesce(ready_at, clock_timestamp()) ELSE ready_at END,
            held_since = CASE WHEN NOT $3::boolean THEN coalesce($4::timestamptz, held_since) END
      WHERE lane_id = $1";
+
+pub(super) fn events_per_step(job: &Job) -> i64 {
+    (i64::from(job.rate) / STEPS_PER_S).clamp(1, LIVE_MAX)
+}
 
 /// First what the job is for, at its rate. When nothing of that is left, what came meanwhile, which would have gone out at once.
 async fn fill_lane(
@@ -192,11 +207,11 @@ async fn fill_lane(
     standing: &Row,
     lane: Lane,
 ) -> Result<Progress, DatabaseError> {
-    let (since, until) = (job.since.unwrap_or_default(), job.until.unwrap_or_default());
+    let (since, until) = (job.since.unwrap_or_default().min(lane.held_since), job.until.unwrap_or_default());
     let is_at_it = standing.try_get::<_, Option<i64>>("after_lane_id")? == Some(lane.lane_id);
     let from = standing.try_get::<_, Option<Timestamp>>("after_event_at")?.filter(|_| is_at_it).unwrap_or(since);
     let endpoint = (job.endpoint_id, standing.try_get("format")?);
-    let events_max = (i64::from(job.rate) / STEPS_PER_S).clamp(1, LIVE_MAX);
+    let events_max = events_per_step(job);
     let older =
         fill(transaction, endpoint, &lane, lane.last_seq, Part { from, before: Some(until), events_max }).await?;
     let newer = if older.all {
@@ -210,7 +225,8 @@ async fn fill_lane(
     let at = (!newer.all).then(|| newer.last_at.or(older.last_at).unwrap_or(from));
     transaction
         .execute(
-            "UPDATE outbox_jobs SET after_lane_id = $2, after_event_at = $3, items_taken_up = items_taken_up + $4 WHERE job_id = $1",
+            "UPDATE outbox_jobs SET after_lane_id = $2, after_event_at = $3, after_position = NULL,
+                    items_taken_up = items_taken_up + $4 WHERE job_id = $1",
             &[&job.job_id, &at.map(|_| lane.lane_id), &at, &newer.deliveries],
         )
         .await?;
@@ -221,6 +237,14 @@ async fn fill_lane(
 /// of them would have been enqueued without the job. Ok: how many deliveries were enqueued, committed; None: there is no such
 /// lane that nobody is at. May be repeated, also from several processes at once.
 pub async fn release_lane(database: &Database) -> Result<Option<i64>, DatabaseError> {
+    release_lane_routed(database, None).await
+}
+
+/// Like [`release_lane`]. Without a router, the lanes of routed endpoints are left to a process that has one.
+pub(crate) async fn release_lane_routed(
+    database: &Database,
+    router: Option<&dyn Router>,
+) -> Result<Option<i64>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let row = transaction
@@ -230,15 +254,23 @@ pub async fn release_lane(database: &Database) -> Result<Option<i64>, DatabaseEr
                FROM outbox_lanes AS l
               WHERE l.held_since IS NOT NULL
                 AND NOT EXISTS (SELECT FROM outbox_jobs AS j WHERE j.kind = 'backfill' AND j.state = 'running' AND j.endpoint_id = l.endpoint_id)
+                AND ($1 OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id AND p.routing IS NOT NULL))
               ORDER BY l.endpoint_id, l.lane_id LIMIT 1 FOR UPDATE OF l SKIP LOCKED",
-            &[],
+&[&router.is_some()],
         )
         .await?;
     let Some(row) = row else { return Ok(None) };
-    let (lane, from) = (read_lane(&row)?, row.try_get::<_, Timestamp>("held_since")?);
+    let lane = read_lane(&row)?;
     let format: Option<&str> = row.try_get("format")?;
+    if format.is_some()
+        && let Some(scanner) = Scanner::of(&transaction, row.try_get("endpoint_id")?, router).await?
+    {
+        let deliveries = routed::release_lane(&transaction, &scanner, &lane).await?;
+        transaction.commit().await?;
+        return Ok(Some(deliveries));
+    }
     let endpoint = (Some(row.try_get("endpoint_id")?), format.unwrap_or_default());
-    let part = Part { from, before: None, events_max: LIVE_MAX };
+    let part = Part { from: lane.held_since, before: None, events_max: LIVE_MAX };
     let filled = fill(&transaction, endpoint, &lane, lane.last_seq, part).await?;
     transaction.execute(MOVE_END, &[&lane.lane_id, &filled.deliveries, &filled.all, &filled.last_at]).await?;
     transaction.commit().await?;

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::untold;
 use crate::endpoint::Endpoint;
-use crate::store::{DatabaseError, Transaction};
+use crate::store::{DatabaseError, Transaction, routing};
 
 /// What of an endpoint decides which events go to it, as parameters.
 pub(super) struct Of<'a> {
@@ -45,8 +45,21 @@ pub(super) async fn missing(
         " SELECT ordering_key, count(*) FILTER (WHERE created_at < coalesce($5::timestamptz, 'infinity')) AS items
             FROM missing GROUP BY ordering_key"
     );
+    // Only the router knows what a routed endpoint lacks. So every key is examined, and each event without a delivery is one item.
+    const CANDIDATES: &str = concat!(
+        "SELECT e.ordering_key, count(*) FILTER (WHERE e.created_at < coalesce($4::timestamptz, 'infinity') AND ",
+        untold::enqueued_webhooks!(),
+        " = '{}') AS items
+           FROM outbox_events AS e WHERE e.created_at >= $2::timestamptz AND ($3::text IS NULL OR e.aggregate_id = $3) AND ",
+        untold::wanted!(),
+        " GROUP BY e.ordering_key"
+    );
     untold::compile_nothing(transaction).await?;
-    let rows = transaction.query(MISSING, &[&of.endpoint_id, &of.format, &since, &of.aggregate_id, &until]).await?;
+    let rows = if routing::subscription(transaction, of.endpoint_id).await?.routing.is_some() {
+        transaction.query(CANDIDATES, &[&of.endpoint_id, &since, &of.aggregate_id, &until]).await?
+    } else {
+        transaction.query(MISSING, &[&of.endpoint_id, &of.format, &since, &of.aggregate_id, &until]).await?
+    };
     let mut missing = Missing { items: 0, keys: Vec::with_capacity(rows.len()) };
     for row in &rows {
         missing.items += row.try_get::<_, i64>("items")?;

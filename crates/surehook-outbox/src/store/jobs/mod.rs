@@ -8,6 +8,8 @@ mod hold;
 mod others;
 mod record;
 mod replay_step;
+mod routed;
+mod scan;
 mod step;
 mod untold;
 
@@ -17,10 +19,14 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-pub use backfill::{Backfill, BackfillCount, BackfillError, add_with_backfill, count_backfill, create_backfill};
+pub use backfill::{
+    Backfill, BackfillCount, BackfillError, add_with_backfill, count_backfill, count_backfill_routed, create_backfill,
+    create_backfill_in,
+};
 pub use backfill_step::release_lane;
+pub(crate) use backfill_step::release_lane_routed;
 pub use record::{NewReplay, cancel, create_replay, find, list, resume};
-pub use step::{Stepped, step};
+pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
 use super::{Database, DatabaseError};

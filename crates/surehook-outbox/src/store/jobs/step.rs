@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::{COLUMNS, Job, JobKind, JobState, backfill_step, from_row, replay_step};
 use crate::crash::point;
 use crate::jobs::pace;
+use crate::routing::Router;
 use crate::store::operate::SubjectOf;
 use crate::store::{Database, DatabaseError, Transaction};
 
@@ -55,6 +56,8 @@ pub(super) struct Progress {
     pub(super) ends: Option<JobState>,
     /// There was nothing to do yet: somebody else must end first.
     pub(super) waits: bool,
+    /// The job examines its items again, so the counts of skipped ones start over.
+    pub(super) restarts: bool,
 }
 
 /// How long is waited before the next look at what somebody else must end first: a twentieth of the job's age, within these bounds.
@@ -64,10 +67,12 @@ const LOOK_EVERY: [SignedDuration; 2] = [SignedDuration::from_millis(50), Signed
 /// The same step fails so often before its job is given up; the waits between add up to about four minutes.
 const FAILURES_MAX: i32 = 9;
 
+/// The jobs that this process can run: a backfill of a routed endpoint needs a router (`$2`).
+const RUNNABLE: &str = "outbox_jobs AS j WHERE j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1)
+    AND ($2 OR j.kind <> 'backfill' OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
+
 /// The job that is due longest, locked. Whoever comes meanwhile passes it over.
-const CHOOSE: &str =
-    "WHERE j.state = 'running' AND j.next_at <= statement_timestamp() AND ($1::uuid IS NULL OR j.job_id = $1)
-     ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED";
+const CHOOSE: &str = "AND j.next_at <= statement_timestamp() ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED";
 
 /// Does one step of the job that is due longest, or of the one named. Ok: committed, or nothing was done. Err: the database
 /// failed before a job was chosen, or its answer to the commit was lost: then the step was done as a whole or not at all.
@@ -78,24 +83,31 @@ pub async fn step(
     subject_of: SubjectOf,
     worked_by: &str,
 ) -> Result<Stepped, DatabaseError> {
+    step_routed(database, only, subject_of, worked_by, None).await
+}
+
+/// Like [`step`]. Given a router, it also runs backfills of [routed](crate::routing) endpoints.
+pub async fn step_routed(
+    database: &Database,
+    only: Option<Uuid>,
+    subject_of: SubjectOf,
+    worked_by: &str,
+    router: Option<&dyn Router>,
+) -> Result<Stepped, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let sql = format!("SELECT {COLUMNS}, clock_timestamp() AS now FROM outbox_jobs AS j {CHOOSE}");
-    let Some(row) = transaction.query_opt(&sql, &[&only]).await? else {
-        let due = transaction
-            .query_one(
-                "SELECT (extract(epoch FROM min(next_at) - clock_timestamp()) * 1000)::bigint
-                   FROM outbox_jobs WHERE state = 'running' AND ($1::uuid IS NULL OR job_id = $1)",
-                &[&only],
-            )
-            .await?;
+    let sql = format!("SELECT {COLUMNS}, clock_timestamp() AS now FROM {RUNNABLE} {CHOOSE}");
+    let Some(row) = transaction.query_opt(&sql, &[&only, &router.is_some()]).await? else {
+        let sql =
+            format!("SELECT (extract(epoch FROM min(next_at) - clock_timestamp()) * 1000)::bigint FROM {RUNNABLE}");
+        let due = transaction.query_one(&sql, &[&only, &router.is_some()]).await?;
         let due_ms: Option<i64> = due.try_get(0)?;
         return Ok(Stepped::Nothing {
             due_in: due_ms.map(|due_ms| Duration::from_millis(u64::try_from(due_ms).unwrap_or(0))),
         });
     };
     let (job, now): (Job, Timestamp) = (from_row(&row)?, row.try_get("now")?);
-    match work(&transaction, &job, now, subject_of, worked_by).await {
+    match work(&transaction, &job, now, subject_of, worked_by, router).await {
         Ok(progress) => {
             transaction.commit().await?;
             let done = progress.done + progress.taken_up;
@@ -125,12 +137,13 @@ async fn work(
     now: Timestamp,
     subject_of: SubjectOf,
     worked_by: &str,
+    router: Option<&dyn Router>,
 ) -> Result<Progress, DatabaseError> {
     let progress = match job.kind {
         JobKind::Replay => replay_step::work(transaction, job, subject_of).await?,
-        JobKind::Backfill => backfill_step::work(transaction, job).await?,
+        JobKind::Backfill => backfill_step::work(transaction, job, router).await?,
     };
-    let mut skipped = job.skipped.clone();
+    let mut skipped = if progress.restarts { BTreeMap::new() } else { job.skipped.clone() };
     for (reason, items) in &progress.skipped {
         *skipped.entry((*reason).to_owned()).or_default() += items;
     }

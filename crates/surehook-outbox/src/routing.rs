@@ -1,0 +1,126 @@
+//! The interface through which an application filters and renders events per endpoint.
+//!
+//! An endpoint is *routed* once it has routing settings ([`crate::store::routing::set`]). A [`Router`] decides what it
+//! receives, either in the producer's transaction ([`crate::store::routing::enqueue_routed`]) or, for backfills and for
+//! producers without a router, in the job service ([`crate::jobs::run_routed`]).
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use crate::store::{DatabaseError, Transaction};
+
+/// Decides which webhooks each event becomes for each routed endpoint.
+pub trait Router: Send + Sync {
+    /// Returns, for each event, one decision per subscription. Scope and event type are known to match.
+    ///
+    /// An error aborts the caller's transaction, so report a failed rendering with [`Webhook::failed`] instead.
+    fn route<'a>(
+        &'a self,
+        transaction: &'a Transaction<'_>,
+        events: &'a [Event<'a>],
+        subscriptions: &'a [Subscription],
+    ) -> Decisions<'a>;
+}
+
+/// The future that [`Router::route`] returns.
+pub type Decisions<'a> = Pin<Box<dyn Future<Output = Result<Vec<Vec<Decision>>, DatabaseError>> + Send + 'a>>;
+
+/// An event to route.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Event<'a> {
+    /// Its type.
+    pub event_type: &'a str,
+    /// The aggregate that it belongs to.
+    pub aggregate_id: &'a str,
+    /// The native body.
+    pub payload: &'a [u8],
+    /// When it was recorded.
+    pub created_at: Timestamp,
+}
+
+impl<'a> Event<'a> {
+    /// An event with these fields.
+    pub fn new(event_type: &'a str, aggregate_id: &'a str, payload: &'a [u8], created_at: Timestamp) -> Self {
+        Self { event_type, aggregate_id, payload, created_at }
+    }
+}
+
+/// The settings of an endpoint that a router needs.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Subscription {
+    /// The endpoint.
+    pub endpoint_id: Uuid,
+    /// Its format.
+    pub format: String,
+    /// Its event types; `None` means all.
+    pub event_types: Option<Vec<String>>,
+    /// Its routing settings, a JSON object; `None` if it is not routed.
+    pub routing: Option<String>,
+}
+
+/// What an endpoint receives for an event.
+#[derive(Clone, Debug)]
+pub enum Decision {
+    /// These webhooks, in order.
+    Send(Vec<Webhook>),
+    /// Nothing, for this reason.
+    Skip(String),
+}
+
+/// One rendered request. Endpoints of the native format receive the event's payload, whatever `headers` and `body` hold.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Webhook {
+    /// Identifies the rendering within its event and format. Endpoints that use the same name share one stored body.
+    pub name: String,
+    /// Request headers, and the pseudo-headers `:path` and `:error`.
+    pub headers: BTreeMap<String, String>,
+    /// The exact bytes to sign and send.
+    pub body: Bytes,
+}
+
+impl Webhook {
+    /// A webhook without headers of its own.
+    pub fn new(name: impl Into<String>, body: impl Into<Bytes>) -> Self {
+        Self { name: name.into(), headers: BTreeMap::new(), body: body.into() }
+    }
+
+    /// A webhook that could not be rendered. It becomes a dead letter with this message, and no request is made.
+    pub fn failed(name: impl Into<String>, message: &str) -> Self {
+        Self::new(name, Bytes::new()).with_header(":error", storable(message))
+    }
+
+    /// Adds a header.
+    pub fn with_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.headers.insert(name.into(), value.into());
+        self
+    }
+
+    /// Replaces the path and query of the endpoint's URL. `path` starts with `/` and is percent-encoded.
+    pub fn with_path(self, path: String) -> Self {
+        self.with_header(":path", path)
+    }
+
+    /// Why rendering failed, if it did.
+    pub fn error(&self) -> Option<&str> {
+        self.headers.get(":error").map(String::as_str)
+    }
+
+    /// The headers as they are stored: a JSON object.
+    pub fn headers_json(&self) -> String {
+        serde_json::json!(self.headers).to_string()
+    }
+}
+
+const MESSAGE_CHARS_MAX: usize = 2_000;
+
+/// Bounds a message and removes NUL, which `jsonb` rejects.
+pub(crate) fn storable(message: &str) -> String {
+    message.chars().filter(|c| *c != '\0').take(MESSAGE_CHARS_MAX).collect()
+}

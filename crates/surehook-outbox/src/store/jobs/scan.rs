@@ -1,0 +1,133 @@
+//! Scans the stored events of one ordering key and asks a router which webhooks a routed endpoint still lacks.
+
+use jiff::Timestamp;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::untold;
+use crate::routing::{Decision, Event, Router, Subscription, Webhook};
+use crate::store::{DatabaseError, Transaction, routing};
+
+/// Events per page. It bounds memory and the time for which a lane stays locked.
+pub(super) const PAGE_EVENTS: usize = 50;
+
+/// A position in the order of events. Filtered events leave no delivery behind, so a time alone cannot mark progress.
+#[derive(Clone, Copy)]
+pub(super) struct Cursor {
+    pub(super) created_at: Timestamp,
+    pub(super) position: i32,
+    pub(super) event_id: Uuid,
+}
+
+impl Cursor {
+    /// The position before every event of this time.
+    pub(super) fn before(created_at: Timestamp) -> Self {
+        Self { created_at, position: -1, event_id: Uuid::nil() }
+    }
+}
+
+/// An event whose scope and type match the endpoint.
+pub(super) struct Scanned {
+    pub(super) cursor: Cursor,
+    pub(super) event_type: String,
+    pub(super) aggregate_id: String,
+    /// The webhooks that have no delivery yet.
+    pub(super) missing: Vec<Webhook>,
+    /// The router skipped the event, and the endpoint has no delivery of it.
+    pub(super) is_filtered: bool,
+}
+
+/// The next events that satisfy `$key`. Each of the two conditions used below has its own index.
+macro_rules! next_events {
+    ($key:literal) => {
+        concat!(
+            "(SELECT e.* FROM outbox_events AS e WHERE ",
+            $key,
+            " AND e.created_at >= $3::timestamptz AND (e.created_at, e.position_in_call, e.event_id) > ($3, $4::integer, $5::uuid) AND ",
+            untold::wanted!(),
+            " ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6::bigint)"
+        )
+    };
+}
+
+const PAGE: &str = concat!(
+    "SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, e.payload, ",
+    untold::enqueued_webhooks!(),
+    " AS enqueued FROM (",
+    next_events!("e.aggregate_id = $2::text AND e.ordering_key = e.aggregate_id"),
+    " UNION ALL ",
+    next_events!("e.ordering_key = $2::text AND e.ordering_key <> e.aggregate_id"),
+    ") AS e ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6"
+);
+
+/// A routed endpoint and its router.
+pub(super) struct Scanner<'a> {
+    router: &'a dyn Router,
+    pub(super) subscription: Subscription,
+}
+
+impl<'a> Scanner<'a> {
+    /// Returns `None` for an endpoint that is not routed, and fails for one that is routed if there is no router.
+    pub(super) async fn of(
+        transaction: &Transaction<'_>,
+        endpoint_id: Uuid,
+        router: Option<&'a dyn Router>,
+    ) -> Result<Option<Self>, DatabaseError> {
+        let subscription = routing::subscription(transaction, endpoint_id).await?;
+        match (&subscription.routing, router) {
+            (None, _) => Ok(None),
+            (Some(_), Some(router)) => Ok(Some(Self { router, subscription })),
+            (Some(_), None) => {
+                Err(DatabaseError::Unsuitable("the endpoint needs a router, and this process has none".into()))
+            }
+        }
+    }
+
+    /// Routes the events after `after`. A page shorter than [`PAGE_EVENTS`] is the last one.
+    pub(super) async fn page(
+        &self,
+        transaction: &Transaction<'_>,
+        ordering_key: &str,
+        after: Cursor,
+    ) -> Result<Vec<Scanned>, DatabaseError> {
+        let (endpoint_id, limit) = (self.subscription.endpoint_id, PAGE_EVENTS as i64);
+        let Cursor { created_at, position, event_id } = after;
+        let rows =
+            transaction.query(PAGE, &[&endpoint_id, &ordering_key, &created_at, &position, &event_id, &limit]).await?;
+        let events = rows.iter().map(read_event).collect::<Result<Vec<_>, _>>()?;
+        let decisions = self.router.route(transaction, &events, std::slice::from_ref(&self.subscription)).await?;
+        let decisions: Vec<Decision> = decisions.into_iter().flatten().collect();
+        if decisions.len() != rows.len() {
+            return Err(DatabaseError::Unsuitable("the router did not return one decision per event".into()));
+        }
+        rows.iter().zip(decisions).map(|(row, decision)| read_scanned(row, decision)).collect()
+    }
+}
+
+fn read_event(row: &Row) -> Result<Event<'_>, DatabaseError> {
+    Ok(Event {
+        event_type: row.try_get("event_type")?,
+        aggregate_id: row.try_get("aggregate_id")?,
+        payload: row.try_get("payload")?,
+        created_at: row.try_get("created_at")?,
+    })
+}
+
+fn read_scanned(row: &Row, decision: Decision) -> Result<Scanned, DatabaseError> {
+    let enqueued: Vec<String> = row.try_get("enqueued")?;
+    let missing = match decision {
+        Decision::Send(webhooks) => webhooks.into_iter().filter(|webhook| !enqueued.contains(&webhook.name)).collect(),
+        Decision::Skip(_) => Vec::new(),
+    };
+    Ok(Scanned {
+        cursor: Cursor {
+            created_at: row.try_get("created_at")?,
+            position: row.try_get("position_in_call")?,
+            event_id: row.try_get("event_id")?,
+        },
+        event_type: row.try_get("event_type")?,
+        aggregate_id: row.try_get("aggregate_id")?,
+        is_filtered: missing.is_empty() && enqueued.is_empty(),
+        missing,
+    })
+}

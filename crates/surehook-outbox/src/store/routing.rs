@@ -1,0 +1,101 @@
+//! Routing settings of endpoints, and recording events together with a router's decisions.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::enqueue::{Enqueued, NewEvent, Rendering, fan_out};
+use super::{DatabaseError, Sql, Transaction};
+use crate::routing::{Decision, Event, Router, Subscription, storable};
+use crate::target::NATIVE;
+
+/// Replaces an endpoint's routing settings, a JSON object. `None` makes it an ordinary endpoint. May be repeated.
+pub async fn set(client: &impl Sql, endpoint_id: Uuid, routing: Option<&str>) -> Result<(), DatabaseError> {
+    let sql = "UPDATE endpoints SET routing = $2::text::jsonb WHERE endpoint_id = $1";
+    client.execute(sql, &[&endpoint_id, &routing]).await?;
+    Ok(())
+}
+
+/// Reads the subscription of an endpoint. Fails if there is no such endpoint.
+pub async fn subscription(client: &impl Sql, endpoint_id: Uuid) -> Result<Subscription, DatabaseError> {
+    let sql = "SELECT endpoint_id, format, event_types, routing::text FROM endpoints WHERE endpoint_id = $1";
+    read_subscription(&client.query_one(sql, &[&endpoint_id]).await?)
+}
+
+/// Like [`enqueue_many`](super::enqueue::enqueue_many), but also creates the deliveries of routed endpoints in this
+/// transaction. `renderings` are for the formats that `router` does not render.
+pub async fn enqueue_routed(
+    transaction: &Transaction<'_>,
+    router: &dyn Router,
+    events: &[NewEvent<'_>],
+    renderings: &[Rendering<'_>],
+) -> Result<Vec<Enqueued>, DatabaseError> {
+    let mut routes = vec![Map::new(); events.len()];
+    let mut bodies = BTreeMap::new();
+    let mut offset = 0;
+    for batch in events.chunk_by(|a, b| audience(a) == audience(b)) {
+        let (subscriptions, decisions) = route(transaction, router, batch).await?;
+        for (position, decisions) in (offset..offset + batch.len()).zip(decisions) {
+            for (subscription, decision) in subscriptions.iter().zip(decisions) {
+                routes[position].insert(subscription.endpoint_id.to_string(), summary(&decision));
+                if let Decision::Send(webhooks) = decision
+                    && subscription.format != NATIVE
+                {
+                    for webhook in webhooks {
+                        let key = (position, subscription.format.clone(), webhook.name.clone());
+                        bodies.entry(key).or_insert_with(|| (webhook.headers_json(), webhook.body));
+                    }
+                }
+            }
+        }
+        offset += batch.len();
+    }
+    let mut renderings = renderings.to_vec();
+    for ((event, format, webhook_name), (headers, body)) in &bodies {
+        renderings.push(Rendering { event: *event, format, webhook_name, headers, body });
+    }
+    let routes = routes.iter().any(|routes| !routes.is_empty()).then(|| json!(routes).to_string());
+    fan_out(transaction, events, None, &renderings, routes.as_deref()).await
+}
+
+/// The fields that determine which endpoints subscribe to an event.
+fn audience<'a>(event: &NewEvent<'a>) -> (&'a str, &'a str, &'a str) {
+    (event.event_type, event.aggregate_id, event.aggregate_name.unwrap_or(event.aggregate_id))
+}
+
+/// Routes a non-empty batch of events that have the same audience.
+async fn route(
+    transaction: &Transaction<'_>,
+    router: &dyn Router,
+    batch: &[NewEvent<'_>],
+) -> Result<(Vec<Subscription>, Vec<Vec<Decision>>), DatabaseError> {
+    let (event_type, aggregate_id, aggregate_name) = audience(&batch[0]);
+    let sql = "SELECT e.endpoint_id, e.format, e.event_types, e.routing::text, now()
+                 FROM outbox_subscribed_endpoints($1, $2, $3) AS s JOIN endpoints AS e USING (endpoint_id) WHERE s.routed";
+    let rows = transaction.query(sql, &[&event_type, &aggregate_id, &aggregate_name]).await?;
+    let Some(first) = rows.first() else { return Ok(Default::default()) };
+    let now = first.try_get("now")?;
+    let subscriptions = rows.iter().map(read_subscription).collect::<Result<Vec<_>, _>>()?;
+    let events: Vec<_> = batch.iter().map(|event| Event::new(event_type, aggregate_id, event.payload, now)).collect();
+    let decisions = router.route(transaction, &events, &subscriptions).await?;
+    Ok((subscriptions, decisions))
+}
+
+/// A decision as `outbox_events.routes` stores it.
+fn summary(decision: &Decision) -> Value {
+    match decision {
+        Decision::Send(webhooks) => json!({ "webhooks": super::column(webhooks, |webhook| &webhook.name) }),
+        Decision::Skip(reason) => json!({ "webhooks": [], "reason": storable(reason) }),
+    }
+}
+
+fn read_subscription(row: &Row) -> Result<Subscription, DatabaseError> {
+    Ok(Subscription {
+        endpoint_id: row.try_get("endpoint_id")?,
+        format: row.try_get("format")?,
+        event_types: row.try_get("event_types")?,
+        routing: row.try_get("routing")?,
+    })
+}
