@@ -19,6 +19,7 @@ pub mod importing;
 pub mod owner;
 pub mod payload;
 pub mod receive;
+mod routing;
 pub mod serve;
 pub mod store;
 pub mod telemetry;

@@ -106,6 +106,20 @@ fn render(alert: &Alert, node: &str, runbook_url: &str) -> RenderedAlert {
     RenderedAlert { native: native.to_string().into_bytes(), pagerduty: pagerduty.to_string().into_bytes() }
 }
 
+/// The native payload of a sample alert, for validating and testing templates.
+pub(crate) fn sample(opened_at: jiff::Timestamp, resolved_at: Option<jiff::Timestamp>) -> serde_json::Value {
+    let alert = Alert {
+        alert_id: uuid::Uuid::nil(),
+        kind: AlertKind::DeadLetters.as_str().into(),
+        subject: "test".into(),
+        name: "test".into(),
+        details: "This is a test from surehook.".into(),
+        opened_at,
+        resolved_at,
+    };
+    serde_json::from_slice(&render(&alert, "", "").native).unwrap_or_default()
+}
+
 /// A trigger of PagerDuty's Events API v2, without the routing key.
 pub(crate) struct Page<'a> {
     pub(crate) dedup_key: &'a str,

@@ -5,7 +5,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::Database;
 use surehook_outbox::endpoint::{Endpoint, EndpointState};
-use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError, Job, count_backfill, create_backfill};
+use surehook_outbox::store::jobs::{
+    Backfill, BackfillCount, BackfillError, Job, count_backfill_routed, create_backfill,
+};
 use surehook_outbox::store::operate::database_time;
 
 use super::job::{detached_words, ended_early, follow};
@@ -13,6 +15,7 @@ use super::output::{Out, count, table, trimmed, when};
 use super::replay::RATE;
 use super::values::{Since, parse_since};
 use super::{CliError, endpoint};
+use crate::routing::EventRouter;
 
 /// Options of `endpoint backfill`.
 #[derive(Debug, Args)]
@@ -68,6 +71,9 @@ fn ended(job: &Job, endpoint: &Endpoint, out: Out) -> Result<(), CliError> {
             "{} for {name}, in the order of the events.",
             count(job.items_done, "delivery was enqueued", "deliveries were enqueued")
         );
+        if job.items_skipped() > 0 {
+            text.push_str(&format!("\n{} filtered out.", count(job.items_skipped(), "event was", "events were")));
+        }
         if endpoint.state == EndpointState::Paused {
             text.push_str(&format!("\nThe endpoint is paused: let them go out with: surehook endpoint resume {name}"));
         }
@@ -84,7 +90,7 @@ async fn dry_run(database: &Database, endpoint: &Endpoint, since: Timestamp, out
         late: i64,
         counts: Vec<BackfillCount>,
     }
-    let counts = count_backfill(database, endpoint.endpoint_id, since).await?;
+    let counts = count_backfill_routed(database, endpoint.endpoint_id, since, Some(&EventRouter)).await?;
     let now = database_time(database).await?;
     let counted = Counted {
         dry_run: true,

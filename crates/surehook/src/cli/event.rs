@@ -11,9 +11,10 @@ use uuid::Uuid;
 
 use super::connect::with_database;
 use super::endpoint::unknown_repository;
-use super::output::{Out, cell, properties, table, when};
+use super::output::{Out, cell, properties, table, trimmed, when};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
+use crate::routing::explain::{self, Outcome};
 use crate::store::lookup;
 
 /// Events.
@@ -38,13 +39,16 @@ pub enum EventCommand {
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
     },
-    /// Show an event with its payload
+    /// Show an event, its payload, which endpoints got it and why the others did not
     #[command(after_help = "Example:\n  surehook event show 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11 --json")]
     Show {
         /// The event's id
         #[arg(value_name = "ID", value_parser = parse_id)]
         event_id: Uuid,
     },
+    /// Print the JSON Schema of the native push payload
+    #[command(after_help = "Example:\n  surehook event schema > push.schema.json")]
+    Schema,
 }
 
 /// Whose events.
@@ -112,10 +116,15 @@ fn names_commit(payload: &[u8], commit: &str) -> bool {
 struct Shown {
     #[serde(flatten)]
     event: Event,
+    endpoints: Vec<Outcome>,
     payload: Value,
 }
 
 pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> Result<ExitCode, CliError> {
+    if matches!(command, EventCommand::Schema) {
+        // It needs no database.
+        return print_schema(out).map(|()| ExitCode::SUCCESS);
+    }
     with_database(globals, async |database| match command {
         EventCommand::List { of, commit, since, limit } => {
             let filter = EventFilter {
@@ -144,30 +153,56 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
                 table
             })
         }
-        EventCommand::Show { event_id } => {
-            let Some((event, payload)) = show_event(database, event_id).await? else {
-                return Err(CliError::new(
-                    format!("There is no event {event_id}."),
-                    "It may be older than the retention time. List events with: surehook event list",
-                ));
-            };
-            let now = database_time(database).await?;
-            let shown = Shown { event, payload: payload_value(&payload) };
-            out.one(&shown, || {
-                let event = &shown.event;
-                let rows = [
-                    ("event", event.event_id.to_string()),
-                    ("type", event.event_type.clone()),
-                    ("of", format!("{} ({})", cell(&event.aggregate_name, 200), cell(&event.aggregate_id, 200))),
-                    ("created", when(event.created_at, now)),
-                    ("deliveries", event.deliveries.to_string()),
-                ];
-                format!("{}\n\n{}", properties(&rows), pretty(&shown.payload))
-            })
-        }
+        EventCommand::Show { event_id } => show(database, event_id, out).await,
+        EventCommand::Schema => print_schema(out),
     })
     .await?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn show(database: &Database, event_id: Uuid, out: Out) -> Result<(), CliError> {
+    let Some((event, payload)) = show_event(database, event_id).await? else {
+        return Err(CliError::new(
+            format!("There is no event {event_id}."),
+            "It may be older than the retention time. List events with: surehook event list",
+        ));
+    };
+    let now = database_time(database).await?;
+    let endpoints = explain::outcomes(database, &event).await?;
+    let shown = Shown { event, endpoints, payload: payload_value(&payload) };
+    out.one(&shown, || {
+        let event = &shown.event;
+        let rows = [
+            ("event", event.event_id.to_string()),
+            ("type", event.event_type.clone()),
+            ("of", format!("{} ({})", cell(&event.aggregate_name, 200), cell(&event.aggregate_id, 200))),
+            ("created", when(event.created_at, now)),
+            ("deliveries", event.deliveries.to_string()),
+        ];
+        format!("{}\n\n{}\n\n{}", properties(&rows), outcome_table(&shown.endpoints), pretty(&shown.payload))
+    })
+}
+
+fn outcome_table(outcomes: &[Outcome]) -> String {
+    if outcomes.is_empty() {
+        return "There are no endpoints.".into();
+    }
+    let mut table = table(&["ENDPOINT", "STATUS", "DELIVERY OR REASON"]);
+    for Outcome { name, deliveries, reason, .. } in outcomes {
+        for delivery in deliveries {
+            let detail = format!("{} ({})", delivery.delivery_id, cell(&delivery.webhook_name, 60));
+            table.add_row([name, &delivery.status, &detail]);
+        }
+        if let Some(reason) = reason {
+            table.add_row([name, "not sent", &cell(reason, 300)]);
+        }
+    }
+    trimmed(&table)
+}
+
+fn print_schema(out: Out) -> Result<(), CliError> {
+    let schema = crate::payload::event::schema();
+    out.one(&schema, || pretty(schema.as_value()))
 }
 
 /// A payload as JSON; bytes that are none become a text in base64.

@@ -16,6 +16,7 @@ use super::output::{Out, cell, count, properties, table, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
 use crate::payload::subject::subject_of;
+use crate::routing::EventRouter;
 
 /// Jobs.
 #[derive(Debug, Subcommand)]
@@ -177,7 +178,7 @@ pub(super) async fn follow(database: &Database, job: &Job, out: Out) -> Result<J
     let bar = progress(job, out);
     let node = format!("{} (process {})", crate::config::node_name(), std::process::id());
     loop {
-        let wait = match jobs::step(database, Some(job.job_id), subject_of, &node).await? {
+        let wait = match jobs::step_routed(database, Some(job.job_id), subject_of, &node, Some(&EventRouter)).await? {
             Stepped::Did { done, skipped, ended: false, .. } if done + skipped > 0 => Duration::ZERO,
             Stepped::Did { .. } => Duration::ZERO,
             // Others may be at it: a look now and then is enough.

@@ -6,6 +6,7 @@ pub mod backfill;
 mod backup;
 mod connect;
 pub mod delivery;
+mod delivery_options;
 mod demo;
 pub mod dlq;
 mod doctor;

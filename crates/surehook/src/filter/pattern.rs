@@ -34,6 +34,18 @@ impl Pattern {
         Self::new(is_exclusion, glob.trim_end_matches('/'))
     }
 
+    /// Parses a pattern for paths, which are relative to the root of the repository.
+    pub(crate) fn path(text: &str) -> Result<Self, String> {
+        let (is_exclusion, glob) = split(text.trim());
+        check_not_a_list(glob)?;
+        if glob.split('/').any(|segment| segment == "..") {
+            return Err("paths are relative to the root of the repository and cannot contain ..".into());
+        }
+        let segments: Vec<_> = glob.split('/').filter(|segment| !matches!(*segment, "" | ".")).collect();
+        let is_root = segments.is_empty() && !glob.is_empty();
+        Self::new(is_exclusion, &if is_root { "*".to_owned() } else { segments.join("/") })
+    }
+
     pub(super) fn is_exclusion(&self) -> bool {
         self.is_exclusion
     }

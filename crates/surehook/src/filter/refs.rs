@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::Pattern;
 
 /// Namespaces in which forges store proposed changes.
-const REVIEW_PREFIXES: [&str; 4] = ["refs/pull/", "refs/merge-requests/", "refs/pull-requests/", "refs/changes/"];
+pub(crate) const REVIEW_PREFIXES: [&str; 4] =
+    ["refs/pull/", "refs/merge-requests/", "refs/pull-requests/", "refs/changes/"];
 
 /// Whether the ref belongs to a pull or merge request, which people without write access can usually update.
 pub(crate) fn is_review_ref(name: &str) -> bool {

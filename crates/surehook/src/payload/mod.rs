@@ -1,7 +1,9 @@
 //! What an event says: reads from git what a step brought ([`facts`], slow) and renders it ([`native`], pure and fast).
 
+pub(crate) mod event;
 pub mod facts;
 pub mod files;
+pub(crate) mod formats;
 pub mod native;
 pub mod object;
 pub mod objects;

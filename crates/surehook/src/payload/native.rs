@@ -5,11 +5,12 @@
 
 use base64::Engine;
 use gix::ObjectId;
-use serde::Serialize;
 use uuid::Uuid;
 
+use super::event::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use super::facts::{Commit, Facts, Limits, Person};
 use super::text::{shortened, text};
+use crate::store::identity::RepositoryIdentity;
 
 /// The event type of all that is rendered here.
 pub const EVENT_TYPE: &str = "RepositoryPushed";
@@ -67,9 +68,19 @@ pub fn event_id(repository_id: Uuid, name: &[u8], seq: i64, before: ObjectId, af
 
 /// Renders a step. The same input gives the same bytes.
 pub fn render(push: &Push<'_>, numbers: &Numbers<'_>, limits: &Limits) -> Vec<u8> {
+    render_with_urls(push, numbers, None, limits)
+}
+
+/// Like [`render`], with the URLs of the repository.
+pub(crate) fn render_with_urls(
+    push: &Push<'_>,
+    numbers: &Numbers<'_>,
+    identity: Option<&RepositoryIdentity>,
+    limits: &Limits,
+) -> Vec<u8> {
     let mut best = Vec::new();
     for level in LEVELS {
-        best = serialise(push, numbers, &level);
+        best = serialise(push, numbers, identity, &level);
         if best.len() <= limits.payload_bytes_max {
             break;
         }
@@ -99,75 +110,28 @@ const LEVELS: [Level; 8] = [
     level(0, 0, 64),
 ];
 
-#[derive(Serialize)]
-struct Event<'a> {
-    event_type: &'static str,
-    event_id: Uuid,
-    sequence: i64,
-    sequence_epoch: Uuid,
-    repository: Repository<'a>,
-    #[serde(rename = "ref")]
-    name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ref_base64: Option<String>,
-    before: String,
-    after: String,
-    created: bool,
-    deleted: bool,
-    forced: bool,
-    reconstructed: bool,
-    incomplete: Vec<&'a str>,
-    total_commits: u64,
-    commits_truncated: bool,
-    commits: Vec<CommitBody<'a>>,
-    head_commit: Option<CommitBody<'a>>,
-    pusher: Option<&'a Person>,
-    push_options: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct Repository<'a> {
-    id: Uuid,
-    name: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    default_branch: Option<String>,
-}
-
-#[derive(Serialize)]
-struct CommitBody<'a> {
-    id: String,
-    tree_id: String,
-    parents: Vec<String>,
-    message: &'a str,
-    message_truncated: bool,
-    timestamp: Option<&'a str>,
-    author: &'a Person,
-    committer: &'a Person,
-    added: &'a [String],
-    removed: &'a [String],
-    modified: &'a [String],
-    files_truncated: bool,
-}
-
-fn serialise(push: &Push<'_>, numbers: &Numbers<'_>, level: &Level) -> Vec<u8> {
+fn serialise(push: &Push<'_>, numbers: &Numbers<'_>, identity: Option<&RepositoryIdentity>, level: &Level) -> Vec<u8> {
     let facts = push.facts;
     let from = facts.commits.len().saturating_sub(level.commits_max);
     let commits = &facts.commits[from..];
     let is_utf8 = std::str::from_utf8(push.name).is_ok();
-    let mut incomplete: Vec<&str> = facts.incomplete.iter().map(String::as_str).collect();
+    let mut incomplete = facts.incomplete.clone();
     let option = |bytes: &Vec<u8>| shortened(&text(bytes), OPTION_BYTES_MAX).0.to_owned();
     if push.push_options.len() > OPTIONS_MAX || push.push_options.iter().any(|option| option.len() > OPTION_BYTES_MAX) {
-        incomplete.push("push_options are shortened");
+        incomplete.push(OPTIONS_SHORTENED.into());
     }
-    let event = Event {
-        event_type: EVENT_TYPE,
+    let event = PushEvent {
+        event_type: EVENT_TYPE.into(),
         event_id: numbers.event_id,
         sequence: numbers.sequence,
         sequence_epoch: numbers.sequence_epoch,
         repository: Repository {
             id: push.repository_id,
-            name: numbers.repository_name,
+            name: numbers.repository_name.into(),
             default_branch: push.default_branch.map(text),
+            web_url: identity.map(|identity| identity.web_url.clone()),
+            clone_url: identity.map(|identity| identity.clone_url.clone()),
+            ssh_url: identity.and_then(|identity| identity.ssh_url.clone()),
         },
         name: text(push.name),
         ref_base64: (!is_utf8).then(|| base64::engine::general_purpose::STANDARD.encode(push.name)),
@@ -182,33 +146,37 @@ fn serialise(push: &Push<'_>, numbers: &Numbers<'_>, level: &Level) -> Vec<u8> {
         commits_truncated: facts.total_commits > commits.len() as u64,
         commits: commits.iter().map(|commit| body(commit, level)).collect(),
         head_commit: facts.head_commit.as_ref().map(|commit| body(commit, level)),
-        pusher: push.pusher,
+        pusher: push.pusher.map(person),
         push_options: push.push_options.iter().take(OPTIONS_MAX).map(option).collect(),
     };
     serde_json::to_vec(&event).unwrap_or_else(|error| unreachable!("strings and numbers always serialise: {error}"))
 }
 
-fn body<'a>(commit: &'a Commit, level: &Level) -> CommitBody<'a> {
+fn person(person: &Person) -> event::Person {
+    event::Person { name: person.name.clone(), email: person.email.clone() }
+}
+
+fn body(commit: &Commit, level: &Level) -> event::Commit {
     let (message, shortened_now) = shortened(&commit.message, level.message_bytes_max);
     let mut left = level.files_per_commit_max;
     let mut cut_now = false;
-    let mut take = |paths: &'a [String]| {
+    let mut take = |paths: &[String]| {
         let count = paths.len().min(left);
         left -= count;
         cut_now |= count < paths.len();
-        &paths[..count]
+        paths[..count].to_vec()
     };
     let (added, removed, modified) = (take(&commit.added), take(&commit.removed), take(&commit.modified));
-    CommitBody {
+    event::Commit {
         id: commit.id.to_string(),
         tree_id: commit.tree.to_string(),
         // An octopus may have thousands of arms.
         parents: commit.parents.iter().take(100).map(ToString::to_string).collect(),
-        message,
+        message: message.into(),
         message_truncated: commit.message_truncated || shortened_now,
-        timestamp: commit.timestamp.as_deref(),
-        author: &commit.author,
-        committer: &commit.committer,
+        timestamp: commit.timestamp.clone(),
+        author: person(&commit.author),
+        committer: person(&commit.committer),
         added,
         removed,
         modified,

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::scan::Scan;
 use crate::alerting;
 use crate::config::file::Config;
+use crate::routing::EventRouter;
 use crate::telemetry::metrics::Metrics;
 use crate::upkeep::Upkeep;
 
@@ -99,7 +100,9 @@ impl Keeper {
     /// Jobs are worked on by whoever delivers.
     pub(super) fn keep_jobs(&self, database: &Database, wake: &Wake, settings: JobSettings) {
         let (database, wake) = (database.clone(), wake.clone());
-        self.keep("jobs", None, move |_, stop| jobs::run(database.clone(), wake.clone(), settings.clone(), stop));
+        self.keep("jobs", None, move |_, stop| {
+            jobs::run_routed(database.clone(), wake.clone(), settings.clone(), Some(&EventRouter), stop)
+        });
     }
 
     /// Those of a process that has repositories. How long a turn takes here depends on them, so none is held to stand still.

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use gix::ObjectId;
 use surehook_outbox::crash::point;
-use surehook_outbox::store::enqueue::{NewEvent, enqueue_many};
+use surehook_outbox::store::enqueue::NewEvent;
+use surehook_outbox::store::repeats::note_restored;
+use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 
@@ -13,7 +15,8 @@ use crate::capture::folder::HighWater;
 use crate::capture::reflog::Place;
 use crate::capture::transitions::Cursor;
 use crate::payload::facts::Limits;
-use crate::payload::native::{EVENT_TYPE, Numbers, Push, event_id, render};
+use crate::payload::native::{EVENT_TYPE, Numbers, Push, event_id, render_with_urls};
+use crate::routing::{EventRouter, warnings};
 
 /// The longest name of a ref that is told: the index of the cursors takes no much longer one.
 pub const REF_NAME_BYTES_MAX: usize = 1_000;
@@ -123,10 +126,12 @@ pub async fn accept_push(
         _ => {}
     }
     let (name, last_sequence, mut epoch): (&str, i64, Uuid) = (row.try_get(0)?, row.try_get(2)?, row.try_get(3)?);
-    if high_water.is_some_and(|mark| mark.epoch != epoch || mark.sequence > last_sequence) {
+    if let Some(mark) = high_water.filter(|mark| mark.epoch != epoch || mark.sequence > last_sequence) {
         // The disk knows of numbers that the database does not: it was restored, and would give them a second time.
         epoch = Uuid::new_v4();
+        note_restored(transaction, &repository_id.to_string(), mark.sequence - last_sequence).await?;
     }
+    let identity = super::identity::resolve(transaction, repository_id).await?;
     let mut sequence = last_sequence;
     let mut ids = Vec::with_capacity(steps.len());
     let mut payloads = Vec::with_capacity(steps.len());
@@ -135,7 +140,7 @@ pub async fn accept_push(
         sequence += 1;
         let id = event_id(repository_id, push.name, step.seq, push.before, push.after);
         let numbers = Numbers { event_id: id, sequence, sequence_epoch: epoch, repository_name: name };
-        payloads.push(render(push, &numbers, limits));
+        payloads.push(render_with_urls(push, &numbers, identity.as_ref(), limits));
         ids.push(id);
     }
     if advance_refs(transaction, repository_id, steps).await? == Advanced::Raced {
@@ -155,7 +160,9 @@ pub async fn accept_push(
             ..NewEvent::default()
         })
         .collect();
-    enqueue_many(transaction, &events, None, &[]).await?;
+    let refs: Vec<&[u8]> = steps.iter().map(|step| step.push.name).collect();
+    warnings::log_review_refs(transaction, repository_id, &refs).await?;
+    enqueue_routed(transaction, &EventRouter, &events, &[]).await?;
     let newest = |step: &&Step<'_>| !step.push.after.is_null() && step.push.facts.head_id.is_some();
     let commit = steps.iter().rfind(newest).and_then(|step| step.push.facts.head_id).map(|id| id.to_string());
     transaction

@@ -9,6 +9,7 @@ pub(crate) mod lifecycle;
 pub mod lookup;
 pub mod pushes;
 pub mod repositories;
+pub(crate) mod routes;
 pub(crate) mod scopes;
 pub(crate) mod sequence;
 pub mod tokens;

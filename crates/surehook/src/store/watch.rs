@@ -3,10 +3,12 @@
 
 use jiff::Timestamp;
 use surehook_outbox::send::PAGERDUTY;
+use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
-use surehook_outbox::{NewEvent, Rendering, enqueue_many};
+use surehook_outbox::{NewEvent, Rendering};
 
 use super::alerts::{Alert, AlertKind};
+use crate::routing::EventRouter;
 
 /// The type of the events that tell of alerts. Only endpoints that name it receive them.
 pub const ALERT_EVENT: &str = "surehook.alert";
@@ -202,7 +204,7 @@ async fn tell(
         renderings.push(Rendering { event, format: PAGERDUTY, webhook_name, headers: "{}", body });
     }
     // One call, so that the lanes of all are locked in their order.
-    enqueue_many(transaction, &events, Some(&[PAGERDUTY]), &renderings).await?;
+    enqueue_routed(transaction, &EventRouter, &events, &renderings).await?;
     Ok(untold.len())
 }
 

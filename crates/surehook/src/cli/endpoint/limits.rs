@@ -38,7 +38,7 @@ pub(in crate::cli) struct LimitArgs {
     /// A further request header, "Name: value". May be repeated; all of them together replace those that there were
     #[arg(long = "header", value_name = "HEADER", value_parser = parse_header)]
     headers: Vec<(String, String)>,
-    /// Only events of this type. May be repeated; all of them together replace those that there were
+    /// Only events of this type: push; also create and delete (github, gitea) or tag_push (gitlab). May be repeated; replaces the list
     #[arg(long = "event-type", value_name = "TYPE")]
     event_types: Vec<String>,
 }

@@ -1,6 +1,7 @@
 //! `surehook endpoint`: who is told, and how.
 
 mod limits;
+mod routing;
 mod set;
 mod show;
 
@@ -13,6 +14,7 @@ use surehook_outbox::endpoint::{Endpoint, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, Removed};
 
 pub(super) use self::limits::LimitArgs;
+pub(super) use self::routing::{RoutingArgs, split_url};
 pub use self::set::SetArgs;
 pub(super) use self::show::{Made, show};
 use super::backfill::{self, BackfillArgs};
@@ -28,6 +30,8 @@ pub enum EndpointCommand {
     /// Add an endpoint; it is told of every push from then on
     #[command(after_help = "Examples:\n  \
         surehook endpoint add ci --repo team/app --url https://ci.example.com/hook\n  \
+        surehook endpoint add jenkins --repo team/app --format github --branch main --url https://ci.example.com/github-webhook/\n  \
+        surehook endpoint add job --repo team/app --url 'https://ci.example.com/build?commit={{ after }}'\n  \
         surehook endpoint add audit --repo '*' --url https://audit.example.com/ --secret-file secret.txt\n  \
         surehook endpoint add local --repo 'team/*' --url http://127.0.0.1:9000/ --allow-private\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n  \
@@ -95,11 +99,8 @@ pub(super) async fn run(globals: &Globals, command: EndpointCommand, out: Out) -
             let endpoint = find(database, &name).await?;
             show(database, endpoint, Made::default(), out).await
         }
-        EndpointCommand::Set(args) => {
-            let endpoint = set::set(database, *args).await?;
-            show(database, endpoint, Made::default(), out).await
-        }
-        EndpointCommand::Pause { name, reason } => {
+        EndpointCommand::Set(args) => set::set(database, *args, out).await,
+EndpointCommand::Pause { name, reason } => {
             find(database, &name).await?;
             let endpoint = endpoints::pause(database, &name, &reason).await?;
             out.one(&endpoint, || {

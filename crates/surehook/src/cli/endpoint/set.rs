@@ -7,11 +7,16 @@ use secrecy::SecretString;
 use surehook_outbox::Database;
 use surehook_outbox::endpoint::{Endpoint, EndpointChange};
 use surehook_outbox::send::PAGERDUTY;
-use surehook_outbox::store::endpoints;
+use surehook_outbox::store::{endpoints, options};
 
-use super::{LimitArgs, find, scope};
+use super::{LimitArgs, Made, RoutingArgs, find, scope, show, split_url};
 use crate::cli::CliError;
+use crate::cli::delivery_options::DeliveryOptionArgs;
+use crate::cli::output::{Out, count};
 use crate::cli::values::{header_map, read_secret_file};
+use crate::filter::PushFilter;
+use crate::payload::formats::Format;
+use crate::routing::{Routing, configure};
 
 /// Options of `endpoint set`.
 #[derive(Debug, Args)]
@@ -56,12 +61,22 @@ pub struct SetArgs {
     no_headers: bool,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    delivery: DeliveryOptionArgs,
+    /// Remove all filters first. Otherwise each filter option replaces only its own patterns
+    #[arg(long, help_heading = "Filters")]
+    no_filters: bool,
+    #[command(flatten)]
+    routing: RoutingArgs,
 }
 
-pub(super) async fn set(database: &Database, args: SetArgs) -> Result<Endpoint, CliError> {
+pub(super) async fn set(database: &Database, args: SetArgs, out: Out) -> Result<(), CliError> {
     let endpoint = find(database, &args.name).await?;
+    let is_template = Format::parse(&endpoint.format) == Some(Format::Template);
+    let changes_template = is_template && (args.url.is_some() || args.routing.has_template());
+    let (url, path_template) = args.url.as_deref().map(split_url).transpose()?.unzip();
     let mut change = EndpointChange {
-        url: args.url,
+        url,
         scope: scope(database, args.repo, args.aggregate).await?,
         allow_private: args.allow_private,
         ordered: args.ordered,
@@ -100,5 +115,43 @@ pub(super) async fn set(database: &Database, args: SetArgs) -> Result<Endpoint, 
     if args.no_headers {
         change.headers = Some(header_map(Vec::new()));
     }
-    Ok(endpoints::set(database, &endpoint.endpoint_id.to_string(), change).await?)
+    change.event_types = change.event_types.map(|types| configure::event_types(&endpoint.format, types)).transpose()?;
+    let delivery = args.delivery.change().await?;
+
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let endpoint = endpoints::set_in(&transaction, &endpoint.endpoint_id.to_string(), change).await?;
+    options::set(&transaction, endpoint.endpoint_id, &delivery).await?;
+    let mut routing = Routing::load(&transaction, endpoint.endpoint_id).await?;
+    if args.no_filters {
+        routing.filter = PushFilter::default();
+    }
+    routing.template.path = path_template.unwrap_or(routing.template.path);
+    args.routing.apply(&mut routing)?;
+    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    transaction.commit().await?;
+    drop(session);
+
+    if changes_template {
+        warnings.extend(render_undelivered(database, &endpoint).await?);
+    }
+    show(database, endpoint, Made { warnings, ..Made::default() }, out).await
+}
+
+/// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
+async fn render_undelivered(database: &Database, endpoint: &Endpoint) -> Result<Vec<String>, CliError> {
+    let result = configure::render_undelivered(database, endpoint.endpoint_id).await?;
+    let mut warnings = Vec::new();
+    if result.dead_letters > 0 {
+        let letters = count(result.dead_letters, "dead letter was", "dead letters were");
+        warnings.push(format!(
+            "{letters} rendered again but not sent. Run: surehook dlq replay --endpoint {}",
+            endpoint.name
+        ));
+    }
+    if result.failed > 0 {
+        let webhooks = count(result.failed, "undelivered webhook", "undelivered webhooks");
+        warnings.push(format!("{webhooks} could not be rendered with the new template, and did not change."));
+    }
+    Ok(warnings)
 }

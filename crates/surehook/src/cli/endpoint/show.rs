@@ -7,17 +7,29 @@ use surehook_outbox::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::jobs::Job;
 use surehook_outbox::store::operate::database_time;
+use surehook_outbox::store::options::{self, DeliveryOptions};
 use surehook_outbox::store::windows::{self, WindowShown};
 
 use crate::cli::job::detached_words;
 use crate::cli::output::{Out, cell, properties, span_words, table, when, when_or};
-use crate::cli::{CliError, standing};
+use crate::cli::{CliError, delivery_options, standing};
+use crate::payload::formats::Format;
+use crate::routing::{Routing, warnings};
 use crate::store::lookup;
+use crate::store::scopes::{self, UnmatchedEndpoint};
 
 #[derive(Serialize)]
 struct Shown {
     #[serde(flatten)]
     endpoint: Endpoint,
+    #[serde(flatten)]
+    routing: Routing,
+    #[serde(flatten)]
+    options: DeliveryOptions,
+    /// Why its scope matches no repository.
+    scope_warning: Option<String>,
+    /// Why its event types may match nothing.
+    event_type_warning: Option<String>,
     /// The name of the repository that `aggregate_id` is.
     repository: Option<String>,
     /// How much each worker may have under way there, and whether its circuit is open. Only where one endpoint is shown.
@@ -34,29 +46,54 @@ struct Shown {
     now: Option<standing::Shown>,
 }
 
-pub(super) async fn list(database: &Database, removed: bool, out: Out) -> Result<(), CliError> {
-    let endpoints = endpoints::list(database, removed).await?;
-    let repositories = lookup::repository_names(database).await?;
-    let now = database_time(database).await?;
-    let shown: Vec<Shown> = endpoints
-        .into_iter()
-        .map(|endpoint| Shown {
-            repository: repository_of(&endpoint, &repositories),
+impl Shown {
+    /// Reads the fields that `list` and `show` share.
+    async fn read(
+        database: &Database,
+        endpoint: Endpoint,
+        repositories: &[(uuid::Uuid, String)],
+        unmatched: &[UnmatchedEndpoint],
+    ) -> Result<Self, CliError> {
+        let session = database.session().await?;
+        let unmatched = unmatched.iter().find(|unmatched| unmatched.endpoint_id == endpoint.endpoint_id);
+        Ok(Self {
+            routing: Routing::load(&session, endpoint.endpoint_id).await?,
+            options: options::get(&session, endpoint.endpoint_id).await?,
+            scope_warning: unmatched.map(|unmatched| unmatched.problem.clone()),
+            event_type_warning: warnings::event_type_warning(&session, &endpoint).await?,
+            repository: repository_of(&endpoint, repositories),
             endpoint,
             windows: None,
             secret: None,
             backfill: None,
             now: None,
         })
-        .collect();
+    }
+}
+
+pub(super) async fn list(database: &Database, removed: bool, out: Out) -> Result<(), CliError> {
+    let endpoints = endpoints::list(database, removed).await?;
+    let repositories = lookup::repository_names(database).await?;
+    let now = database_time(database).await?;
+    let unmatched = scopes::unmatched_endpoints(database).await?;
+    let mut shown = Vec::with_capacity(endpoints.len());
+    for endpoint in endpoints {
+        shown.push(Shown::read(database, endpoint, &repositories, &unmatched).await?);
+    }
     let nothing = "There are no endpoints. Add one with: surehook endpoint add NAME --repo REPO --url URL";
     out.list(&shown, nothing, || {
         let mut table = table(&["NAME", "STATE", "RECEIVES", "URL", "FORMAT", "LAST SUCCESS"]);
-        for Shown { endpoint, repository, .. } in &shown {
+        for Shown { endpoint, repository, routing, scope_warning, event_type_warning, .. } in &shown {
+            let note = match (scope_warning, event_type_warning) {
+                (Some(_), _) => " (matches nothing)",
+                (None, Some(_)) => " (check event types)",
+                (None, None) => "",
+            };
+            let filtered = if routing.filter.options().is_empty() { "" } else { " (filtered)" };
             table.add_row([
                 endpoint.name.clone(),
-                endpoint.state.to_string(),
-                receives(endpoint, repository.as_deref()),
+                format!("{}{note}", endpoint.state),
+                receives(endpoint, repository.as_deref()) + filtered,
                 cell(&endpoint.url, 60),
                 endpoint.format.clone(),
                 when_or(endpoint.last_success_at, now, "never"),
@@ -79,13 +116,15 @@ fn receives(endpoint: &Endpoint, repository: Option<&str>) -> String {
     }
 }
 
-/// What is shown of an endpoint only when it was just added.
+/// What is shown of an endpoint only when it was just added or changed.
 #[derive(Default)]
 pub(in crate::cli) struct Made {
     /// The secret, if nobody chose it.
     pub(in crate::cli) secret: Option<SecretString>,
     /// The job that tells it of earlier events.
     pub(in crate::cli) job: Option<Job>,
+    /// Problems that were found while saving it.
+    pub(in crate::cli) warnings: Vec<String>,
 }
 
 pub(in crate::cli) async fn show(
@@ -94,7 +133,7 @@ pub(in crate::cli) async fn show(
     made: Made,
     out: Out,
 ) -> Result<(), CliError> {
-    let repository = repository_of(&endpoint, &lookup::repository_names(database).await?);
+    let repositories = lookup::repository_names(database).await?;
     let now = database_time(database).await?;
     let secret = made.secret.map(|secret| secret.expose_secret().to_owned());
     let job_words = match &made.job {
@@ -103,10 +142,22 @@ pub(in crate::cli) async fn show(
     };
     let windows = windows::of_endpoint(&database.session().await?, endpoint.endpoint_id).await?;
     let standing = standing::read(database, endpoint.endpoint_id).await?;
-    let shown = Shown { endpoint, repository, windows: Some(windows), secret, backfill: made.job, now: Some(standing) };
+    let scope_warning = scopes::endpoint_warning(database, endpoint.endpoint_id).await?;
+    let listed = Shown::read(database, endpoint, &repositories, &scopes::unmatched_endpoints(database).await?).await?;
+    let review_warning =
+        warnings::review_ref_warning(&database.session().await?, &listed.endpoint, &listed.routing).await?;
+    for warning in
+        [&scope_warning, &listed.event_type_warning, &review_warning].into_iter().flatten().chain(&made.warnings)
+    {
+        eprintln!("warning: {}", cell(warning, 1_000));
+    }
+    let shown = Shown { windows: Some(windows), secret, backfill: made.job, now: Some(standing), ..listed };
     out.one(&shown, || {
         let Shown { endpoint, repository, windows, secret, now: standing, .. } = &shown;
         let mut rows = endpoint_rows(endpoint, repository.as_deref(), now);
+        let after_format = rows.iter().take_while(|(name, _)| *name != "event types").count();
+        rows.splice(after_format..after_format, routing_rows(endpoint, &shown.routing));
+        rows.extend(delivery_options::rows(&shown.options));
         rows.extend(windows.iter().flatten().map(|window| ("window", window_words(window, now))));
         rows.extend(standing.iter().flat_map(|standing| standing.rows(now)));
         rows.splice(0..0, secret.iter().map(|secret| ("secret", secret.clone())));
@@ -119,6 +170,21 @@ pub(in crate::cli) async fn show(
         }
         text
     })
+}
+
+fn routing_rows(endpoint: &Endpoint, Routing { filter, template }: &Routing) -> Vec<(&'static str, String)> {
+    let has_default_refs = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
+        && !filter.refs.has_inclusions()
+        && !crate::routing::configure::is_for_alerts(endpoint);
+    let options = filter.options();
+    let rows = [
+        ("url template", template.path.clone()),
+        ("body template", template.body.clone()),
+        ("content type", template.content_type.clone()),
+        ("refs", has_default_refs.then(|| "branches and tags".to_owned())),
+        ("filter", (!options.is_empty()).then(|| options.join(" "))),
+    ];
+    rows.into_iter().filter_map(|(name, value)| Some((name, cell(&value?, 500)))).collect()
 }
 
 /// One worker's window, for a person who wonders why nothing goes out.

@@ -1,0 +1,74 @@
+//! Warns about subscriptions that are valid but probably not what the operator meant.
+
+use surehook_outbox::endpoint::Endpoint;
+use surehook_outbox::target::NATIVE;
+use surehook_outbox::{DatabaseError, Sql};
+use uuid::Uuid;
+
+use super::Routing;
+use super::configure::is_push_type;
+use crate::filter::{RefFilter, is_review_ref};
+use crate::payload::formats::{Forge, ForgeEvent, Format};
+use crate::store::routes;
+use crate::store::watch::ALERT_EVENT;
+
+/// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
+pub(crate) async fn review_ref_warning(
+    client: &impl Sql,
+    endpoint: &Endpoint,
+    routing: &Routing,
+) -> Result<Option<String>, DatabaseError> {
+    if endpoint.format != NATIVE {
+        return Ok(None);
+    }
+    let name = routes::review_ref_in_scope(client, endpoint.endpoint_id).await?;
+    Ok(name.and_then(|name| review_warning(&endpoint.name, &routing.filter.refs, &name)))
+}
+
+/// Warns if the endpoint's event types leave out pushes that it seems to ask for.
+pub(crate) async fn event_type_warning(
+    client: &impl Sql,
+    endpoint: &Endpoint,
+) -> Result<Option<String>, DatabaseError> {
+    let (Some(types), name) = (&endpoint.event_types, &endpoint.name) else { return Ok(None) };
+    if let Some(Format::Forge(forge)) = Format::parse(&endpoint.format) {
+        let omits_tags = forge == Forge::GitLab && types == &[ForgeEvent::Push.as_str()];
+        return Ok(omits_tags
+            .then(|| format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.")));
+    }
+    let Some(unknown) = types.iter().find(|name| !is_push_type(name) && *name != ALERT_EVENT) else { return Ok(None) };
+    let is_for_repositories = routes::is_repository_scope(client, endpoint.aggregate_id.as_deref()).await?;
+    Ok(is_for_repositories.then(|| {
+        format!(
+            "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records such events. \
+             In the {} format, --event-type push selects every ref update.",
+            endpoint.format
+        )
+    }))
+}
+
+/// Logs each endpoint that receives one of these updated refs although it belongs to a pull request and no filter asks for it.
+pub(crate) async fn log_review_refs(
+    client: &impl Sql,
+    repository_id: Uuid,
+    refs: &[&[u8]],
+) -> Result<(), DatabaseError> {
+    let review_ref = refs.iter().map(|name| String::from_utf8_lossy(name)).find(|name| is_review_ref(name));
+    let Some(name) = review_ref else { return Ok(()) };
+    for (endpoint, routing) in routes::native_endpoints(client, repository_id).await? {
+        let routing: Routing = routing.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+        if let Some(warning) = review_warning(&endpoint, &routing.filter.refs, &name) {
+            tracing::warn!(endpoint, %repository_id, "{warning}");
+        }
+    }
+    Ok(())
+}
+
+fn review_warning(endpoint: &str, filter: &RefFilter, name: &str) -> Option<String> {
+    (!filter.has_inclusions() && filter.check(name).is_ok()).then(|| {
+        format!(
+            "Endpoint {endpoint} receives {name:?}, which anyone who can open a pull request controls. \
+             Limit it with: surehook endpoint set {endpoint} --branch '*' --tag '*'"
+        )
+    })
+}
