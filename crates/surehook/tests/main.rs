@@ -15,6 +15,7 @@ mod kills;
 mod receive;
 mod receive_kills;
 mod receiver_world;
+mod routing;
 mod sending;
 mod serve;
 mod workers;
