@@ -22,6 +22,7 @@ use crate::backup::{Copied, copy_storage, coverage};
 use crate::config::file::DatabaseConfig;
 use crate::embedded::{self, EmbeddedError, Role, dump};
 use crate::owner::hand_over;
+use crate::store::installation;
 
 /// Options of `backup` and `restore`.
 #[derive(Clone, Debug, Args)]
@@ -201,9 +202,8 @@ async fn fill(database: &Database, from: &Path, place: &Path) -> Result<(), CliE
     copied.await.map_err(|error| unusable(place, &error))?;
     dump::restore_with(database.settings(), version, &from.join(DUMP)).await.map_err(not_dumped)?;
     std::fs::rename(&unfinished, place).map_err(|error| unusable(place, &error))?;
-    // pg_restore commits asynchronously if that is the default. A durable commit of ours flushes its work too.
-    migrate::migrate(database, "outbox", &[]).await?;
-    Ok(())
+    // pg_restore commits asynchronously if that is the default.
+    Ok(installation::flush_commits(database).await?)
 }
 
 fn make_private(folder: &Path) -> Result<(), CliError> {

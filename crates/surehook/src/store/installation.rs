@@ -40,3 +40,8 @@ pub(crate) async fn unserved_repositories(database: &Database) -> Result<Vec<(St
 pub(crate) async fn has_fsync(database: &Database) -> Result<bool, DatabaseError> {
     Ok(database.session().await?.query_one("SELECT current_setting('fsync')::boolean", &[]).await?.try_get(0)?)
 }
+
+/// Makes earlier asynchronous commits durable, by committing a write that changes no value.
+pub(crate) async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
+    database.session().await?.batch_execute("UPDATE surehook_migrations SET applied_at = applied_at").await
+}
