@@ -85,6 +85,7 @@ pub fn advice(kind: AlertKind, name: &str) -> Vec<String> {
             &["Start one: surehook serve, or surehook worker --database-url URL", "Then look again: surehook doctor"]
         }
         AlertKind::WorkerStuck => &[
+            "If its /readyz or its log shows a database error, fix that; it then resumes on its own.",
             "The others do its work. See what its process does, keep its log, then restart it.",
             "Then look again: surehook doctor",
         ],

@@ -88,7 +88,7 @@ const CONDITIONS: &str = "
                     WHERE l.ready_at < clock_timestamp() - interval '30 seconds')
        AND NOT EXISTS (SELECT 1 FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds')
     UNION ALL
-    SELECT 'worker_stuck', worker_id::text, node, format('worker %s hangs: its loop %s stands still, although its heartbeat goes on', node, stalled)
+    SELECT 'worker_stuck', worker_id::text, node, format('worker %s hangs: its loop %s stands still or keeps failing, although its heartbeat goes on', node, stalled)
       FROM outbox_workers WHERE stalled IS NOT NULL
     UNION ALL
     SELECT 'worker_stuck', l.worker_id::text, l.node,
