@@ -152,7 +152,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
     let Some(exec) = args.exec else {
         return Err(CliError::new("Nothing to run was named.", "Name it with --exec 'COMMAND'."));
     };
-    let mut signals = Signals::listen()?;
+    let mut signals = Signals::for_service()?;
     let listener = TcpListener::bind(args.listen).await.map_err(|error| {
         CliError::new(
             format!("Cannot listen on {}: {error}.", args.listen),
