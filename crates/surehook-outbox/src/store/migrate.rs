@@ -62,6 +62,11 @@ pub const OUTBOX: &[Migration] = &[
     Migration { name: "20261225_routing", sql: include_str!("../../migrations/20261225_routing.sql") },
 ];
 
+/// After a long shutdown, or a restore of an old backup, nothing can be written until this week's partitions exist.
+const ENSURE_CURRENT_PARTITION: &str = r#"
+    SELECT outbox_ensure_partitions()
+     WHERE to_regclass('outbox_events' || to_char(now() AT TIME ZONE 'UTC', '_IYYY"w"IW')) IS NULL"#;
+
 /// What [`migrate`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migrated {
@@ -134,6 +139,9 @@ pub async fn migrate(
                 applied += 1;
             }
         }
+    }
+    if component == "outbox" && !migrations.is_empty() {
+        transaction.batch_execute(ENSURE_CURRENT_PARTITION).await?;
     }
     transaction.commit().await?;
     Ok(if applied == 0 { Migrated::UpToDate } else { Migrated::Applied(applied) })
