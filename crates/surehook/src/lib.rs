@@ -18,6 +18,7 @@ pub mod hosting;
 pub mod importing;
 pub mod owner;
 pub mod payload;
+mod probe;
 pub mod receive;
 mod routing;
 pub mod serve;
