@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use gix::bstr::{BString, ByteSlice as _};
@@ -22,8 +22,21 @@ const INITIAL: &str = "refs/heads/main";
 /// Preferred when several branches qualify.
 const CONVENTIONAL: [&str; 2] = [INITIAL, "refs/heads/master"];
 
-/// Serializes first pushes, so that one cannot move `HEAD` off the branch that another has just created.
-static ADOPTING: Mutex<()> = Mutex::new(());
+/// One entry per live [`Creating`]. Its lock also serializes the choice of a branch.
+static CREATING: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+
+/// Keeps other pushes from moving `HEAD` while this one creates its target. Recent versions of git would reject the
+/// push with "HEAD has been racily updated".
+pub(crate) struct Creating(PathBuf);
+
+impl Drop for Creating {
+    fn drop(&mut self) {
+        let mut creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(index) = creating.iter().position(|repository| *repository == self.0) {
+            creating.swap_remove(index);
+        }
+    }
+}
 
 /// Why the default branch was not set.
 #[derive(Debug, thiserror::Error)]
@@ -43,25 +56,23 @@ pub(crate) fn is_automatic(repository: &Path) -> bool {
 
 /// Points an unborn `HEAD` of a hosted repository at an existing branch, or else at one of `incoming`: the full names
 /// of the branches that a push is about to create, in the client's order.
-pub(crate) fn adopt(repository: &Path, incoming: &[BString]) -> io::Result<()> {
+/// Hold the result until git has ended.
+pub(crate) fn adopt(repository: &Path, incoming: &[BString]) -> io::Result<Option<Creating>> {
     if unborn_target(repository)?.is_none() || repository.join(PINNED_FILE).exists() {
-        return Ok(());
+        return Ok(None);
     }
-    let _adopting = ADOPTING.lock().unwrap_or_else(PoisonError::into_inner);
-    if unborn_target(repository)?.is_none_or(|target| incoming.contains(&target)) {
-        return Ok(());
+    let mut creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    let Some(mut target) = unborn_target(repository)? else { return Ok(None) };
+    if !incoming.contains(&target) && !creating.iter().any(|other| other == repository) {
+        let existing = branches(repository)?;
+        let Some(branch) = preferred(&existing).or_else(|| preferred(incoming)) else { return Ok(None) };
+        Owner::of(repository)?.act(|| write_automatic_head(repository, branch))?;
+        target.clone_from(branch);
     }
-    let existing = branches(repository)?;
-    let Some(branch) = preferred(&existing).or_else(|| preferred(incoming)) else { return Ok(()) };
-    Owner::of(repository)?.act(|| {
-        let marker = repository.join(AUTOMATIC_FILE);
-        if branch != INITIAL {
-            File::create(marker)?;
-        } else if marker.exists() {
-            fs::remove_file(marker)?;
-        }
-        write_head(repository, branch)
-    })
+    Ok(incoming.contains(&target).then(|| {
+        creating.push(repository.to_owned());
+        Creating(repository.to_owned())
+    }))
 }
 
 /// Sets the default branch. It must exist, unless the repository has no branches yet.
@@ -113,6 +124,16 @@ fn branches(repository: &Path) -> io::Result<Vec<BString>> {
 
 fn open(repository: &Path) -> io::Result<gix::Repository> {
     super::open_options().open(repository).map_err(io::Error::other)
+}
+
+fn write_automatic_head(repository: &Path, target: &BString) -> io::Result<()> {
+    let marker = repository.join(AUTOMATIC_FILE);
+    if target != INITIAL {
+        File::create(marker)?;
+    } else if marker.exists() {
+        fs::remove_file(marker)?;
+    }
+    write_head(repository, target)
 }
 
 fn write_head(repository: &Path, target: &[u8]) -> io::Result<()> {

@@ -232,6 +232,8 @@ async fn remove_leftovers(granted: &Granted) {
             tracing::debug!(%repository, kept = ?cleaned.kept, "locks or quarantines stay: they may belong to somebody");
         }
         Ok(_) => {}
+        // Renamed or deleted since the push was authorized.
+        Err(_) if !path.exists() => {}
         Err(error) => tracing::warn!(%repository, %error, "what killed gits left could not be removed"),
     }
 }

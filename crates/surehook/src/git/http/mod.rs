@@ -152,10 +152,13 @@ impl GitService {
     }
 
     async fn enter_gate(&self, granted: &Granted) -> Result<Gate, Refused> {
-        Gate::enter(&granted.repository.path, Duration::ZERO)
-            .await
-            .map_err(|error| self.disk_trouble(granted, &error))?
-            .ok_or_else(|| Refused::busy("the repository is being renamed, deleted or detached; nothing was pushed"))
+        match Gate::enter(&granted.repository.path, Duration::ZERO).await {
+            Ok(Some(gate)) => Ok(gate),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.disk_trouble(granted, &error)),
+            Ok(None) | Err(_) => {
+                Err(Refused::busy("the repository is being renamed, deleted or detached; nothing was pushed"))
+            }
+        }
     }
 
     /// Settings that are passed to each process, so that they apply to existing and imported repositories too.

@@ -26,6 +26,7 @@ use super::reply::{self, Refused};
 use super::request::Caller;
 use super::{GitService, Service, Turn};
 use crate::git::backend::{Granted, NotedPush, Origin, PushOutcome, Refusal};
+use crate::git::head::{self, Creating};
 use crate::git::pktline::{self, EMPTY_PROGRESS, FLUSH};
 use crate::git::process::{GitProcess, ProcessGroup};
 use crate::git::push_answer::{AnswerFilter, Ending, Exit};
@@ -96,6 +97,7 @@ pub(super) async fn receive_pack(
         granted,
         ref_lock: Mutex::new(ref_lock.map(Arc::new)),
         head: Mutex::new(head),
+        creating_head: Mutex::default(),
         fault: Mutex::new(None),
     };
     point("push.git_started");
@@ -138,6 +140,7 @@ struct Push {
     /// Taken out when git has ended.
     ref_lock: Mutex<Option<Arc<RefLock>>>,
     head: Mutex<HeadParser>,
+    creating_head: Mutex<Option<Creating>>,
     /// Set before git can notice it, so that what git says about it is not taken for its answer.
     fault: Mutex<Option<BodyFault>>,
 }
@@ -228,8 +231,11 @@ impl Push {
             return;
         }
         let path = repository.path.clone();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || crate::git::head::adopt(&path, &incoming)).await {
-            tracing::warn!(repository = %repository.name, %error, "cannot choose a default branch");
+        *lock(&self.creating_head) = None;
+        let adopted = tokio::task::spawn_blocking(move || head::adopt(&path, &incoming)).await;
+        match adopted.unwrap_or_else(|error| Err(error.into())) {
+            Ok(creating) => *lock(&self.creating_head) = creating,
+            Err(error) => tracing::warn!(repository = %repository.name, %error, "cannot choose a default branch"),
         }
     }
 

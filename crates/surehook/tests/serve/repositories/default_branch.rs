@@ -75,3 +75,15 @@ async fn the_head_of_an_imported_repository_changes_only_on_request() {
     test.world.run(&["repo", "set", "app", "--default-branch", "master"]);
     assert_eq!(test.world.git.at(path).ok(["symbolic-ref", "HEAD"]).await, "refs/heads/master");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn head_stays_on_a_branch_that_a_running_push_is_creating() {
+    let test = Fixture::new().await;
+    test.create("app");
+    let (mut pushing, paused) = test.pause_push(&test.directory("app"), &test.url("app")).await;
+    std::fs::remove_file(test.directory("app").join("hooks/pre-receive")).unwrap();
+    test.work().ok(["push", &test.url("app"), "main:faster"]).await;
+    std::fs::remove_file(paused).unwrap();
+    assert!(pushing.wait().await.unwrap().success());
+    assert_eq!(head(&test, "app").await, "main");
+}

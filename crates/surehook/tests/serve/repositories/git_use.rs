@@ -79,9 +79,10 @@ async fn git_comes_from_the_path_or_from_a_setting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn services_survive_sighup() {
-    for command in ["serve", "worker"] {
+    for command in ["serve", "worker", "receive --secret=s3cret --exec=true"] {
         let world = World::new().await;
-        let mut service = world.start_with(&world.database_url, &[command, "--listen", "127.0.0.1:0"]);
+        let arguments: Vec<&str> = command.split(' ').chain(["--listen", "127.0.0.1:0"]).collect();
+        let mut service = world.start_with(&world.database_url, &arguments);
         service.signal("HUP");
         assert_eq!(service.get("/healthz").await.0, 200, "{command}");
         let log = || std::fs::read_to_string(world.data().join("log")).unwrap();
