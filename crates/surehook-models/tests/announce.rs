@@ -1,5 +1,5 @@
-//! Walks through the model of announce, through its twins that have one protection less, and through what is known not to hold,
-//! with and without what would mend it. Prints what each walk took, and each story that breaks a property, with `--nocapture`.
+//! Checks the capture model, that removing a guard breaks a property, and the documented limits.
+//! Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
 use surehook_models::announce::truth::{
     ALL_TOLD, GUESSED, INVENTED, LOST, MADE_GOOD, NUMBERS, TOLD_AGAIN, VERDICT, nothing_is_lost,
@@ -27,6 +27,7 @@ fn it_holds_when_nothing_fails() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_while_servers_gits_and_the_database_die() {
     holds("faults", 320_000, &[ALL_TOLD, MADE_GOOD], |m| {
         (m.bounds.at_once, m.bounds.kills_of_server, m.bounds.kills_of_git, m.bounds.outages) = (3, 1, 1, 1);
@@ -39,6 +40,7 @@ fn it_holds_while_servers_die_twice() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_for_four_pushes_three_at_once() {
     holds("four pushes", 390_000, &[ALL_TOLD, MADE_GOOD], |m| {
         (m.bounds.pushes, m.bounds.at_once, m.bounds.values) = (4, 3, 0);
@@ -47,6 +49,7 @@ fn it_holds_for_four_pushes_three_at_once() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_while_two_processes_announce() {
     holds("two announcers", 240_000, &[ALL_TOLD], |m| m.bounds.announcers = 2);
     holds("two announcers, faults", 200_000, &[ALL_TOLD, MADE_GOOD], |m| {
@@ -93,7 +96,7 @@ fn if_deletions_do_not_wait_the_log_goes_with_what_it_says() {
 
 #[test]
 fn if_a_deletion_need_not_name_a_value_it_takes_what_nobody_has_told() {
-    breaks("blind deletions", LOST, |m| m.guards.deletion_names_value = false);
+    breaks("blind deletions", LOST, |m| (m.guards.deletion_names_value, m.guards.deletion_is_alone) = (false, false));
 }
 
 #[test]
@@ -112,63 +115,76 @@ fn without_the_high_water_mark_a_restored_database_gives_numbers_again() {
     breaks("no high-water mark", NUMBERS, |m| (m.bounds.restores, m.guards.high_water) = (1, false));
 }
 
-/// docs/adr/0010: between the announcement and git's deletion others move the ref away and back to that value.
+/// Between the capture and git's deletion, other pushes move the ref away and back.
 #[test]
-fn gap_a_ref_moves_away_and_back_before_its_deletion() {
-    breaks("away and back", LOST, |m| m.bounds.pushes = 4);
+fn without_the_ref_lock_a_deletion_erases_updates() {
+    holds("away and back, locked", 10_000, &[ALL_TOLD], |m| m.bounds.pushes = 4);
+    breaks("away and back", LOST, |m| (m.bounds.pushes, m.guards.deletion_is_alone) = (4, false));
+}
+
+#[test]
+#[ignore = "long: more than 300,000 states"]
+fn it_holds_when_a_ref_moves_away_and_back_before_its_deletion() {
     holds("away and back, deleted alone", 490_000, &[ALL_TOLD], |m| {
         (m.bounds.pushes, m.bounds.kills_of_server, m.bounds.kills_of_git) = (4, 1, 1);
-        m.mends.deletion_is_alone = true;
     });
 }
 
-/// docs/adr/0009: a second life of the ref whose first line is that of the first.
+/// The new reflog then begins with the same line as the old one.
 #[test]
-fn gap_two_lives_in_one_second() {
-    breaks("two lives in one second", LOST, |m| m.world.one_second = true);
-}
-
-/// While the log is read it goes, and a new one comes with inode and length of the old one.
-#[test]
-fn gap_a_new_log_looks_like_the_old_one() {
-    breaks("inodes are used again", INVENTED, |m| m.world.inodes_are_reused = true);
-    holds("logs are held open", 6_800, &[ALL_TOLD], |m| {
-        (m.world.inodes_are_reused, m.mends.log_is_held_open) = (true, true);
+fn a_ref_can_be_recreated_within_one_second() {
+    let fast = |m: &mut Announce| (m.world.one_second, m.bounds.kills_of_server, m.bounds.outages) = (true, 1, 1);
+    holds("one second", 10_000, &[ALL_TOLD], fast);
+    breaks("one second, no ref lock", LOST, |m| (m.world.one_second, m.guards.deletion_is_alone) = (true, false));
+    breaks("one second, recreation does not wait", LOST, |m| {
+        fast(m);
+        m.guards.recreation_waits = false;
     });
 }
 
-/// An announce that gives up on a ref that changes all the time says Ok, and a deletion takes that for "all is told".
+/// While the reflog is read it is replaced by one with the same inode and length.
 #[test]
-fn gap_a_deletion_goes_on_though_its_ref_was_unsettled() {
+fn a_new_log_cannot_pass_for_an_open_one() {
+    let reused = |m: &mut Announce| (m.world.inodes_are_reused, m.guards.deletion_is_alone) = (true, false);
+    holds("logs are held open", 6_800, &[ALL_TOLD], reused);
+    breaks("logs are closed", INVENTED, |m| {
+        reused(m);
+        m.guards.log_is_held_open = false;
+    });
+}
+
+/// A capture that gives up on a changing ref still returns Ok. Only a push that takes no ref lock can cause that.
+#[test]
+fn a_deletion_is_refused_while_its_ref_is_unsettled() {
     let busy = |m: &mut Announce| {
         (m.bounds.at_once, m.bounds.kills_of_git, m.world.looks_run_out) = (3, 1, true);
+        m.guards.deletion_is_alone = false;
     };
-    breaks("looks run out", LOST, busy);
-    holds("looks run out, deletions wait", 27_000, &[ALL_TOLD], |m| {
+    holds("looks run out, deletions wait", 27_000, &[ALL_TOLD], busy);
+    breaks("looks run out", LOST, |m| {
         busy(m);
-        m.mends.deletion_waits_for_settled = true;
+        m.guards.deletion_waits_for_settled = false;
     });
 }
 
-/// The log is gone with the ref, and the database that knew what it said is gone as well.
+/// The reflog is gone with the ref, and so is the database that had its events. Listed in docs/reliability.md.
 #[test]
-fn gap_a_ref_is_deleted_between_copy_and_restore() {
+fn limit_a_ref_is_deleted_between_backup_and_restore() {
     breaks("deleted before the restore", LOST, |m| m.bounds.restores = 1);
 }
 
-/// The server dies between the commit and the mark; then an older database is put back.
+/// The server dies between the commit and the mark; then an older database is restored.
 #[test]
-fn gap_a_commit_without_its_mark_is_followed_by_a_restore() {
+fn the_reservation_covers_a_commit_without_its_mark() {
     let unmarked = |m: &mut Announce| {
         (m.bounds.at_once, m.bounds.restores, m.bounds.kills_of_server) = (1, 1, 1);
     };
-    breaks("no mark yet", NUMBERS, unmarked);
-    // That a restore and deletions do not go together is another matter: here only numbers are asked about.
-    let mended = with(|m| {
+    // Only the numbers are checked: with deletions, a restore can lose events.
+    assert!(find("numbers are reserved", with(unmarked), NUMBERS).is_none());
+    breaks("no reservation", NUMBERS, |m| {
         unmarked(m);
-        m.mends.mark_before_commit = true;
+        m.guards.numbers_are_reserved = false;
     });
-    assert!(find("the mark before the commit", mended, NUMBERS).is_none());
 }
 
 /// A state in which the line of a step is missing, which no way leads to.

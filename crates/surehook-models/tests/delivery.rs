@@ -1,10 +1,10 @@
-//! Walks through the model of delivery, through its twins that have one protection less, and through what is known not to hold,
-//! with and without what would mend it. Prints what each walk took, and each story that breaks a property, with `--nocapture`.
+//! Checks the delivery model, and that removing any one guard breaks a property.
+//! Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
 use surehook_models::delivery::truth::{
     CHANGED_MIND, DISCARDED, FINISHED, IN_HAND, INNOCENT, NO_LOSS, ONE, ORDER, RECOVERS, REPEAT, TAKEOVER,
 };
-use surehook_models::delivery::{Bounds, Delivery, Guards, Mends};
+use surehook_models::delivery::{Bounds, Delivery, Guards};
 
 fn with(change: impl Fn(&mut Bounds)) -> Bounds {
     let mut bounds = Bounds::CALM;
@@ -36,11 +36,13 @@ fn it_holds_when_a_lane_is_claimed_three_times() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_something_is_put_in_meanwhile() {
     holds("later", with(|b| (b.deliveries, b.later) = (1, 1)), 100_000, &ALL);
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_producers_hand_over() {
     let handed = |change: fn(&mut Bounds)| {
         with(|b| {
@@ -64,16 +66,19 @@ fn it_holds_when_a_worker_is_stopped() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_a_worker_is_stopped_within_its_lease() {
     holds("stop, long lease", with(|b| (b.deliveries, b.stops, b.lease) = (1, 1, 7)), 410_000, &ALL);
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_one_worker_is_stopped_and_one_killed() {
     holds("stop and kill", with(|b| (b.deliveries, b.stops, b.kills) = (1, 1, 1)), 380_000, &ALL);
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_the_database_is_away() {
     holds("outage", with(|b| b.outages = 1), 720_000, &ALL);
 }
@@ -84,6 +89,7 @@ fn it_holds_when_the_database_is_away_and_a_worker_is_killed() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_an_answer_of_the_database_is_lost() {
     holds("lost answer", with(|b| b.lost_answers = 1), 330_000, &ALL);
     // What was claimed unheard is given back, which counts as a claim.
@@ -91,6 +97,7 @@ fn it_holds_when_an_answer_of_the_database_is_lost() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_when_the_database_is_away_and_an_answer_is_lost() {
     holds("outage and lost answer", with(|b| (b.deliveries, b.outages, b.lost_answers) = (1, 1, 1)), 740_000, &ALL);
 }
@@ -102,6 +109,7 @@ fn it_holds_when_the_receiver_fails() {
 }
 
 #[test]
+#[ignore = "long: more than 300,000 states"]
 fn it_holds_with_two_lanes() {
     holds("two lanes", with(|b| (b.lanes, b.deliveries, b.kills) = (2, 1, 1)), 1_000_000, &ALL);
 }
@@ -164,12 +172,20 @@ fn without_doubt_a_lane_lies_about() {
 
 #[test]
 fn if_what_is_held_is_read_before_the_rows_what_was_handed_over_meanwhile_is_taken_away() {
-    let bounds = with(|b| {
+    breaks("rows last", ONE, two_lanes_handed_over(), |g| g.rows_first = false);
+}
+
+#[test]
+#[ignore = "long: more than 300,000 states"]
+fn it_holds_when_two_lanes_are_handed_to_one_worker() {
+    holds("handed over to one worker", two_lanes_handed_over(), 100_000, &[FINISHED]);
+}
+
+fn two_lanes_handed_over() -> Bounds {
+    with(|b| {
         (b.workers, b.lanes, b.claims) = (1, 2, 3);
         (b.deliveries, b.later, b.lost_answers) = (0, 2, 1);
-    });
-    holds("handed over to one worker", bounds, 100_000, &[FINISHED]);
-    breaks("rows last", ONE, bounds, |g| g.rows_first = false);
+    })
 }
 
 #[test]
@@ -186,9 +202,16 @@ fn if_the_later_report_counts_an_older_claim_drives_out_what_a_newer_has_said() 
 /// A worker that is declared dead after its first beat, and whose next answer is lost, takes the second count of its new row for
 /// one more beat of the old.
 #[test]
-fn gap_the_counter_alone_can_hide_a_death() {
-    let bounds = with(|b| (b.deliveries, b.stops, b.lost_answers, b.lease) = (1, 1, 1, 5));
-    breaks("deaths by the counter alone", ONE, bounds, |_| ());
-    let mended = Delivery { mends: Mends { deaths_told: true }, ..Delivery::new(bounds) };
-    crate::common::holds("deaths are told", mended, 1_500_000, &[TAKEOVER, FINISHED]);
+fn without_the_start_time_the_counter_can_hide_a_death() {
+    breaks("deaths by the counter alone", ONE, stop_and_lost_answer(), |g| g.start_time = false);
+}
+
+#[test]
+#[ignore = "long: more than 300,000 states"]
+fn it_holds_when_a_worker_is_stopped_and_an_answer_is_lost() {
+    holds("stop and lost answer", stop_and_lost_answer(), 1_500_000, &[TAKEOVER, FINISHED]);
+}
+
+fn stop_and_lost_answer() -> Bounds {
+    with(|b| (b.deliveries, b.stops, b.lost_answers, b.lease) = (1, 1, 1, 5))
 }

@@ -41,11 +41,14 @@ fn the_steps_of_announce_are_functions() {
     for (step, file) in steps {
         assert_is_there(&function_name(&step), file);
     }
-    for name in ["prepare_push", "note_push", "pushed"] {
+    for name in ["prepare_push", "note_push", "refs_at_risk", "pushed"] {
         assert_is_there(name, "surehook/src/serve/backend.rs");
     }
     for (name, file) in [
         ("settle", "surehook/src/capture/snapshot.rs"),
+        ("acquire", "surehook/src/git/ref_lock.rs"),
+        ("capture_refs", "surehook/src/capture/announce.rs"),
+        ("arrange", "surehook/src/capture/reservation.rs"),
         ("round", "surehook/src/capture/run.rs"),
         ("take", "surehook/src/capture/turns.rs"),
         ("advance_refs", "surehook/src/store/announce.rs"),
@@ -76,7 +79,7 @@ fn the_steps_of_delivery_are_functions() {
     for (name, file) in [
         ("beaten", "surehook-outbox/src/deliver/fence.rs"),
         ("life", "surehook-outbox/src/deliver/fence.rs"),
-        ("beat", "surehook-outbox/src/store/workers.rs"),
+        ("beat_with_start", "surehook-outbox/src/store/workers.rs"),
         ("others", "surehook-outbox/src/store/workers.rs"),
         ("add", "surehook-outbox/src/deliver/recorder.rs"),
         ("note", "surehook-outbox/src/deliver/recorder.rs"),

@@ -51,6 +51,24 @@ pub struct HighWater {
     pub epoch: u8,
 }
 
+/// `capture::reservation::Reservation`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Reservation {
+    /// The last number before the reserved ones.
+    pub after: HighWater,
+    /// The values before and after of each event.
+    pub events: Vec<(Value, Value)>,
+}
+
+impl Reservation {
+    /// `Reservation::arrange`. The updates of a single ref have only one order.
+    pub fn allows(&self, committed: HighWater, events: &[(Value, Value)]) -> bool {
+        let used = committed.sequence.checked_sub(self.after.sequence);
+        self.after.epoch == committed.epoch
+            && used.is_some_and(|used| events.starts_with(self.events.get(usize::from(used)..).unwrap_or_default()))
+    }
+}
+
 /// The disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
@@ -62,6 +80,8 @@ pub struct Disk {
     pub lock: Option<u8>,
     /// The file beside the refs.
     pub mark: Option<HighWater>,
+    /// The numbers reserved before the last attempt to commit.
+    pub reservation: Option<Reservation>,
     /// How many log files there were.
     pub inodes: u8,
 }

@@ -19,7 +19,7 @@ use self::disk::{Disk, Value};
 use self::pure::Cursor;
 use self::push::Push;
 use self::run::Announcer;
-pub use self::settings::{Bounds, Guards, Mends, World};
+pub use self::settings::{Bounds, Guards, World};
 
 /// The model.
 #[derive(Clone, Copy, Debug)]
@@ -30,14 +30,12 @@ pub struct Announce {
     pub guards: Guards,
     /// What the world does.
     pub world: World,
-    /// What would mend it.
-    pub mends: Mends,
 }
 
 impl Announce {
     /// The code as it is, in an ordinary world.
     pub fn new(bounds: Bounds) -> Self {
-        Self { bounds, guards: Guards::ALL, world: World::default(), mends: Mends::default() }
+        Self { bounds, guards: Guards::ALL, world: World::default() }
     }
 }
 
@@ -50,6 +48,8 @@ pub struct Database {
     pub events: Vec<(Value, Value)>,
     /// `sequence_epoch`.
     pub epoch: u8,
+    /// `pushes` still has the note of a deletion whose server did not capture it.
+    pub deletion_is_noted: bool,
 }
 
 /// An event with its number, as a receiver may have seen it. With one ref its number in the repository is that in the ref.
@@ -107,7 +107,7 @@ pub struct Used {
 pub enum Action {
     /// A client pushes this value, or deletes the ref (0).
     ClientPushes(Value),
-    /// With `Mends::deletion_is_alone`: the push gets its ref, alone for a deletion, else beside others.
+    /// `RefLock::acquire`: the push gets its ref, alone for a deletion, else beside others.
     TakeRef(usize),
     /// git takes the lock and finds the old value that the client named; or does not, and refuses.
     GitLocks(usize),
@@ -133,6 +133,8 @@ pub enum Action {
     AcceptPush(usize),
     /// The same, but the answer to the commit is lost.
     AcceptPushUnheard(usize),
+    /// The same, but the transaction rolls back after the reservation is written.
+    AcceptPushRolledBack(usize),
     /// `folder::write_high_water`, the last step of a run.
     WriteHighWater(usize),
     /// The database breaks a run off.
@@ -223,6 +225,7 @@ impl Model for Announce {
             Property::always(truth::LOST, truth::nothing_is_lost),
             Property::always(truth::GUESSED, |model: &Self, state: &State| model.bounds.restores > 0 || !state.guessed),
             Property::always(truth::NUMBERS, truth::numbers_are_given_once),
+            Property::always(truth::ONE_EPOCH, |_, state: &State| state.used.restores > 0 || state.used.epochs == 0),
             Property::always(truth::VERDICT, |_, state: &State| !state.verdict_came_early),
             Property::sometimes(truth::MADE_GOOD, |model: &Self, state: &State| {
                 state.died_untold && state.pushes.is_empty() && truth::is_all_told(model, state)

@@ -21,9 +21,9 @@ pub enum Turn {
 pub enum Phase {
     /// `prepare_push`: the first push after start-up waits until the repository was announced whole.
     BeforeGit(Turn),
-    /// Only with `Mends::deletion_is_alone`: it waits for its ref.
+    /// Only with `Guards::deletion_is_alone`: it waits for its ref.
     BeforeRef,
-    /// `note_push`: nor has it now.
+    /// `note_push`: a deletion, or a push after an uncaptured deletion, waits for a capture.
     BeforeDeletion(Turn),
     /// git has all commands.
     Given,
@@ -51,7 +51,7 @@ pub struct Push {
 }
 
 impl Push {
-    /// Whether it has its ref, with `Mends::deletion_is_alone`.
+    /// Whether it has its ref, with `Guards::deletion_is_alone`.
     fn holds(&self) -> bool {
         match self.phase {
             Phase::BeforeGit(_) | Phase::BeforeRef => false,
@@ -72,7 +72,8 @@ impl Announce {
             let newest = if self.bounds.values == 0 { state.used.pushes + 1 } else { self.bounds.values };
             let oldest = if self.bounds.values == 0 { newest } else { 1 };
             // A ref that the client did not see can be deleted all the same: git then does so without a look at the value.
-            let may_delete = state.disk.value != 0 || !self.guards.deletion_names_value;
+            let may_delete =
+                state.disk.value != 0 || self.guards.deletion_is_alone || !self.guards.deletion_names_value;
             let deletion = (self.bounds.deletions && may_delete).then_some(0);
             let wanted = deletion.into_iter().chain((oldest..=newest).filter(|value| *value != state.disk.value));
             actions.extend(wanted.map(Action::ClientPushes));
@@ -96,24 +97,29 @@ impl Announce {
 
     pub(super) fn client_pushes(&self, state: &mut State, new: Value) {
         state.used.pushes += 1;
-        let phase = if state.is_caught_up { self.after_start(new) } else { Phase::BeforeGit(Turn::Asked) };
+        let phase = if state.is_caught_up { self.after_start(state, new) } else { Phase::BeforeGit(Turn::Asked) };
         let push = Push { serial: state.used.pushes, old: state.disk.value, new, phase, is_served: true };
         state.pushes.push(push);
         self.join_turns(state);
     }
 
     /// Where a push goes on once the repository is known to be announced.
-    fn after_start(&self, new: Value) -> Phase {
-        if self.mends.deletion_is_alone { Phase::BeforeRef } else { self.inside(new) }
+    fn after_start(&self, state: &State, new: Value) -> Phase {
+        if self.guards.deletion_is_alone { Phase::BeforeRef } else { self.inside(state, new) }
     }
 
     pub(super) fn take_ref(&self, state: &mut State, index: usize) {
-        state.pushes[index].phase = self.inside(state.pushes[index].new);
+        state.pushes[index].phase = self.inside(state, state.pushes[index].new);
         self.join_turns(state);
     }
 
-    fn inside(&self, new: Value) -> Phase {
-        if new == 0 && self.guards.deletion_told_first { Phase::BeforeDeletion(Turn::Asked) } else { Phase::Given }
+    fn inside(&self, state: &State, new: Value) -> Phase {
+        let is_at_risk = if new == 0 {
+            self.guards.deletion_told_first
+        } else {
+            self.guards.recreation_waits && state.database.deletion_is_noted
+        };
+        if is_at_risk { Phase::BeforeDeletion(Turn::Asked) } else { Phase::Given }
     }
 
     /// Without the guard, the outcome of a run that is under way counts for calls that come during it.
@@ -144,7 +150,7 @@ impl Announce {
         } else {
             let second = if self.world.one_second { 1 } else { push.serial };
             let line = Line { old: push.old, new: push.new, second };
-            state.disk.append(line, self.world.inodes_are_reused && !self.mends.log_is_held_open);
+            state.disk.append(line, self.world.inodes_are_reused && !self.guards.log_is_held_open);
         }
         state.pushes[index].phase = Phase::Logged;
     }
@@ -159,6 +165,7 @@ impl Announce {
             state.pushes[index].phase = Phase::Moved(Turn::Asked, place);
             self.join_turns(state);
         } else {
+            state.database.deletion_is_noted |= push.new == 0;
             state.pushes.remove(index);
         }
     }
@@ -166,7 +173,7 @@ impl Announce {
     /// The server's announcer has ended a run: those who waited for it go on.
     pub(super) fn run_ended(&self, state: &mut State, outcome: Outcome) {
         let is_told = outcome != Outcome::Failed;
-        let is_unsettled = outcome == Outcome::Unsettled && self.mends.deletion_waits_for_settled;
+        let is_unsettled = outcome == Outcome::Unsettled && self.guards.deletion_waits_for_settled;
         let mut stay = Vec::new();
         for mut push in std::mem::take(&mut state.pushes) {
             match push.phase {
@@ -175,11 +182,12 @@ impl Announce {
                         continue;
                     }
                     state.is_caught_up = true;
-                    push.phase = self.after_start(push.new);
+                    push.phase = self.after_start(state, push.new);
                 }
                 Phase::BeforeDeletion(Turn::InRun) if !is_told || is_unsettled => continue,
                 Phase::BeforeDeletion(Turn::InRun) => push.phase = Phase::Given,
                 Phase::Moved(Turn::InRun, place) => {
+                    state.database.deletion_is_noted |= push.new == 0 && outcome != Outcome::Told;
                     if outcome == Outcome::Failed {
                         // The next push waits until this one is recorded.
                         state.is_caught_up = false;
@@ -211,6 +219,7 @@ pub(super) fn run_begins(state: &mut State) {
 /// SIGKILL for the git of a push. What it held locked is free: its lock is removed before the next push.
 pub(super) fn kill_git(state: &mut State, index: usize) {
     let push = state.pushes.remove(index);
+    state.database.deletion_is_noted |= push.new == 0 && matches!(push.phase, Phase::Moved(..));
     if state.disk.lock == Some(push.serial) {
         state.disk.lock = None;
     }

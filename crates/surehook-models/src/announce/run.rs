@@ -1,7 +1,7 @@
 //! One announce of one repository: `capture::run::Run::round`, `capture::snapshot::look`, `store::announce::accept_push`. Each
 //! variant is a moment between two steps at which the process can die. Touches the model's state alone.
 
-use super::disk::{HighWater, LogFile, Place, Value};
+use super::disk::{HighWater, LogFile, Place, Reservation, Value};
 use super::pure::{Cursor, Derived, Evidence, Step, derive};
 use super::push::run_begins;
 use super::{Action, Announce, State, Told};
@@ -57,7 +57,7 @@ impl Announce {
             Announcer::Prepared(..) => {
                 actions.push(Action::AcceptPush(index));
                 if may_break {
-                    actions.push(Action::AcceptPushUnheard(index));
+                    actions.extend([Action::AcceptPushUnheard(index), Action::AcceptPushRolledBack(index)]);
                 }
             }
             Announcer::Committed(_) => {
@@ -79,6 +79,7 @@ impl Announce {
         | Action::Confirm(index)
         | Action::AcceptPush(index)
         | Action::AcceptPushUnheard(index)
+        | Action::AcceptPushRolledBack(index)
         | Action::WriteHighWater(index)
         | Action::BreakOff(index)) = action
         else {
@@ -125,12 +126,15 @@ impl Announce {
                 state.disk.write_high_water(mark);
                 self.end(state, index, Outcome::Told);
             }
-            (Action::BreakOff(_), broken) => {
+            (Action::AcceptPushRolledBack(_), Announcer::Prepared(cursor, steps, mark)) => {
                 state.used.outages += 1;
-                if let (Announcer::Prepared(_, steps, _), true) = (&broken, self.mends.mark_before_commit) {
-                    let sequence = u8::try_from(state.database.events.len() + steps.len()).unwrap_or(u8::MAX);
-                    state.disk.write_high_water(HighWater { sequence, epoch: state.database.epoch });
-                }
+                let before = (state.database.clone(), state.told.clone());
+                self.accept_push(state, cursor, &steps, mark);
+                (state.database, state.told) = before;
+                self.end(state, index, Outcome::Failed);
+            }
+            (Action::BreakOff(_), _) => {
+                state.used.outages += 1;
                 self.end(state, index, Outcome::Failed);
             }
             _ => return None,
@@ -200,9 +204,20 @@ impl Announce {
         }
         let last_sequence = u8::try_from(state.database.events.len()).unwrap_or(u8::MAX);
         let is_behind = mark.is_some_and(|mark| mark.epoch != state.database.epoch || mark.sequence > last_sequence);
-        if is_behind && self.guards.high_water {
+        let committed = HighWater { sequence: last_sequence, epoch: state.database.epoch };
+        let events: Vec<_> = steps.iter().map(|step| (step.before, step.after)).collect();
+        let is_taken = state.disk.reservation.as_ref().is_some_and(|reserved| !reserved.allows(committed, &events));
+        // `Run::accept` gives up a reservation only after reading the refs again under the row lock.
+        if is_taken && self.derive(here, state.disk.value, state.disk.log.as_ref()).steps != steps {
+            return None;
+        }
+        if (is_behind || is_taken) && self.guards.high_water {
             state.used.epochs += 1;
             state.database.epoch = state.used.epochs;
+        }
+        if self.guards.numbers_are_reserved {
+            let after = HighWater { epoch: state.database.epoch, ..committed };
+            state.disk.reservation = Some(Reservation { after, events });
         }
         for step in steps {
             state.database.events.push((step.before, step.after));
@@ -216,10 +231,6 @@ impl Announce {
         }
         let told = u8::try_from(steps.len()).unwrap_or(u8::MAX);
         state.database.cursor = Cursor { value: last.after, place: last.place, seq: read.seq + told };
-        let mark = HighWater { sequence: last_sequence + told, epoch: state.database.epoch };
-        if self.mends.mark_before_commit {
-            state.disk.write_high_water(mark);
-        }
-        Some(mark)
+        Some(HighWater { sequence: last_sequence + told, epoch: state.database.epoch })
     }
 }

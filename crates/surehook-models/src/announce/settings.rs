@@ -55,7 +55,7 @@ pub struct Guards {
     pub log_looked_at_again: bool,
     /// `Backend::note_push`: what the log says is told before git deletes it.
     pub deletion_told_first: bool,
-    /// `push_request::HeadError::BlindDeletion`: a deletion that names no value is refused. git would compare nothing.
+    /// `push_request::HeadError::BlindDeletion`: without the ref lock, a deletion that names no value is refused.
     pub deletion_names_value: bool,
     /// `trim::keep_from` leaves a log alone of which something is not told.
     pub trim_only_told: bool,
@@ -63,6 +63,16 @@ pub struct Guards {
     pub turn_begins_after_call: bool,
     /// `accept_push` begins a new epoch where the high-water mark is ahead of the database.
     pub high_water: bool,
+    /// `RefLock::acquire`: a deletion excludes other pushes to its ref until it is captured. Git inherits the lock.
+    pub deletion_is_alone: bool,
+    /// `Announcer::capture_refs`: a deletion is refused if the capture before it left the ref unsettled.
+    pub deletion_waits_for_settled: bool,
+    /// `Backend::refs_at_risk`: while the note of an earlier deletion remains, a push to the ref waits for a capture.
+    pub recreation_waits: bool,
+    /// `snapshot::OpenLog` keeps the reflog open, so that its inode is not reused.
+    pub log_is_held_open: bool,
+    /// `reservation::Reservation` is written before the commit.
+    pub numbers_are_reserved: bool,
 }
 
 impl Guards {
@@ -76,10 +86,15 @@ impl Guards {
         trim_only_told: true,
         turn_begins_after_call: true,
         high_water: true,
+        deletion_is_alone: true,
+        deletion_waits_for_settled: true,
+        recreation_waits: true,
+        log_is_held_open: true,
+        numbers_are_reserved: true,
     };
 }
 
-/// What the world may do beyond what the code was made for.
+/// Unlikely behavior of the environment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct World {
     /// A file that is made right after another was removed gets its inode, and the log has the same length again.
@@ -88,18 +103,4 @@ pub struct World {
     pub looks_run_out: bool,
     /// All pushes happen in the same second, by the same person.
     pub one_second: bool,
-}
-
-/// What would close a gap that the code has.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Mends {
-    /// A deletion has its ref alone from before what the log says is told until the deletion is told; what moves the ref has it
-    /// beside others until git has ended. What git inherits outlives a server that is killed.
-    pub deletion_is_alone: bool,
-    /// `Backend::note_push` refuses where the announce ended with unsettled refs.
-    pub deletion_waits_for_settled: bool,
-    /// `settle` keeps the log open until it has looked at it again, so that its inode stays taken.
-    pub log_is_held_open: bool,
-    /// The high-water mark is written before the commit.
-    pub mark_before_commit: bool,
 }

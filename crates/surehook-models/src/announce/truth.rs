@@ -13,6 +13,8 @@ pub const LOST: &str = "nothing is lost";
 pub const GUESSED: &str = "no step is told without its line";
 /// Epoch and number name one event.
 pub const NUMBERS: &str = "a number is given once, and none is left out within an epoch";
+/// Crashes and rollbacks keep the numbering.
+pub const ONE_EPOCH: &str = "only a restore starts a new epoch";
 /// The server was killed between git and the announcement, and the event is there.
 pub const MADE_GOOD: &str = "a kill between git and announcement is made good";
 /// A database that was put back has led to a second event of the same step.

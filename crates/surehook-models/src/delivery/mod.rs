@@ -92,6 +92,8 @@ pub struct Guards {
     pub idle: bool,
     /// `Waiting::add`: of the reports of two claims of a lane that of the newer claim counts; without: the later report.
     pub newer_report: bool,
+    /// `Fence::beaten` compares the start time of the worker's row; without: only its counter, which lost beats can raise.
+    pub start_time: bool,
 }
 
 impl Guards {
@@ -111,15 +113,8 @@ impl Guards {
         orphans: true,
         idle: true,
         newer_report: true,
+        start_time: true,
     };
-}
-
-/// What would close a gap that the code has.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Mends {
-    /// A death shows at the next beat that is answered, whatever answers were lost before. With the counter alone, which begins
-    /// again at 1, that is so only if no more answers are lost after the death than beats were counted before it.
-    pub deaths_told: bool,
 }
 
 /// What the receiver does with a request.
@@ -186,14 +181,12 @@ pub struct Delivery {
     pub bounds: Bounds,
     /// What protects.
     pub guards: Guards,
-    /// What would mend it.
-    pub mends: Mends,
 }
 
 impl Delivery {
     /// The code as it is.
     pub fn new(bounds: Bounds) -> Self {
-        Self { bounds, guards: Guards::ALL, mends: Mends::default() }
+        Self { bounds, guards: Guards::ALL }
     }
 
     /// What may happen that is no fault.

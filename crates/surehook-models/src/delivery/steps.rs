@@ -107,7 +107,7 @@ fn watch(state: &mut State, index: usize, is_answered: bool, model: &Delivery) {
         return;
     }
     // `Fence::beaten`.
-    let died = if model.mends.deaths_told { rows[index].died && worker.count > 0 } else { count <= worker.count };
+    let died = if guards.start_time { rows[index].died && worker.count > 0 } else { count <= worker.count };
     (worker.count, worker.fence_age) = (count, 0);
     if died {
         worker.runs.iter_mut().for_each(|run| run.old_life = true);

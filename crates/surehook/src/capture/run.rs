@@ -193,7 +193,7 @@ impl Run<'_> {
             let rows = store::read_refs(&transaction, id).await?;
             let noted = self.read_notes(&transaction).await?;
             let prepared = self.look(scope, rows, noted, remarks).await?;
-            return self.accept(transaction, &prepared, remarks).await;
+            return self.accept(transaction, &prepared, lock_first, remarks).await;
         }
         let rows = store::read_refs(&session, id).await?;
         let noted = self.read_notes(&session).await?;
@@ -208,7 +208,7 @@ impl Run<'_> {
         let mut session = self.announcer.database.session().await?;
         let transaction = session.transaction().await?;
         store::bound_lock_waits(&transaction).await?;
-        self.accept(transaction, &prepared, remarks).await
+        self.accept(transaction, &prepared, lock_first, remarks).await
     }
 
     /// What was noted of pushes to this repository. Each note is read once.
@@ -292,6 +292,7 @@ impl Run<'_> {
         &self,
         transaction: Transaction<'_>,
         prepared: &Prepared,
+        locked_first: bool,
         remarks: &mut Remarks,
     ) -> Result<Round, AnnounceError> {
         if prepared.steps.is_empty() {
@@ -313,7 +314,13 @@ impl Run<'_> {
         let committed = sequence::lock(&transaction, id).await?;
         let id_of = |step: &Step<'_>| event_id(id, step.push.name, step.seq, step.push.before, step.push.after);
         let high_water = match self.read_reservation().await? {
-            Some(reserved) if !reserved.arrange(committed, &mut steps, id_of) => Some(reserved.last()),
+            Some(reserved) if !reserved.arrange(committed, &mut steps, id_of) => {
+                if !locked_first {
+                    // Another process may have reserved updates that happened after this one read the refs.
+                    return Ok(Round::Raced);
+                }
+                Some(reserved.last())
+            }
             _ => prepared.high_water,
         };
         let accepted = store::accept_push(&transaction, id, &steps, high_water, &self.announcer.limits).await?;
