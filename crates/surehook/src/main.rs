@@ -2,8 +2,6 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
 fn main() -> ExitCode {
-    surehook::cli::run(surehook::cli::Cli::parse())
+    surehook::cli::main()
 }

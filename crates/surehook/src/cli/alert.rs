@@ -8,10 +8,13 @@ use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
 use super::connect::with_database;
+use super::ids::Abbreviated;
 use super::output::{Out, cell, properties, table, when, when_or};
+use super::values::parse_id;
 use super::{CliError, Globals};
 use crate::alerting::runbook;
 use crate::store::alerts::{self, Alert, AlertKind};
+use crate::store::ids;
 
 /// Alerts.
 #[derive(Debug, Subcommand)]
@@ -80,7 +83,10 @@ pub(super) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> R
                 })
             }
             AlertCommand::Show { alert } => {
-                let wanted: Option<Uuid> = alert.parse().ok();
+                let wanted = match Abbreviated::new(ids::Kind::Alert, &alert) {
+                    Some(id) => Some(id.resolve(database).await?),
+                    None => parse_id(&alert).ok(),
+                };
                 let found = match wanted {
                     Some(id) => alerts::list_all(database).await?.into_iter().find(|found| found.alert_id == id),
                     None => alerts::list_open(database).await?.into_iter().find(|found| found.kind == alert),

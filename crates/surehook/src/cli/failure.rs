@@ -130,7 +130,12 @@ pub(super) fn chain(error: &(dyn Error + 'static)) -> String {
 }
 
 fn one_line(text: &dyn Display) -> String {
-    text.to_string().lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
+    crate::terminal::escape(&text.to_string())
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// How many characters must be changed, added or taken away to make one word of the other (Levenshtein).

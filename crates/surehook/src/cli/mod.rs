@@ -17,6 +17,7 @@ pub mod event;
 mod explain;
 mod failure;
 mod filter;
+mod ids;
 pub mod import;
 mod imported;
 mod installation;
@@ -171,8 +172,18 @@ pub enum Command {
     Ring(import::RingArgs),
 }
 
+/// Parses the arguments of this process and runs them. Unlike parsing a [`Cli`] directly, this accepts id prefixes.
+pub fn main() -> ExitCode {
+    let (cli, abbreviated) = ids::parse();
+    run_with(cli, abbreviated)
+}
+
 /// Runs a parsed command line: prints the result to standard output and errors to standard error.
 pub fn run(cli: Cli) -> ExitCode {
+    run_with(cli, None)
+}
+
+fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     #[cfg(feature = "crash-points")]
     if let Some(folder) = crate::config::crash_points() {
         surehook_outbox::crash::watch(folder);
@@ -194,7 +205,7 @@ pub fn run(cli: Cli) -> ExitCode {
             return failure.report();
         }
     };
-    let ended = runtime.block_on(dispatch(cli));
+    let ended = runtime.block_on(dispatch(cli, abbreviated));
     // What was dropped ends its tasks now. A thread may still wait for the keyboard: not for that.
     runtime.shutdown_timeout(Duration::from_secs(1));
     ended.unwrap_or_else(|failure| failure.report())
@@ -218,7 +229,7 @@ const INTERRUPTED: u8 = 130;
 
 /// A command that is interrupted is dropped where it stands, so that what it started ends with it: surehook's own PostgreSQL above all. A second
 /// signal ends the process, whatever it is at.
-async fn dispatch(cli: Cli) -> Result<ExitCode, CliError> {
+async fn dispatch(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<ExitCode, CliError> {
     match &cli.command {
         // They have an end of their own.
         Command::Serve(_) | Command::Worker(_) | Command::Demo(_) | Command::Drill(_) => return carry_out(cli).await,
@@ -232,8 +243,15 @@ async fn dispatch(cli: Cli) -> Result<ExitCode, CliError> {
         again.next().await;
         std::process::exit(INTERRUPTED.into());
     });
+    let command = async {
+        let cli = match abbreviated {
+            Some(id) => id.expand(&cli.globals).await?,
+            None => cli,
+        };
+        carry_out(cli).await
+    };
     tokio::select! {
-        ended = carry_out(cli) => ended,
+        ended = command => ended,
         () = signals.next() => Ok(ExitCode::from(INTERRUPTED)),
     }
 }

@@ -1,6 +1,6 @@
 //! Prints results: tables for people, JSON for programs. The only place of the command line that writes to standard output.
 
-use std::io::{self, Write};
+use std::io::{self, BufRead as _, IsTerminal as _, Read, Write};
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
@@ -8,6 +8,10 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::CliError;
+use crate::terminal;
+
+/// A longer line of a log is printed in pieces.
+const LINE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug)]
@@ -46,9 +50,12 @@ impl Out {
         if self.json { self.json_value(item) } else { print(&words()) }
     }
 
-    /// A file as it is.
+    /// Prints a log file: byte for byte into a pipe or file, and with control characters escaped on a terminal.
     pub(super) fn copy(self, file: &mut std::fs::File) -> io::Result<()> {
-        match io::copy(file, &mut io::stdout().lock()) {
+        let mut stdout = io::stdout().lock();
+        let copied =
+            if stdout.is_terminal() { copy_escaped(file, stdout) } else { io::copy(file, &mut stdout).map(drop) };
+        match copied {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
             _ => Ok(()),
         }
@@ -61,8 +68,20 @@ impl Out {
     }
 }
 
+fn copy_escaped(from: impl Read, mut to: impl Write) -> io::Result<()> {
+    let (mut from, mut line) = (io::BufReader::new(from), Vec::new());
+    while from.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? > 0 {
+        // Progress meters overwrite their line; show each state on a line of its own.
+        let text = String::from_utf8_lossy(&line).replace("\r\n", "\n").replace('\r', "\n");
+        to.write_all(terminal::escape_keeping_colors(&text).as_bytes())?;
+        line.clear();
+    }
+    Ok(())
+}
+
 /// Writes to standard output. A reader that has gone away (`| head`) has what it wanted: that is no error.
 fn print(text: &str) -> Result<(), CliError> {
+    let text = terminal::escape(text);
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.write_all(b"\n")).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -127,8 +146,13 @@ pub(super) fn span_words(seconds: u64) -> String {
 
 /// Text from elsewhere on one line of a table: no control characters (they could move the cursor), at most `max` characters.
 pub(super) fn cell(text: &str, max: usize) -> String {
-    let mut clean: String =
-        text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(max + 1).collect::<String>().trim().to_owned();
+    let mut clean: String = text
+        .chars()
+        .map(|c| if terminal::is_control(c) { ' ' } else { c })
+        .take(max + 1)
+        .collect::<String>()
+        .trim()
+        .to_owned();
     if clean.chars().count() > max {
         clean = clean.chars().take(max.saturating_sub(1)).chain(['…']).collect();
     }

@@ -50,7 +50,7 @@ pub struct ReceiveArgs {
     #[command(subcommand)]
     pub command: Option<ReceiveCommand>,
     /// Where to listen; port 0 takes a free one
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9000")]
+    #[arg(long, value_name = "ADDRESS", value_parser = crate::input::listen_address, default_value = "127.0.0.1:9000")]
     pub listen: SocketAddr,
     /// The shared secret.
     #[command(flatten)]

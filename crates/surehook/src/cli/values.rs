@@ -1,7 +1,6 @@
 //! Values that are typed in more than one command: lengths of time, points in time, secrets, headers, ids.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,22 +11,12 @@ use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
 use super::CliError;
+use crate::input;
 
-/// A length of time with its unit: `500ms`, `10s`, `5m`, `2h`, `3d`, `1w`; in milliseconds.
+/// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
 pub fn parse_duration_ms(text: &str) -> Result<i64, String> {
-    let help = || format!("{text:?} is no length of time; write for example 500ms, 10s, 5m, 2h or 3d");
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    let factor: i64 = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        "w" => 604_800_000,
-        _ => return Err(help()),
-    };
-    number.parse::<i64>().ok().and_then(|number| number.checked_mul(factor)).ok_or_else(help)
+    let nanoseconds = u128::try_from(input::duration(text)?.as_nanos()).map_err(|_| "a duration cannot be negative")?;
+    i64::try_from(nanoseconds.div_ceil(1_000_000)).map_err(|_| format!("{text} is too long"))
 }
 
 /// A length of time that a column of milliseconds holds.
@@ -49,14 +38,21 @@ pub enum Since {
     At(Timestamp),
 }
 
-/// `2h` (ago) or `2026-01-31T08:00:00Z`.
+/// Parses `2h`, `2 h ago`, `in 5 min`, `now`, `2026-01-31` or `2026-01-31 08:00 UTC`.
 pub(super) fn parse_since(text: &str) -> Result<Since, String> {
-    if let Ok(at) = text.parse::<Timestamp>() {
+    let text = text.trim();
+    if let Some(at) = input::timestamp(text) {
         return Ok(Since::At(at));
     }
-    parse_duration_ms(text)
-        .map(Since::AgoMs)
-        .map_err(|_| format!("{text:?} is no time; write how long ago (30m, 2h, 3d) or 2026-01-31T08:00:00Z"))
+    if text.eq_ignore_ascii_case("now") {
+        return Ok(Since::AgoMs(0));
+    }
+    if let Some(ahead) = text.strip_prefix("in ") {
+        return parse_duration_ms(ahead).map(|ms| Since::AgoMs(-ms));
+    }
+    let ago = input::duration(text)
+        .map_err(|reason| format!("{reason}; or give a date, such as 2026-01-31 or 2026-01-31 08:00 UTC"))?;
+    Ok(Since::AgoMs(i64::try_from(ago.as_millis().abs()).unwrap_or(i64::MAX)))
 }
 
 impl Since {
@@ -67,8 +63,10 @@ impl Since {
             Some(Self::At(at)) => Ok(Some(at)),
             Some(Self::AgoMs(ago_ms)) => {
                 let now = database_time(database).await?;
-                // Longer ago than times can say: since ever.
-                Ok(now.checked_sub(jiff::SignedDuration::from_millis(ago_ms)).ok())
+                // Clamped, not dropped: as an upper bound, no time at all would match everything.
+                let limit = if ago_ms < 0 { Timestamp::MAX } else { Timestamp::UNIX_EPOCH };
+                let at = now.checked_sub(jiff::SignedDuration::from_millis(ago_ms)).unwrap_or(limit);
+                Ok(Some(at.max(Timestamp::UNIX_EPOCH)))
             }
         }
     }
@@ -92,7 +90,7 @@ pub struct SecretArgs {
     /// the environment
     #[arg(long, value_name = "SECRET", env = "SUREHOOK_SECRET", hide_env_values = true)]
     pub secret: Option<String>,
-    /// Read the secret from this file (- is standard input); a line end at its end does not belong to it. Wins over
+    /// Read the secret from this file (- is standard input); surrounding whitespace is ignored. Wins over
     /// SUREHOOK_SECRET
     #[arg(long, value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
@@ -134,20 +132,17 @@ fn read_secret(file: &std::path::Path) -> Result<SecretString, CliError> {
             "Name a file that holds nothing but the secret.",
         )
     };
-    let mut text = String::new();
-    // A secret has at most 512 bytes: a file that is much longer is another one.
-    let mut limited: Box<dyn Read> = if file.as_os_str() == "-" {
-        Box::new(std::io::stdin().take(4096))
+    let text = if file.as_os_str() == "-" {
+        input::read_secret(std::io::stdin())
     } else {
-        Box::new(std::fs::File::open(file).map_err(unreadable)?.take(4096))
+        std::fs::File::open(file).and_then(input::read_secret)
     };
-    limited.read_to_string(&mut text).map_err(unreadable)?;
-    Ok(text.trim_end_matches(['\r', '\n']).into())
+    Ok(text.map_err(unreadable)?.into())
 }
 
 /// An id of the kind that lists show.
 pub(super) fn parse_id(text: &str) -> Result<Uuid, String> {
-    Uuid::parse_str(text)
+    Uuid::parse_str(text.trim())
         .map_err(|_| format!("{text:?} is no id; lists show them, like 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11"))
 }
 
@@ -157,12 +152,19 @@ mod tests {
 
     #[test]
     fn lengths_of_time() {
-        for (text, ms) in
-            [("500ms", 500), ("10s", 10_000), ("5m", 300_000), ("2h", 7_200_000), ("3d", 259_200_000), ("0s", 0)]
-        {
+        for (text, ms) in [
+            ("500ms", 500),
+            ("10s", 10_000),
+            ("5m", 300_000),
+            ("2h", 7_200_000),
+            ("3d", 259_200_000),
+            ("0s", 0),
+            ("1.5s", 1_500),
+            ("10 s", 10_000),
+        ] {
             assert_eq!(parse_duration_ms(text), Ok(ms), "{text}");
         }
-        for text in ["", "10", "s", "-1s", "1.5s", "10 s", "9999999999999999999s", "9223372036854775807w", "10x"] {
+        for text in ["", "10", "s", "-1s", "9999999999999999999s", "9223372036854775807w", "10x"] {
             assert!(parse_duration_ms(text).is_err(), "{text}");
         }
     }

@@ -287,7 +287,7 @@ pub enum ConfigError {
 /// Reads a configuration file; without one, the defaults.
 pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
     let Some(path) = path else { return Ok(Config::default()) };
-    let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+    let text = crate::input::read_text(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     let wrong = |message: String| ConfigError::Wrong { path: path.to_owned(), message };
     let mut config: Config = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     config.public_url =

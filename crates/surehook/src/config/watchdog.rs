@@ -83,7 +83,7 @@ impl WatchdogConfig {
         if self.every_s == 0 {
             return Err("watchdog.every_s must be at least 1".into());
         }
-        let url = match self.url.as_str() {
+        let url = match self.url.trim() {
             "" if is_pagerduty => PAGERDUTY_URL,
             "" => return Err("watchdog.url says where alerts are POSTed; it is missing".into()),
             url if url.starts_with("http://") || url.starts_with("https://") => url,
@@ -91,10 +91,9 @@ impl WatchdogConfig {
         };
         let text = match (self.secret.0.as_str(), self.secret_file.as_str()) {
             ("", "") => return Err("watchdog needs secret or secret_file".into()),
-            ("", file) => std::fs::read_to_string(Path::new(file))
-                .map_err(|error| format!("watchdog.secret_file {file} cannot be read: {error}"))?
-                .trim()
-                .to_owned(),
+            ("", file) => std::fs::File::open(Path::new(file))
+                .and_then(crate::input::read_secret)
+                .map_err(|error| format!("watchdog.secret_file {file} cannot be read: {error}"))?,
             (text, "") => text.to_owned(),
             _ => return Err("watchdog.secret and watchdog.secret_file exclude each other".into()),
         };

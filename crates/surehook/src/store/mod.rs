@@ -4,6 +4,7 @@
 pub mod alerts;
 pub mod announce;
 pub(crate) mod identity;
+pub(crate) mod ids;
 pub(crate) mod installation;
 pub(crate) mod lifecycle;
 pub mod lookup;

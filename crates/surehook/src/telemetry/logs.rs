@@ -3,6 +3,8 @@
 
 use tracing_subscriber::EnvFilter;
 
+use crate::terminal::LogWriter;
+
 /// How log lines look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
@@ -18,7 +20,7 @@ pub fn start(style: Style, filter: Option<&str>) -> Result<(), String> {
     let filter = EnvFilter::try_new(filter.unwrap_or("info")).map_err(|error| error.to_string())?;
     // A line that cannot be written, for want of room or of a reader, is no reason to stop.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
-    let lines = lines.with_writer(std::io::stderr).with_target(false);
+    let lines = lines.with_writer(|| LogWriter(std::io::stderr())).with_target(false);
     // An embedding program may have set up its own logging: that stands.
     let _ = match style {
         Style::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).try_init(),

@@ -2,6 +2,7 @@
 
 mod backfills;
 mod endpoints;
+mod input;
 mod records;
 mod world;
 

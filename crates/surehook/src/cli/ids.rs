@@ -1,0 +1,107 @@
+//! Lets every command take a unique prefix in place of an id.
+//!
+//! The parsed commands hold whole ids, and a prefix can be resolved only once the options that locate the database are
+//! known. A command line with a prefix is therefore parsed twice: first with a placeholder, then with the id found.
+
+use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
+use surehook_outbox::Database;
+use uuid::Uuid;
+
+use super::connect::with_database;
+use super::values::parse_id;
+use super::{Cli, CliError, Globals};
+use crate::store::ids::{self, DIGITS_MIN, Kind, Prefix};
+
+/// The arguments that hold an id, by field name. No command has more than one.
+const ARGUMENTS: [(&str, Kind); 5] = [
+    ("delivery_id", Kind::Delivery),
+    ("event", Kind::Event),
+    ("event_id", Kind::Event),
+    ("job_id", Kind::Job),
+    ("token_id", Kind::Token),
+];
+/// Candidates listed for an ambiguous prefix.
+const CANDIDATES_MAX: i64 = 5;
+
+/// An id that was given as a prefix.
+pub(super) struct Abbreviated {
+    kind: Kind,
+    text: String,
+    prefix: Prefix,
+}
+
+/// Parses the arguments of this process, and exits on a usage error. If a prefix is returned, the command holds a
+/// placeholder and must be replaced by the result of [`Abbreviated::expand`].
+pub(super) fn parse() -> (Cli, Option<Abbreviated>) {
+    let (cli, matches) = parse_with(Uuid::nil());
+    (cli, Abbreviated::find(&matches))
+}
+
+impl Abbreviated {
+    /// Returns `None` if `text` is a whole id, or no prefix of one.
+    pub(super) fn new(kind: Kind, text: &str) -> Option<Self> {
+        let prefix = Prefix::parse(text).filter(|_| parse_id(text).is_err())?;
+        Some(Self { kind, text: text.trim().to_owned(), prefix })
+    }
+
+    /// Parses the command line again with the whole id.
+    pub(super) async fn expand(&self, globals: &Globals) -> Result<Cli, CliError> {
+        let id = with_database(globals, async |database| self.resolve(database).await).await?;
+        Ok(parse_with(id).0)
+    }
+
+    /// Returns the only id with this prefix.
+    pub(super) async fn resolve(&self, database: &Database) -> Result<Uuid, CliError> {
+        let (noun, list) = match self.kind {
+            Kind::Alert => ("alert", "alert list --all --json"),
+            Kind::DeadLetter => ("dead letter", "dlq list"),
+            Kind::Delivery => ("delivery", "delivery list"),
+            Kind::Event => ("event", "event list"),
+            Kind::Job => ("job", "job list"),
+            Kind::Token => ("token", "token list"),
+        };
+        match ids::find(database, self.kind, self.prefix, CANDIDATES_MAX).await?.as_slice() {
+            [id] => Ok(*id),
+            [] => Err(CliError::new(
+                format!("No {noun} has an id that begins with {}.", self.text),
+                format!("List them with: surehook {list}"),
+            )),
+            several => {
+                let candidates: Vec<String> = several.iter().map(Uuid::to_string).collect();
+                Err(CliError::new(
+                    format!("The {noun} id prefix {} is ambiguous.", self.text),
+                    format!("Give more digits. Matches include: {}", candidates.join(", ")),
+                ))
+            }
+        }
+    }
+
+    fn find(matches: &ArgMatches) -> Option<Self> {
+        let leaf = std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1)).last()?;
+        ARGUMENTS.iter().find_map(|(name, kind)| {
+            leaf.try_get_one::<Uuid>(name).ok()??;
+            let kind = match (matches.subcommand_name(), kind) {
+                (Some("dlq"), Kind::Delivery) => Kind::DeadLetter,
+                _ => *kind,
+            };
+            Self::new(kind, leaf.get_raw(name)?.next()?.to_str()?)
+        })
+    }
+}
+
+fn parse_with(resolved: Uuid) -> (Cli, ArgMatches) {
+    let matches = accepting_prefixes(Cli::command(), resolved).get_matches();
+    (Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), matches)
+}
+
+fn accepting_prefixes(command: Command, resolved: Uuid) -> Command {
+    let parser = move |text: &str| {
+        let id = parse_id(text).ok().or(Prefix::parse(text).map(|_| resolved));
+        id.ok_or_else(|| format!("expected an id as lists show it, or at least its first {DIGITS_MIN} digits"))
+    };
+    command.mut_subcommands(|command| accepting_prefixes(command, resolved)).mut_args(|argument| {
+        let is_id = argument.get_value_parser().type_id() == std::any::TypeId::of::<Uuid>()
+            && ARGUMENTS.iter().any(|(name, _)| argument.get_id() == name);
+        if is_id { argument.value_parser(parser) } else { argument }
+    })
+}

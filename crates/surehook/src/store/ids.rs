@@ -1,0 +1,56 @@
+//! Finds ids by prefix. A prefix is a range of UUIDs, so each lookup uses the index on the id.
+
+use surehook_outbox::store::{Database, DatabaseError};
+use uuid::Uuid;
+
+/// The shortest accepted prefix, as in Git.
+pub(crate) const DIGITS_MIN: usize = 4;
+
+/// The leading hexadecimal digits of a UUID.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Prefix {
+    first: Uuid,
+    last: Uuid,
+}
+
+impl Prefix {
+    /// Ignores case, hyphens, outer whitespace and a trailing ellipsis.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let digits = text.trim().trim_end_matches(['…', '.']).replace('-', "");
+        if digits.len() < DIGITS_MIN {
+            return None;
+        }
+        Some(Self { first: format!("{digits:0<32}").parse().ok()?, last: format!("{digits:f<32}").parse().ok()? })
+    }
+}
+
+/// The kinds of record that commands address by id.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Kind {
+    Alert,
+    DeadLetter,
+    Delivery,
+    Event,
+    Job,
+    Token,
+}
+
+/// Returns up to `limit` distinct ids that begin with `prefix`, in order.
+pub(crate) async fn find(
+    database: &Database,
+    kind: Kind,
+    prefix: Prefix,
+    limit: i64,
+) -> Result<Vec<Uuid>, DatabaseError> {
+    let (table, id) = match kind {
+        Kind::Alert => ("alerts", "alert_id"),
+        Kind::DeadLetter => ("outbox_dlq", "delivery_id"),
+        Kind::Delivery => ("outbox_deliveries", "delivery_id"),
+        Kind::Event => ("outbox_events", "event_id"),
+        Kind::Job => ("outbox_jobs", "job_id"),
+        Kind::Token => ("tokens", "token_id"),
+    };
+    let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {id} BETWEEN $1 AND $2 ORDER BY {id} LIMIT $3");
+    let rows = database.session().await?.query(&sql, &[&prefix.first, &prefix.last, &limit]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}

@@ -1,0 +1,166 @@
+//! Values as people type them, and output that is safe on a terminal.
+
+use serde_json::json;
+use uuid::Uuid;
+
+use super::world::{World, text_of, world};
+
+/// An endpoint `ci` with one pending delivery. Returns the id of its event.
+async fn with_event(payload: &str) -> (World, String) {
+    let world = world().await;
+    let repository = world.repository("app").await;
+    world.text(&["endpoint", "add", "ci", "--repo", "app", "--url", "https://ci.example.com/"]);
+    let event = world.push(repository, "app", payload).await;
+    (world, event.to_string())
+}
+
+fn utf_16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[tokio::test]
+async fn durations_are_read_as_typed_and_as_printed() {
+    let (world, _) = with_event("{}").await;
+    for (text, seconds) in [
+        ("5 min", 300),
+        ("3 days", 259_200),
+        ("1 days", 86_400),
+        ("1h30m", 5_400),
+        ("1H30M", 5_400),
+        ("1.5h", 5_400),
+        ("7D", 604_800),
+        ("1w", 604_800),
+        ("2 h 1 min", 7_260),
+        ("1 min 15 s", 75),
+        (" 90000\u{a0}ms ", 90),
+        ("PT5M", 300),
+    ] {
+        assert_eq!(world.json(&["endpoint", "set", "ci", "--max-age", text])["max_age_s"], seconds, "{text}");
+    }
+    for (text, reason) in [("10", "unit"), ("1M", "months"), ("1 year", "fixed length"), ("2h ago", "negative")] {
+        let output = world.run(&["endpoint", "set", "ci", "--max-age", text]);
+        assert_eq!(output.status.code(), Some(2), "{text}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn times_are_read_as_typed_and_as_printed() {
+    let (world, _) = with_event("{}").await;
+    world.kill_head(&text_of(&world.json(&["delivery", "list"])[0]["delivery_id"])).await;
+    let count = |option, time| world.json(&["dlq", "list", option, time]).as_array().unwrap().len();
+    for (time, since) in [("1 h 5 min ago", 1), ("3 days", 1), ("now", 0), ("in 5 min", 0), ("1000000w", 1)] {
+        assert_eq!((count("--since", time), count("--until", time)), (since, 1 - since), "{time}");
+    }
+    for (failed_at, since) in [("2020-12-24 00:00:01Z", 1), ("2020-12-23 23:59:59Z", 0)] {
+        world.client.batch_execute(&format!("UPDATE outbox_dlq SET failed_at = '{failed_at}'")).await.unwrap();
+        for midnight in [
+            "2020-12-24",
+            "2020-12-24 00:00 UTC",
+            "2020-12-24T00:00",
+            "2020-12-24T00:00:00.000001Z",
+            "2020-12-24 01:00:00+01",
+            " 2020-12-23 20:30:00 -0330 ",
+        ] {
+            assert_eq!(count("--since", midnight), since, "{midnight}");
+        }
+    }
+    for wrong in ["01/02/2020", "2020-02-30", "2020-12-24 08:00 CST"] {
+        assert_eq!(world.run(&["dlq", "list", "--since", wrong]).status.code(), Some(2), "{wrong}");
+    }
+}
+
+#[tokio::test]
+async fn every_id_can_be_a_unique_prefix() {
+    let (world, event) = with_event("{}").await;
+    let run = |noun, verb, id: &str| world.json(&[noun, verb, &id[..7]]);
+    assert_eq!(run("event", "show", &event.to_uppercase())["event_id"], event);
+    let delivery = text_of(&world.json(&["delivery", "list", "--event", &event[..11]])[0]["delivery_id"]);
+    for verb in ["show", "explain", "retry"] {
+        assert!(run("delivery", verb, &delivery).to_string().contains(&delivery), "{verb}");
+    }
+    assert!(world.fails(&["dlq", "show", &delivery[..4]]).0.starts_with("No dead letter has an id"));
+    world.kill_head(&delivery).await;
+    let job = text_of(&world.json(&["dlq", "replay", "--all", "--detach"])["job_id"]);
+    for verb in ["show", "cancel", "resume"] {
+        assert_eq!(run("job", verb, &job)["job_id"], job, "{verb}");
+    }
+    for (noun, verb) in [("dlq", "show"), ("dlq", "dismiss"), ("dlq", "replay"), ("delivery", "skip")] {
+        assert!(run(noun, verb, &delivery).to_string().contains(&delivery), "{verb}");
+    }
+    let sql =
+        "INSERT INTO alerts (kind, subject, name, details) VALUES ('dead_letters', 'a', 'a', 'a') RETURNING alert_id";
+    let alert = world.client.query_one(sql, &[]).await.unwrap().get::<_, Uuid>(0).to_string();
+    assert_eq!(run("alert", "show", &alert)["alert_id"], alert);
+}
+
+#[tokio::test]
+async fn an_ambiguous_prefix_changes_nothing() {
+    let world = world().await;
+    let ids = [0xabcd0, 0xabcdf].map(|prefix| Uuid::from_u128(prefix << 108));
+    for id in ids {
+        world.text(&["token", "create", "--admin", "--note", "new"]);
+        world.client.execute("UPDATE tokens SET token_id = $1, note = NULL WHERE note = 'new'", &[&id]).await.unwrap();
+    }
+    let (problem, advice) = world.fails(&["token", "revoke", "abcd"]);
+    assert!(problem.contains("ambiguous") && ids.iter().all(|id| advice.contains(&id.to_string())), "{advice}");
+    assert_eq!(world.run(&["token", "revoke", "abc"]).status.code(), Some(2));
+    world.text(&["token", "revoke", "abcdf"]);
+    let left = world.json(&["token", "list"]);
+    assert_eq!((left.as_array().unwrap().len(), &left[0]["token_id"]), (1, &json!(ids[0])));
+}
+
+#[tokio::test]
+async fn a_secret_file_is_read_however_it_was_saved() {
+    let (world, _) = with_event("{}").await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let set = ["endpoint", "set", "ci", "--secret-file", file.path().to_str().unwrap()];
+    let secret = "\"a  b\" #c";
+    let texts = [format!("{secret}\r\n"), format!("\u{feff}{secret}"), format!("\n {secret} \t\n\n")];
+    for bytes in texts.map(String::into_bytes).into_iter().chain([utf_16(secret)]) {
+        std::fs::write(&file, bytes).unwrap();
+        world.text(&set);
+        assert_eq!(
+            world.client.query_one("SELECT secret FROM endpoints", &[]).await.unwrap().get::<_, &str>(0),
+            secret
+        );
+    }
+    for (text, reason) in [("one\ntwo\n", "line breaks"), ("\u{feff} \n", "empty"), ("a\0b\0", "UTF-8")] {
+        std::fs::write(&file, text).unwrap();
+        assert!(world.fails(&set).0.contains(reason), "{text:?}");
+    }
+}
+
+#[tokio::test]
+async fn services_take_host_names_and_files_saved_on_windows() {
+    let world = crate::world::World::new().await;
+    let (config, secret) = (world.data().join("config.toml"), world.data().join("secret"));
+    std::fs::write(&secret, "\u{feff}s3cret \r\n").unwrap();
+    let pager = surehook_testkit::receiver::Receiver::start(|_| surehook_testkit::receiver::Answer::status(200)).await;
+    let settings =
+        format!("[watchdog]\r\nformat = 'native'\r\nurl = ' {} '\r\nsecret_file = {secret:?}\r\n", pager.url("/"));
+    std::fs::write(&config, utf_16(&settings)).unwrap();
+    for arguments in [
+        &["serve", "--listen", "localhost:0", "--config", config.to_str().unwrap()][..],
+        &["worker", "--listen", "0"],
+        &["receive", "--listen", "http://localhost:0/", "--exec", "true", "--secret-file", secret.to_str().unwrap()],
+    ] {
+        assert!(world.start_with(&world.database_url, arguments).address.starts_with("127.0.0.1:"), "{arguments:?}");
+    }
+}
+
+#[tokio::test]
+async fn control_characters_do_not_reach_the_terminal() {
+    let controls = ['\u{1b}', '\u{7f}', '\u{9b}', '\u{202e}', '\u{2066}', '\u{200f}'];
+    let text = format!("שלום{}x", String::from_iter(controls));
+    let (world, event) = with_event(&json!({ "message": text }).to_string()).await;
+    world.push(Uuid::new_v4(), &text, "{}").await;
+    for arguments in
+        [&["event", "show", &event][..], &["event", "list"], &["event", "list", "--json"], &["endpoint", "show", &text]]
+    {
+        let output = world.run(arguments);
+        let shown = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(shown.contains("שלום") && !shown.contains(controls), "{arguments:?}: {shown:?}");
+    }
+    assert_eq!(world.json(&["event", "show", &event])["payload"]["message"], text);
+}
