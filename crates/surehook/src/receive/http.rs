@@ -20,6 +20,7 @@ use tokio::net::TcpListener;
 use super::Shared;
 use super::push::Push;
 use crate::connections;
+use crate::routing::preview::PING_EVENT;
 use crate::store::inbox::{self, NewBuild, Recorded};
 
 /// The whole body must be there within.
@@ -73,11 +74,18 @@ async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Respons
     };
     match Push::parse(&body) {
         Ok(push) => record(&shared, &verified.webhook_id, &push, &body).await,
+        Err(_) if is_ping(&head.headers, &body) => answer(StatusCode::OK, json!({ "status": "pong" })),
         Err(error) => {
             tracing::warn!(webhook_id = verified.webhook_id, %error, "a delivery cannot start a build");
             refuse(StatusCode::BAD_REQUEST, &error.to_string())
         }
     }
+}
+
+/// Recognises the native and GitHub pings that `endpoint test` sends.
+fn is_ping(headers: &HeaderMap, body: &[u8]) -> bool {
+    headers.get("x-github-event").is_some_and(|event| event == "ping")
+        || serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|body| body["event_type"] == PING_EVENT)
 }
 
 async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> Response {

@@ -1,6 +1,7 @@
 //! `surehook endpoint`: who is told, and how.
 
 mod limits;
+mod probe;
 mod routing;
 mod set;
 mod show;
@@ -14,6 +15,7 @@ use surehook_outbox::endpoint::{Endpoint, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, Removed};
 
 pub(super) use self::limits::LimitArgs;
+pub use self::probe::TestArgs;
 pub(super) use self::routing::{RoutingArgs, split_url};
 pub use self::set::SetArgs;
 pub(super) use self::show::{Made, show};
@@ -88,6 +90,13 @@ pub enum EndpointCommand {
         /// Its name or id
         name: String,
     },
+    /// Send a ping or the latest push now, and print the request and the response
+    #[command(after_help = "Examples:\n  \
+        surehook endpoint test ci\n  \
+        surehook endpoint test ci --latest\n\n\
+        The request is sent from this machine, and is neither recorded nor retried. Exits with 1 if it is not accepted.\n\
+        Read the response body: some receivers return 2xx for a request that they ignore.")]
+    Test(TestArgs),
 }
 
 pub(super) async fn run(globals: &Globals, command: EndpointCommand, out: Out) -> Result<ExitCode, CliError> {
@@ -100,13 +109,14 @@ pub(super) async fn run(globals: &Globals, command: EndpointCommand, out: Out) -
             show(database, endpoint, Made::default(), out).await
         }
         EndpointCommand::Set(args) => set::set(database, *args, out).await,
-EndpointCommand::Pause { name, reason } => {
+        EndpointCommand::Pause { name, reason } => {
             find(database, &name).await?;
             let endpoint = endpoints::pause(database, &name, &reason).await?;
             out.one(&endpoint, || {
                 format!("Endpoint {name} is paused: {reason}\nIts deliveries wait. Let them go out with: surehook endpoint resume {name}")
             })
         }
+        EndpointCommand::Test(args) => probe::run(database, args, out).await,
         EndpointCommand::Resume { name } => {
             find(database, &name).await?;
             let endpoint = endpoints::resume(database, &name).await?;

@@ -1,0 +1,102 @@
+//! `endpoint test` sends a real request, shows both sides and records nothing.
+
+use serde_json::json;
+use surehook_testkit::receiver::{Answer, Receiver};
+
+use crate::world::{SECRET, World, payloads};
+
+/// Runs a test that must fail, and returns its standard output followed by its standard error.
+fn failure(world: &World, arguments: &[&str]) -> String {
+    let output = world.command(&world.database_url, &[&["endpoint", "test"], arguments].concat()).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    text
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prints_the_request_as_sent_and_the_response() {
+    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+    let headers = vec![("X-Jobs".into(), "0".into())];
+    receiver.answer_all(Answer::Status { code: 200, headers, body: b"No job\r\nmatches\x1b[2J\xff".to_vec() });
+    for format in ["native", "github", "gitea", "gitlab", "slack"] {
+        world.endpoint(format, "*", &receiver.url("/hook?job=1"), &["--format", format]);
+        let text = world.run(&["endpoint", "test", format]);
+        let request = receiver.requests().pop().unwrap();
+        let signature = format!("> x-signature: {}", request.header("x-signature").unwrap());
+        for part in [&receiver.url("/hook?job=1"), &signature, request.text(), "< x-jobs: 0", "No job\nmatches"] {
+            assert!(text.contains(part), "{part} is missing from:\n{text}");
+        }
+        assert!(!text.contains(SECRET) && !text.contains('\x1b'), "{text}");
+    }
+    assert_eq!(receiver.requests().len(), 5);
+    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_exit_status_follows_the_endpoints_rules() {
+    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+    world.endpoint("ci", "*", &receiver.url("/"), &["--accept-status", "301"]);
+    for status in [302, 401, 409, 410, 503] {
+        receiver.answer_all(Answer::status(status));
+        assert!(failure(&world, &["ci"]).contains(&format!("< HTTP {status}")));
+    }
+    receiver.answer_all(Answer::Close);
+    assert!(failure(&world, &["ci"]).contains("Check the receiver"));
+    assert_eq!(receiver.requests().len(), 6, "nothing is retried");
+    assert_eq!(world.json(&["endpoint", "show", "ci"])["state"], "active");
+
+    world.run(&["endpoint", "pause", "ci"]);
+    receiver.answer_all(Answer::status(301));
+    assert_eq!(world.json(&["endpoint", "test", "ci"])["accepted"], true);
+    receiver.answer_all(Answer::Endless);
+    assert_eq!(world.json(&["endpoint", "test", "ci"])["attempts"][0]["response"]["truncated"], true);
+
+    world.sql.batch_execute("UPDATE endpoints SET allow_private = false").await.unwrap();
+    assert!(failure(&world, &["ci"]).contains("public"));
+    let removed = world.json(&["endpoint", "remove", "ci"]);
+    assert!(!failure(&world, &[removed["endpoint_id"].as_str().unwrap()]).contains("POST"));
+    assert_eq!(receiver.requests().len(), 8);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn latest_respects_the_scope_and_the_filters() {
+    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+    let server = world.serve();
+    let work = world.checkout(&world.repository(&server, "team/app")).await;
+    world.endpoint("tags", "team/app", &receiver.url("/"), &["--tag", "v*"]);
+    assert!(failure(&world, &["tags", "--latest"]).contains("no event"));
+
+    let other = world.repository(&server, "other");
+    for (remote, refspec) in
+        [("origin", "HEAD:main"), ("origin", "HEAD:main"), ("origin", "HEAD:topic"), (&other, "HEAD:main")]
+    {
+        work.ok(["commit", "--allow-empty", "--message", refspec]).await;
+        work.ok(["push", remote, refspec]).await;
+    }
+    world.until("four events", "SELECT count(*) / 4 FROM outbox_events").await;
+    let options = ["--format=github", "--branch=main", "--event-type=push", "--event-type=create"];
+    world.endpoint("ci", "team/*", &receiver.url("/"), &options);
+    world.run(&["endpoint", "test", "ci", "--latest"]);
+    assert_eq!(payloads(&receiver.requests())[0]["after"], work.ok(["rev-parse", "HEAD~2"]).await);
+
+    let events = world.json(&["event", "list"]);
+    let id = |age: usize| events[age]["event_id"].as_str().unwrap();
+    assert!(failure(&world, &["ci", "--event", id(0)]).contains("does not subscribe"));
+    assert!(failure(&world, &["ci", "--event", id(1)]).contains("topic"));
+    assert!(failure(&world, &["tags", "--latest"]).contains("No recent event"));
+    world.run(&["endpoint", "test", "ci", "--event", id(3)]);
+    assert_eq!(receiver.requests().len(), 3, "the first push is a create and a push");
+    assert_eq!(world.json(&["delivery", "list"]), json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn surehook_receive_verifies_a_ping_and_builds_nothing() {
+    let world = World::new().await;
+    let arguments = ["receive", "--listen", "127.0.0.1:0", "--exec", "true"];
+    let receiver = world.start_in(&world.database_url, &arguments, &[("SUREHOOK_SECRET", SECRET)]);
+    world.endpoint("ci", "*", &format!("http://{}", receiver.address), &[]);
+    assert!(world.run(&["endpoint", "test", "ci"]).contains("pong"));
+    assert_eq!(world.json(&["receive", "list"]), json!([]));
+    world.run(&["endpoint", "set", "ci", "--secret", "another secret"]);
+    assert!(failure(&world, &["ci"]).contains("< HTTP 401"));
+}
