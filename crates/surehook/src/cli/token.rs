@@ -60,6 +60,7 @@ struct Created<'a> {
     /// The token itself.
     #[serde(rename = "token")]
     text: &'a str,
+    warnings: &'a [String],
 }
 
 pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<ExitCode, CliError> {
@@ -68,10 +69,12 @@ pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> R
             let new = NewToken { note, is_admin: admin, push, read };
             let (token, text) = tokens::create(database, new).await?;
             // The token exists by now, so a failed check must not keep it from being shown.
-            for grant in scopes::unmatched_grants(database, token.token_id).await.unwrap_or_default() {
-                eprintln!("warning: the grant {grant} matches nothing yet. Check the name with: surehook repo list");
-            }
-            out.one(&Created { token: &token, text: &text }, || {
+            let unmatched = scopes::unmatched_grants(database, token.token_id).await.unwrap_or_default();
+            let warnings: Vec<_> = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
+            out.one(&Created { token: &token, text: &text, warnings: &warnings }, || {
+                for warning in &warnings {
+                    eprintln!("warning: {warning}. Check the name with: surehook repo list");
+                }
                 format!(
                     "{}\n\nThis is the only time that the token is shown. Use it as the password; any user name will do.",
                     properties(&[

@@ -10,7 +10,6 @@ use uuid::Uuid;
 #[derive(Clone, Debug)]
 pub(crate) struct UnmatchedEndpoint {
     pub(crate) endpoint_id: Uuid,
-    pub(crate) name: String,
     /// The repository name or `GROUP/*` that it subscribes to.
     pub(crate) scope: String,
     /// Names the endpoint and the cause; no final period.
@@ -107,5 +106,5 @@ fn describe(row: &Row) -> Result<UnmatchedEndpoint, DatabaseError> {
         ),
     };
     let problem = format!("endpoint {name} matches nothing: {cause}");
-    Ok(UnmatchedEndpoint { endpoint_id: row.try_get("endpoint_id")?, name, scope, problem, advice })
+    Ok(UnmatchedEndpoint { endpoint_id: row.try_get("endpoint_id")?, scope, problem, advice })
 }

@@ -58,8 +58,10 @@ async fn a_grant_that_matches_nothing_is_reported() {
     for (grant, warns) in
         [("taem/*", true), ("team/sub", true), ("team/*", false), ("team/sub/app.git", false), ("*", false)]
     {
-        let warnings = test.stderr(0, &["token", "create", "--read", grant, "--json"]);
+        let warnings = test.stderr(0, &["token", "create", "--read", grant]);
         assert_eq!(warnings.contains("matches nothing"), warns, "{grant}: {warnings}");
+        let created = test.world.json(&["token", "create", "--read", grant]);
+        assert_eq!(created["warnings"].as_array().unwrap().len(), usize::from(warns), "{grant}");
     }
 }
 
