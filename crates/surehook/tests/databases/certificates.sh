@@ -15,11 +15,11 @@ self_signed() {
     [ "$name" = "$key" ] || cp "$key.key" "$name.key"
 }
 
-# NAME KEY COMMON_NAME ISSUER [EXTENSIONS [DAYS]]. Without extensions, OpenSSL 3.0 writes X.509 version 1.
+# NAME KEY COMMON_NAME ISSUER [EXTENSIONS]. Without extensions, OpenSSL 3.0 writes X.509 version 1.
 issue() {
     printf '%s\n' "${5:-}" >extensions
     openssl req -new -key "$2.key" -subj "/CN=$3" |
-        openssl x509 -req -CA "$4.crt" -CAkey "$4.key" -days "${6:-2}" ${5:+-extfile extensions} -out "$1.crt"
+        openssl x509 -req -CA "$4.crt" -CAkey "$4.key" -days 2 ${5:+-extfile extensions} -out "$1.crt"
     [ "$4" = ca ] || cat "$4.crt" >>"$1.crt"
     [ "$1" = "$2" ] || cp "$2.key" "$1.key"
 }
@@ -34,7 +34,6 @@ issue client any certified ca
 issue version1 any localhost ca
 issue common_name any localhost ca basicConstraints=CA:FALSE
 issue overridden any localhost ca subjectAltName=DNS:elsewhere.test
-issue expired any localhost ca '' -1
 issue client_only any localhost ca extendedKeyUsage=clientAuth
 issue middle middle Intermediate ca basicConstraints=critical,CA:TRUE,pathlen:0
 issue chained any localhost middle
@@ -46,10 +45,26 @@ issue constrained middle Constrained ca 'basicConstraints=critical,CA:TRUE
 nameConstraints=permitted;DNS:allowed.test'
 issue outside any db.forbidden.test constrained basicConstraints=CA:FALSE
 
-printf '[ca]\ndefault_ca=ca\ndatabase=index\ncrlnumber=number\ndefault_md=sha256\ndefault_crl_days=2\n' >ca.conf
+cat >ca.conf <<'END'
+[ca]
+default_ca = ca
+database = index
+crlnumber = number
+serial = serial
+new_certs_dir = .
+unique_subject = no
+default_md = sha256
+default_crl_days = 2
+policy = policy
+[policy]
+commonName = supplied
+END
 : >index
-echo 01 >number
+echo 01 | tee serial >number
 authority() { openssl ca -config ca.conf -cert ca.crt -keyfile ca.key "$@"; }
+cp any.key expired.key
+openssl req -new -key expired.key -subj /CN=localhost -out expired.csr
+authority -batch -notext -startdate 200101000000Z -enddate 200102000000Z -in expired.csr -out expired.crt
 authority -gencrl -out empty.crl
 authority -revoke modern.crt
 authority -revoke version1.crt
