@@ -24,7 +24,20 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
-        let world = World::new().await;
+        Self::start(World::new().await).await
+    }
+
+    /// Like [`Self::new`], but the binary under test creates the schema, so that its own SQL functions run.
+    async fn with_own_schema() -> Self {
+        let mut world = World::new().await;
+        let database = surehook_testkit::postgres::empty_database().await;
+        world.database_url = database.url().to_owned();
+        world.sql = database.client().await;
+        world.database = database;
+        Self::start(world).await
+    }
+
+    async fn start(world: World) -> Self {
         let server = world.serve();
         let push_url = world.repository(&server, REPOSITORY);
         Self { server, world, receiver: Receiver::accepting().await, push_url }

@@ -36,7 +36,7 @@ async fn the_payload_has_the_urls_of_the_repository() {
 
 #[tokio::test]
 async fn the_event_type_push_matches_pushes_and_events_of_that_name() {
-    let site = Site::new().await;
+    let site = Site::with_own_schema().await;
     assert_eq!(site.add("new", &["--event-type", "push"]), "");
     site.add("stored", &[]);
     site.world.sql.batch_execute("UPDATE endpoints SET event_types = '{push}' WHERE name = 'stored'").await.unwrap();
