@@ -1,0 +1,1 @@
+"""Servers, clients and Git histories shared by the interoperability tests."""

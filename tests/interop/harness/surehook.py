@@ -1,0 +1,70 @@
+"""The binary under test, driven only through its command line."""
+
+import json
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from .processes import free_port, run, server, wait_for
+
+SECRET = "interop-secret"
+
+
+@dataclass
+class Surehook:
+    command: list[str | Path]
+    port: int
+
+    def __call__(self, *args: str, status: int = 0) -> Any:
+        return json.loads(run([*self.command, *args, "--json"], status))
+
+
+class Repository:
+    """A hosted repository `team/NAME` with one endpoint, `NAME`."""
+
+    def __init__(self, surehook: Surehook, name: str) -> None:
+        self.surehook = surehook
+        self.name = name
+        self.full_name = f"team/{name}"
+        surehook("repo", "create", self.full_name)
+        token = surehook("token", "create", "--push", self.full_name, "--note", "team")["token"]
+        self.remote = f"http://team:{token}@127.0.0.1:{surehook.port}/{self.full_name}.git"
+
+    def add_endpoint(self, url: str, format_name: str, *options: str, secret: str = SECRET) -> None:
+        target = ["--repo", self.full_name, "--url", url, "--format", format_name, "--secret", secret]
+        limits = ["--allow-private", "--max-attempts=1", "--timeout=120s"]
+        self.surehook("endpoint", "add", self.name, *target, *limits, *options)
+
+    def finished_deliveries(self, events: int) -> list[Any]:
+        """Waits until `events` events are captured and no delivery is pending."""
+        wait_for("events", lambda: len(self.surehook("event", "list", "--repo", self.full_name)) >= events)
+        deliveries = ["delivery", "list", "--endpoint", self.name]
+        wait_for("deliveries", lambda: not self.surehook(*deliveries, "--state=pending"))
+        return self.surehook(*deliveries)
+
+    def attempts(self, delivery: Any) -> list[Any]:
+        return self.surehook("delivery", "show", delivery["delivery_id"])["attempt_list"]
+
+    def assert_published(self, events: int) -> None:
+        for delivery in self.finished_deliveries(events):
+            assert delivery["status"] == "published", self.attempts(delivery)
+
+
+def all_events(format_name: str) -> list[str]:
+    """Returns the options that subscribe an endpoint to every event of its format."""
+    return [] if format_name == "gitlab" else [f"--event-type={name}" for name in ("push", "create", "delete")]
+
+
+@contextmanager
+def start(log: Path) -> Iterator[Surehook]:
+    with tempfile.TemporaryDirectory(prefix="surehook-interop.", dir="/var/tmp") as data:
+        # Under root, the embedded PostgreSQL runs as another user.
+        Path(data).chmod(0o755)
+        surehook = Surehook([Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
+        with server([*surehook.command, "serve", f"--listen=127.0.0.1:{surehook.port}"], surehook.port, log):
+            wait_for("surehook to start", lambda: f"http://127.0.0.1:{surehook.port}" in log.read_text())
+            yield surehook

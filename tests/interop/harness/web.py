@@ -1,0 +1,53 @@
+"""A JSON client, and a receiver that records every request."""
+
+import json
+import threading
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+from .processes import TIMEOUT_S
+
+
+@dataclass
+class Request:
+    path: str
+    headers: dict[str, str]  # Names are lower case.
+    body: bytes
+
+    @property
+    def payload(self) -> Any:
+        return json.loads(self.body)
+
+
+def call(url: str, body: Any = None, **headers: str) -> Any:
+    """Sends a GET, or a POST if there is a body, and returns the decoded response."""
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(url, data, {"Content-Type": "application/json", **headers})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT_S) as response:
+        return json.load(response)
+
+
+@contextmanager
+def recorder() -> Iterator[tuple[str, list[Request]]]:
+    """Yields a URL and the growing list of requests sent to it."""
+    requests: list[Request] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            requests.append(Request(self.path, {name.lower(): value for name, value in self.headers.items()}, body))
+            self.send_response_only(204)
+            self.end_headers()
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as httpd:
+        thread = threading.Thread(target=httpd.serve_forever, args=(0.05,))
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{httpd.server_port}/", requests
+        finally:
+            httpd.shutdown()
+            thread.join()
