@@ -93,9 +93,9 @@ def inspect(site):
     return found | {line: site.cli(line) for line in lines}
 
 
-def drain(site):
+def drain(site, **statuses):
     """Serves until the unfinished work is done. Returns the server's process and address."""
-    site.receiver.statuses = {}
+    site.receiver.statuses = statuses
     site.cli("endpoint resume rotating")
     server = site.start(SERVE)
     site.wait_for_rows(5, "outbox_events WHERE event_type = 'RepositoryPushed'")

@@ -48,9 +48,9 @@ class UpgradeTest(unittest.TestCase):
         hook = self.site.root / "imported.git/hooks/post-receive"
         hook.write_text(self.moved(hook.read_text()))
 
-    def drain(self):
+    def drain(self, **statuses):
         self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
-        _, address = scenario.drain(self.site)
+        _, address = scenario.drain(self.site, **statuses)
         self.assertNotIn("no partition of relation", (self.site.root / "log").read_text())
         return address
 
@@ -117,6 +117,17 @@ class UpgradeTest(unittest.TestCase):
         for line, expected in EXPECTED["listings"].items():
             self.assert_contains(self.site.cli(line), expected, line)
         self.assertEqual(before - rows(), set())
+
+    def test_data_steps(self):
+        self.load()
+        site = self.site
+        forge_ids = {site.cli(f"repo show {name}")["forge_id"] for name in ("team/app", "sha256", "imported")}
+        self.assertEqual(len(forge_ids - {None}), 3)
+
+        # The release did not record lost claims, so a 409 for a delivery that it left pending is a duplicate.
+        self.drain(orders=409)
+        self.assertEqual([row["status"] for row in site.cli("delivery list --endpoint orders")], ["published"])
+        self.assertEqual(len(site.receiver.received("orders")), 1)
 
     def test_pending_work_arrives_with_the_same_ids_and_bytes(self):
         self.load()
