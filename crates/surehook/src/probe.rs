@@ -5,7 +5,7 @@ use surehook_outbox::endpoint::Endpoint;
 use surehook_outbox::routing::{Decision, Webhook};
 use surehook_outbox::send::{Exchange, Sender};
 use surehook_outbox::store::claim::{Delivery, target_of};
-use surehook_outbox::store::operate::database_time;
+use surehook_outbox::store::operate::{database_time, show_event};
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -78,6 +78,11 @@ pub(crate) async fn send(database: &Database, endpoint: &Endpoint, subject: Subj
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
     let target = target.filter(|target| target.url.starts_with("http")).ok_or(ProbeError::NotHttp)?;
     let (event_id, webhooks) = render(database, endpoint, subject).await?;
+    let event = match event_id {
+        Some(event_id) => show_event(database, event_id).await?,
+        None => None,
+    };
+    let (event_type, aggregate_id) = event.map(|(event, _)| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
     let mut attempts = Vec::new();
     for webhook in webhooks {
@@ -88,12 +93,12 @@ pub(crate) async fn send(database: &Database, endpoint: &Endpoint, subject: Subj
             headers: webhook.headers_json(),
             webhook_name: webhook.name,
             replay: false,
+            event_id: event_id.unwrap_or_default(),
+            event_type: event_type.clone(),
+            aggregate_id: aggregate_id.clone(),
             // The remaining fields do not affect the request.
             seq: 0,
-            event_id: event_id.unwrap_or_default(),
-            event_type: String::new(),
             event_created_at: now,
-            aggregate_id: String::new(),
             aggregate_name: String::new(),
             body: None,
         };

@@ -6,6 +6,7 @@
 mod connect;
 pub(crate) mod credentials;
 pub mod direct;
+mod event_headers;
 mod inspect;
 mod pool;
 mod route;

@@ -8,7 +8,7 @@ use http_body_util::Full;
 use surehook_webhook::secret::Secrets;
 use surehook_webhook::{Forge, envelope};
 
-use super::{PAGERDUTY, credentials, with_routing_key};
+use super::{PAGERDUTY, credentials, event_headers, with_routing_key};
 use crate::store::claim::{Delivery, parse_headers};
 use crate::target::Target;
 
@@ -123,6 +123,7 @@ impl Route {
                 }
             }
         }
+        event_headers::add(&mut headers, delivery).map_err(|error| format!("event headers: {error}"))?;
         let own = envelope::headers(delivery.delivery_id, now_s, &body, &self.secrets);
         let forge = self.forge.map(|forge| forge.headers(delivery.delivery_id, delivery.event_id, &body, secret));
         for (name, mut value) in own.into_iter().chain(forge.unwrap_or_default()) {

@@ -1,0 +1,32 @@
+//! The unsigned headers that identify a delivery's event.
+
+use std::borrow::Cow;
+
+use http::header::{Entry, InvalidHeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use uuid::Uuid;
+
+use crate::store::claim::Delivery;
+
+const EVENT_TYPE: HeaderName = HeaderName::from_static("x-event-type");
+const EVENT_ID: HeaderName = HeaderName::from_static("x-event-id");
+const AGGREGATE_ID: HeaderName = HeaderName::from_static("x-aggregate-id");
+
+/// Besides non-ASCII bytes. HTTP trims spaces and joins values with commas, and form decoders read `+` as a space.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'+').add(b',');
+
+/// Keeps a header that the endpoint or its format has set. Adds nothing to a message without an event, such as a ping.
+pub(super) fn add(headers: &mut HeaderMap, delivery: &Delivery) -> Result<(), InvalidHeaderValue> {
+    if delivery.event_type.is_empty() {
+        return Ok(());
+    }
+    let mut buffer = Uuid::encode_buffer();
+    let id: &str = delivery.event_id.hyphenated().encode_lower(&mut buffer);
+    for (name, text) in [(EVENT_ID, id), (EVENT_TYPE, &delivery.event_type), (AGGREGATE_ID, &delivery.aggregate_id)] {
+        if let Entry::Vacant(entry) = headers.entry(name) {
+            entry.insert(HeaderValue::from_str(&Cow::from(utf8_percent_encode(text, ESCAPED)))?);
+        }
+    }
+    Ok(())
+}
