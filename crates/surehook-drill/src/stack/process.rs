@@ -36,7 +36,7 @@ impl Launcher {
     /// `surehook` with these arguments on this database and data directory.
     pub fn command(&self, database_url: &str, data: &Path, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.surehook);
-        for name in ["SUREHOOK_SECRET", "RUST_BACKTRACE"] {
+        for name in ["SUREHOOK_SECRET", "SUREHOOK_SCHEMA", "RUST_BACKTRACE"] {
             command.env_remove(name);
         }
         command.env("SUREHOOK_DATA", data).env("SUREHOOK_DATABASE_URL", database_url);

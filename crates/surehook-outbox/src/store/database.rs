@@ -12,6 +12,7 @@ pub use super::error::DatabaseError;
 use super::plans;
 use super::pool::{self, Connections, Manager, Pool};
 use super::pooler::{ParameterTypes, Pooler};
+use super::schema::set_search_path;
 use super::session::Session;
 
 /// How long a statement of a worker may go without an answer. Somebody in between (a pooler, a balancer) may keep up his half of a
@@ -99,6 +100,7 @@ impl Database {
         sessions_max: impl Into<Sessions>,
     ) -> Result<Self, DatabaseError> {
         let Sessions { of_all, of_worker, answers_within } = sessions_max.into();
+        let types = (pooler == Pooler::Transaction).then(|| ParameterTypes::new(settings.schema()));
         let connections = Connections::new(Connector::new(settings, application_name));
         let builder = |size, silent_max| {
             Pool::builder(Manager { connections: connections.clone(), silent_max })
@@ -113,7 +115,6 @@ impl Database {
         if pooler == Pooler::None {
             workers = workers.post_create(Hook::async_fn(plans::begin)).post_recycle(Hook::async_fn(plans::renew));
         }
-        let types = (pooler == Pooler::Transaction).then(ParameterTypes::default);
         Ok(Self { pool, workers: workers.build()?, connections, answers_within, types, sessions_last: Arc::default() })
     }
 
@@ -176,7 +177,7 @@ impl Database {
     async fn take(&self, from: &Pool) -> Result<Session, DatabaseError> {
         let mut object = from.get().await.map_err(pool::error)?;
         if self.types.is_none() {
-            object = pool::configure(object, self.answers_within).await?;
+            object = pool::configure(object, self.settings().schema(), self.answers_within).await?;
         }
         Ok(Session::new(object, self.types.clone()))
     }
@@ -195,7 +196,11 @@ impl Database {
         hear: impl FnMut(AsyncMessage) + Send + 'static,
     ) -> Result<Client, DatabaseError> {
         let opened = self.connections.open(purpose, Some(self.answers_within), hear).await;
-        opened.map_err(|error| pool::error(PoolError::Backend(error)))
+        let client = opened.map_err(|error| pool::error(PoolError::Backend(error)))?;
+        if let (Some(schema), Pooler::None) = (self.settings().schema(), self.pooler()) {
+            client.batch_execute(&set_search_path("SESSION", Some(schema))).await?;
+        }
+        Ok(client)
     }
 
     /// The major version of the server: 15, 16, … A read.

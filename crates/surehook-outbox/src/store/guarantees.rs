@@ -1,5 +1,5 @@
 //! Applies the settings that every transaction relies on, whatever the server, database or role defaults are: READ
-//! COMMITTED, durable commits and no JIT compilation.
+//! COMMITTED, durable commits, no JIT compilation, and the schema if one was chosen.
 //!
 //! A direct connection gets session settings. Behind a transaction pooler those would leak to other clients and miss our
 //! next transaction, so each transaction sets its own. Only `synchronous_commit = off` is overridden.
@@ -8,6 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::{BoxFuture, join3};
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
+
+use super::DatabaseError;
+use super::schema::{Schema, set_search_path};
 
 /// For a direct connection. Pinning `synchronous_commit` protects against a reload that turns it off; repeating this
 /// picks up a reload that strengthens it.
@@ -25,9 +28,9 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off;
 const STANDALONE: [&str; 9] = ["ALTER", "CALL", "CLUSTER", "CREATE", "DISCARD", "DO", "DROP", "REINDEX", "VACUUM"];
 
 /// For a transaction that has just begun behind a pooler. Takes no snapshot, so the caller can still `SET TRANSACTION`.
-pub(super) async fn apply_to_transaction(client: &Client) -> Result<(), Error> {
+pub(super) async fn apply_to_transaction(client: &Client, schema: Option<&Schema>) -> Result<(), Error> {
     let sql = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off; SHOW synchronous_commit";
-    let rows = client.simple_query(sql).await?;
+    let rows = client.simple_query(&format!("{sql}; {}", set_search_path("LOCAL", schema))).await?;
     if rows.iter().any(|row| matches!(row, SimpleQueryMessage::Row(row) if row.get(0) == Some("off"))) {
         client.batch_execute("SET LOCAL synchronous_commit = on").await?;
     }
@@ -37,6 +40,7 @@ pub(super) async fn apply_to_transaction(client: &Client) -> Result<(), Error> {
 /// Gives each single statement of a session behind a pooler a transaction with the settings.
 #[derive(Debug, Default)]
 pub(super) struct Autocommit {
+    schema: Option<Schema>,
     /// Set once the caller has sent its own BEGIN: our COMMIT would end that transaction early.
     is_manual: AtomicBool,
     /// Keeps the messages of concurrent statements from interleaving.
@@ -44,27 +48,46 @@ pub(super) struct Autocommit {
 }
 
 impl Autocommit {
+    pub(super) fn new(schema: Option<Schema>) -> Self {
+        Self { schema, ..Self::default() }
+    }
+
     /// Runs `statement`, which must send `sql` on `client` when it is first polled.
     pub(super) async fn run<T>(
         &self,
         client: &Client,
         sql: &str,
         statement: BoxFuture<'_, Result<T, Error>>,
-    ) -> Result<T, Error> {
+    ) -> Result<T, DatabaseError> {
         let _sending = self.sending.lock().await;
-        if sql.split(';').any(|statement| starts_with_any(statement, &["BEGIN", "START"])) {
-            self.is_manual.store(true, Ordering::Relaxed);
+        if self.runs_unwrapped(sql)? {
+            return Ok(statement.await?);
         }
-        if self.is_manual.load(Ordering::Relaxed) || starts_with_any(sql, &STANDALONE) {
-            return statement.await;
-        }
+        let begin = format!("{BEGIN}; {}", set_search_path("LOCAL", self.schema.as_ref()));
         // The first poll queues all three in order. That costs one round trip, and a cancelled caller leaves no open
         // transaction. After an error, COMMIT rolls back.
         let (begun, result, committed) =
-            join3(client.batch_execute(BEGIN), statement, client.batch_execute("COMMIT")).await;
+            join3(client.batch_execute(&begin), statement, client.batch_execute("COMMIT")).await;
         begun?;
         let value = result?;
-        committed.map(|()| value)
+        committed?;
+        Ok(value)
+    }
+
+    fn runs_unwrapped(&self, sql: &str) -> Result<bool, DatabaseError> {
+        let begins = sql.split(';').any(|statement| starts_with_any(statement, &["BEGIN", "START"]));
+        match (&self.schema, begins) {
+            // Outside our transaction, a statement would use the tables of another schema.
+            (Some(_), true) => Err(DatabaseError::Unsuitable(
+                "with a schema behind a transaction pooler, SQL that contains BEGIN needs Session::transaction".into(),
+            )),
+            (Some(_), false) => Ok(false),
+            (None, true) => {
+                self.is_manual.store(true, Ordering::Relaxed);
+                Ok(true)
+            }
+            (None, false) => Ok(self.is_manual.load(Ordering::Relaxed) || starts_with_any(sql, &STANDALONE)),
+        }
     }
 }
 

@@ -1,6 +1,15 @@
 //! Applies migrations: once each, in order, in one transaction, by whoever comes first.
 
-use super::{Database, DatabaseError, Transaction};
+mod plan;
+mod script;
+mod statements;
+
+use sha2::{Digest as _, Sha256};
+use tokio_postgres::error::SqlState;
+
+use self::plan::Plan;
+pub use self::script::{pending_script, script};
+use super::{Database, DatabaseError};
 
 /// One step of a schema. An applied one never changes: its text is compared.
 #[derive(Clone, Copy, Debug)]
@@ -60,12 +69,24 @@ pub const OUTBOX: &[Migration] = &[
         sql: include_str!("../../migrations/20261225_delivery_options.sql"),
     },
     Migration { name: "20261225_routing", sql: include_str!("../../migrations/20261225_routing.sql") },
+    Migration { name: PRODUCER_PRIVILEGES, sql: include_str!("../../migrations/20261225_producer_privileges.sql") },
 ];
 
-/// After a long shutdown, or a restore of an old backup, nothing can be written until this week's partitions exist.
-const ENSURE_CURRENT_PARTITION: &str = r#"
-    SELECT outbox_ensure_partitions()
-     WHERE to_regclass('outbox_events' || to_char(now() AT TIME ZONE 'UTC', '_IYYY"w"IW')) IS NULL"#;
+/// From this migration on, the producer functions run as their owner.
+const PRODUCER_PRIVILEGES: &str = "20261225_producer_privileges";
+
+/// Migrations lock tables in another order than running producers and workers do.
+const DEADLOCK_RETRIES: usize = 5;
+
+/// Otherwise a command could report a lagging standby's data as current.
+const REFUSE_READ_ONLY: &str = "DO $$ BEGIN
+    IF current_setting('transaction_read_only')::boolean THEN
+        RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only';
+    END IF;
+END $$";
+
+/// The name of a set of migrations, and its members in order.
+pub type Component<'a> = (&'a str, &'a [Migration]);
 
 /// What [`migrate`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,92 +105,90 @@ pub async fn migrate(
     component: &str,
     migrations: &[Migration],
 ) -> Result<Migrated, DatabaseError> {
-    database.refuse_unknown_pooler().await?;
-    let mut session = database.session().await?;
-    let encoding: String = session.query_one("SHOW server_encoding", &[]).await?.get(0);
-    if encoding != "UTF8" {
-        return Err(DatabaseError::Unsuitable(format!(
-            "the database's encoding is {encoding}, but UTF8 is needed; create it with: CREATE DATABASE … ENCODING 'UTF8' TEMPLATE template0"
-        )));
-    }
-    let transaction = session.transaction().await?;
-    transaction
-        .batch_execute(
-            "SET LOCAL client_min_messages = warning;
-             SELECT pg_advisory_xact_lock(hashtextextended('surehook migrations', 0));
-             CREATE TABLE IF NOT EXISTS surehook_migrations (
-                 component  text NOT NULL,
-                 name       text NOT NULL,
-                 text_hash  text NOT NULL,
-                 applied_at timestamptz NOT NULL DEFAULT now(),
-                 PRIMARY KEY (component, name)
-             );
-             COMMENT ON TABLE surehook_migrations IS 'Which steps of the schema were applied, and the hash of their text.';
-             COMMENT ON COLUMN surehook_migrations.component IS 'Which set of steps: outbox, repositories or inbox.';
-             COMMENT ON COLUMN surehook_migrations.name IS 'The step.';
-             COMMENT ON COLUMN surehook_migrations.text_hash IS 'SHA-256 of its text, so that a changed step is noticed.';
-             COMMENT ON COLUMN surehook_migrations.applied_at IS 'When it was applied.'",
-        )
-        .await?;
-    refuse_newer_schema(&transaction, component, migrations).await?;
-    let mut applied = 0;
-    for migration in migrations {
-        let row = transaction
-            .query_opt(
-                "SELECT text_hash, encode(sha256(convert_to($3, 'UTF8')), 'hex') FROM surehook_migrations WHERE component = $1 AND name = $2",
-                &[&component, &migration.name, &migration.sql],
-            )
-            .await?;
-        match row {
-            Some(row) if row.get::<_, String>(0) == row.get::<_, String>(1) => {}
-            Some(_) => {
-                return Err(DatabaseError::MigrationChanged {
-                    component: component.into(),
-                    name: migration.name.into(),
-                });
-            }
-            None => {
-                transaction.batch_execute(migration.sql).await?;
-                transaction
-                    .execute(
-                        "INSERT INTO surehook_migrations (component, name, text_hash) VALUES ($1, $2, encode(sha256(convert_to($3, 'UTF8')), 'hex'))",
-                        &[&component, &migration.name, &migration.sql],
-                    )
-                    .await?;
-                applied += 1;
-            }
-        }
-    }
-    if component == "outbox" && !migrations.is_empty() {
-        transaction.batch_execute(ENSURE_CURRENT_PARTITION).await?;
-    }
-    transaction.commit().await?;
-    Ok(if applied == 0 { Migrated::UpToDate } else { Migrated::Applied(applied) })
+    migrate_all(database, &[(component, migrations)]).await
 }
 
-/// An older binary would ignore settings that it does not know, such as an endpoint's filters, and misdeliver events.
-async fn refuse_newer_schema(
-    transaction: &Transaction<'_>,
-    component: &str,
-    migrations: &[Migration],
-) -> Result<(), DatabaseError> {
-    // An application may apply its own component in several calls, each with a part of the list.
-    if !matches!(component, "outbox" | "repositories" | "inbox") {
-        return Ok(());
+/// Like [`migrate`], for several components in one transaction. Creates the database's [`Schema`](super::Schema) if it
+/// is missing. If nothing is due, it runs no DDL and does not wait for the lock.
+pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
+    database.refuse_unknown_pooler().await?;
+    let session = database.session().await?;
+    session.batch_execute(REFUSE_READ_ONLY).await?;
+    if Plan::read(&session, components).await?.is_empty() {
+        return Ok(Migrated::UpToDate);
     }
-    let known: Vec<&str> = migrations.iter().map(|migration| migration.name).collect();
-    let newest_unknown = "SELECT max(name) FROM surehook_migrations WHERE component = $1 AND name <> ALL ($2::text[])";
-    match transaction.query_one(newest_unknown, &[&component, &known]).await?.try_get::<_, Option<String>>(0)? {
-        None => Ok(()),
-        Some(name) => Err(DatabaseError::Unsuitable(format!(
-            "the database schema is newer than this version of surehook supports (unknown {component} migration {name}); \
-             upgrade surehook, or restore a backup taken before the schema was upgraded"
-        ))),
+    drop(session);
+    for _ in 0..DEADLOCK_RETRIES {
+        match apply(database, components).await {
+            Err(error) if error.code() == Some(&SqlState::T_R_DEADLOCK_DETECTED) => {}
+            result => return result,
+        }
     }
+    apply(database, components).await
 }
 
 /// Whether any migration was ever applied to this database.
 pub async fn was_applied(database: &Database) -> Result<bool, DatabaseError> {
     let session = database.session().await?;
     Ok(session.query_one("SELECT to_regclass('surehook_migrations') IS NOT NULL", &[]).await?.get(0))
+}
+
+/// The explicitly chosen schemas that hold an installation with this table.
+pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<String>, DatabaseError> {
+    let sql = "SELECT n.nspname::text FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+                WHERE c.relname = 'surehook_migrations' AND obj_description(c.oid, 'pg_class') = $1
+                  AND EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = $2::text) ORDER BY 1";
+    let rows = database.session().await?.query(sql, &[&statements::IN_NAMED_SCHEMA, &table]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Creates the database's schema, if it has one and that is missing, for restoring a dump into. May be repeated.
+pub async fn create_schema(database: &Database) -> Result<(), DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
+    transaction.commit().await
+}
+
+/// Revokes the producer functions from PUBLIC after a restore without privileges. Applies no migration. May be repeated.
+pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
+    if plan::hashes(&transaction, "outbox").await?.contains_key(PRODUCER_PRIVILEGES) {
+        transaction.batch_execute(statements::FUNCTIONS).await?;
+    }
+    transaction.commit().await
+}
+
+impl Migration {
+    fn hash(&self) -> String {
+        format!("{:x}", Sha256::digest(self.sql))
+    }
+}
+
+async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
+    let schema = database.settings().schema();
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(schema, components)).await?;
+    transaction.batch_execute(&statements::create_history(schema)).await?;
+    // Another process may have migrated while this one waited for the lock.
+    let plan = Plan::read(&transaction, components).await?;
+    for (component, migration) in &plan.migrations {
+        let record = "INSERT INTO surehook_migrations (component, name, text_hash) VALUES ($1, $2, $3)";
+        transaction.batch_execute(migration.sql).await?;
+        transaction.execute(record, &[component, &migration.name, &migration.hash()]).await?;
+    }
+    transaction.batch_execute(&statements::finish(components, plan.functions_are_due)).await?;
+    transaction.commit().await?;
+    Ok(if plan.migrations.is_empty() { Migrated::UpToDate } else { Migrated::Applied(plan.migrations.len()) })
+}
+
+fn is_built_in(component: &str) -> bool {
+    matches!(component, "outbox" | "repositories" | "inbox")
+}
+
+fn secures_functions(components: &[Component<'_>]) -> bool {
+    components.iter().flat_map(|(_, migrations)| *migrations).any(|migration| migration.name == PRODUCER_PRIVILEGES)
 }

@@ -22,6 +22,7 @@ mod remedy;
 pub mod repeats;
 pub mod retention;
 pub mod routing;
+mod schema;
 pub mod session;
 pub mod upkeep;
 pub mod windows;
@@ -31,6 +32,7 @@ pub use connection::{ConnectionSettings, SettingsError};
 pub use database::{Database, DatabaseError, Sessions};
 pub use plans::SETTINGS;
 pub use pooler::Pooler;
+pub use schema::{Schema, SchemaError};
 pub use session::{Session, Sql, Transaction};
 
 /// One parameter of a statement over many rows: a value of each item, in their order.

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connection::{ConnectError, Connector};
+use super::schema::{Schema, set_search_path};
 use super::{DatabaseError, guarantees};
 
 /// How long [`Connections::close`] waits for sessions to end by themselves.
@@ -61,11 +62,16 @@ impl managed::Manager for Manager {
 }
 
 /// Applies the session settings if they are due. A connection on which that fails leaves the pool.
-pub(super) async fn configure(mut object: Object, timeout: Duration) -> Result<Object, DatabaseError> {
+pub(super) async fn configure(
+    mut object: Object,
+    schema: Option<&Schema>,
+    timeout: Duration,
+) -> Result<Object, DatabaseError> {
     if object.configured_at.is_some_and(|at| at.elapsed() < CONFIGURE_EVERY) {
         return Ok(object);
     }
-    let error = match tokio::time::timeout(timeout, object.client.batch_execute(guarantees::FOR_SESSION)).await {
+    let settings = set_search_path("SESSION", schema) + guarantees::FOR_SESSION;
+    let error = match tokio::time::timeout(timeout, object.client.batch_execute(&settings)).await {
         Ok(Ok(())) => {
             object.configured_at = Some(Instant::now());
             return Ok(object);

@@ -8,6 +8,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::DatabaseError;
+use super::schema::{Schema, set_search_path};
 use super::session::Params;
 
 /// Whether something stands between this program and PostgreSQL that hands out sessions.
@@ -26,10 +27,18 @@ const TEXTS_MAX: usize = 512;
 type Learnt = HashMap<Box<str>, Arc<[Type]>>;
 
 /// The types of the parameters of each statement, shared by the sessions of a pool.
-#[derive(Clone, Debug, Default)]
-pub(super) struct ParameterTypes(Arc<Mutex<Learnt>>);
+#[derive(Clone, Debug)]
+pub(super) struct ParameterTypes {
+    learnt: Arc<Mutex<Learnt>>,
+    /// Where the statements' names are resolved.
+    pub(super) schema: Option<Schema>,
+}
 
 impl ParameterTypes {
+    pub(super) fn new(schema: Option<&Schema>) -> Self {
+        Self { learnt: Arc::default(), schema: schema.cloned() }
+    }
+
     /// The parameters of a statement, each with its type. Asks the server at the first time that it meets the text.
     pub(super) async fn add_to<'p>(
         &self,
@@ -44,7 +53,7 @@ impl ParameterTypes {
         let types = match known {
             Some(types) => types,
             None => {
-                let types = learn(client, sql).await?;
+                let types = learn(client, self.schema.as_ref(), sql).await?;
                 let mut learnt = self.lock();
                 if learnt.len() >= TEXTS_MAX {
                     learnt.clear();
@@ -62,16 +71,17 @@ impl ParameterTypes {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Learnt> {
         // What is in the map is whole at every moment.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.learnt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Asks the server in one message, which a pooler gives to one server process and PostgreSQL takes as one transaction. The
 /// name is gone at its end, and should it ever stay behind, it is nobody else's.
-async fn learn(client: &Client, sql: &str) -> Result<Arc<[Type]>, DatabaseError> {
+async fn learn(client: &Client, schema: Option<&Schema>, sql: &str) -> Result<Arc<[Type]>, DatabaseError> {
     let name = format!("surehook_{}", uuid::Uuid::new_v4().simple());
+    let search_path = set_search_path("LOCAL", schema);
     let question = format!(
-        "PREPARE {name} AS {sql};
+        "{search_path}PREPARE {name} AS {sql};
          SELECT array_to_string(parameter_types::oid[], ' ') FROM pg_catalog.pg_prepared_statements WHERE name = '{name}';
          DEALLOCATE {name}"
     );

@@ -77,7 +77,8 @@ mod sealed {
 
 impl Session {
     pub(super) fn new(object: Object, types: Option<ParameterTypes>) -> Self {
-        Self { object, types, autocommit: Autocommit::default() }
+        let autocommit = Autocommit::new(types.as_ref().and_then(|types| types.schema.clone()));
+        Self { object, types, autocommit }
     }
 
     /// Whether a pooler may give each of its transactions to another server process.
@@ -89,8 +90,8 @@ impl Session {
     /// defaults are. For another isolation level, run `SET TRANSACTION` first.
     pub async fn transaction(&mut self) -> Result<Transaction<'_>, DatabaseError> {
         let driver = self.object.client.transaction().await?;
-        if self.types.is_some() {
-            guarantees::apply_to_transaction(driver.client()).await?;
+        if let Some(types) = &self.types {
+            guarantees::apply_to_transaction(driver.client(), types.schema.as_ref()).await?;
         }
         Ok(Transaction { driver, types: self.types.as_ref() })
     }

@@ -13,7 +13,7 @@ use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::{ConnectionSettings, migrate};
 use surehook_outbox::{Database, Pooler};
 
-use super::connect::{connect_existing, data_dir, pooler};
+use super::connect::{connect_existing, data_dir, in_schema, pooler};
 use super::failure::chain;
 use super::installation::require_registered_storage;
 use super::output::{Out, count};
@@ -54,6 +54,8 @@ struct Manifest {
     /// Hosted repositories that the database lists and the backup lacks.
     #[serde(default)]
     omitted: Vec<String>,
+    /// The only schema in the dump. `None`: the dump holds the whole database.
+    schema: Option<String>,
 }
 
 /// Writes a backup while everything goes on.
@@ -103,7 +105,8 @@ async fn take(database: &Database, from: &Path, to: &Path) -> Result<Manifest, C
         copy_storage(from, &copy).await.map_err(|error| unusable(from, &error))?;
     let omitted = coverage::omitted(database, expected, &copy).await?;
     let surehook = env!("CARGO_PKG_VERSION").to_owned();
-    let manifest = Manifest { format: FORMAT, surehook, database_time, repositories, files, bytes, omitted };
+    let schema = database.settings().schema().map(ToString::to_string);
+    let manifest = Manifest { format: FORMAT, surehook, database_time, repositories, files, bytes, omitted, schema };
     write_manifest(to, &manifest).map_err(|error| unusable(to, &error))?;
     Ok(manifest)
 }
@@ -134,6 +137,7 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
     needs_a_session(globals)?;
     let manifest = read_manifest(from)?;
     check_complete(&manifest, &args)?;
+    check_schema(&manifest, globals)?;
     let place = data_dir(globals).join(REPOSITORIES);
     // Removes the folder if it is empty, and only then.
     if std::fs::remove_dir(&place).is_err() && place.exists() {
@@ -150,7 +154,7 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
         Some(own) => ConnectionSettings::parse(own.url()),
         None => ConnectionSettings::with_environment(globals.database_url.as_deref().unwrap_or_default()),
     };
-    let database = Database::connect_with(Pooler::None, settings?, "surehook", 2)?;
+    let database = Database::connect_with(Pooler::None, in_schema(globals, settings?), "surehook", 2)?;
     let filled = fill(&database, from, &place).await;
     database.close().await;
     if let Some(own) = &own
@@ -167,6 +171,23 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
         )
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// A dump names its schema in every statement, so it cannot be restored into another one.
+fn check_schema(manifest: &Manifest, globals: &Globals) -> Result<(), CliError> {
+    if manifest.schema == globals.schema.as_ref().map(ToString::to_string) {
+        return Ok(());
+    }
+    Err(match &manifest.schema {
+        Some(schema) => CliError::new(
+            format!("This is a backup of the schema {schema}."),
+            format!("Restore it with --schema {schema}. ALTER SCHEMA can rename it afterwards."),
+        ),
+        None => CliError::new(
+            "This is a backup of a whole database, not of one schema.",
+            "Restore it without --schema and SUREHOOK_SCHEMA.",
+        ),
+    })
 }
 
 /// pg_dump and pg_restore change settings of their session; a pooler would hand these on to whoever comes next.
@@ -200,8 +221,10 @@ async fn fill(database: &Database, from: &Path, place: &Path) -> Result<(), CliE
         hand_over(&unfinished)
     };
     copied.await.map_err(|error| unusable(place, &error))?;
+    migrate::create_schema(database).await.map_err(|error| CliError::of_database(error, database.settings()))?;
     dump::restore_with(database.settings(), version, &from.join(DUMP)).await.map_err(not_dumped)?;
     std::fs::rename(&unfinished, place).map_err(|error| unusable(place, &error))?;
+    migrate::secure_functions(database).await?;
     // pg_restore commits asynchronously if that is the default.
     Ok(installation::flush_commits(database).await?)
 }

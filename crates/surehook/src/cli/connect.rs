@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use surehook_outbox::store::ConnectionSettings;
-use surehook_outbox::store::migrate::{migrate, was_applied};
-use surehook_outbox::{Database, DatabaseError, Pooler, Sessions, news};
+use surehook_outbox::store::migrate::{Component, Migrated, migrate_all, was_applied};
+use surehook_outbox::{Database, Pooler, Sessions, news};
 
 use super::failure::chain;
-use super::installation::IfMissing;
+use super::installation::{IfMissing, refuse_forgotten_schema};
 use super::{CliError, Globals};
 use crate::config::file::DatabaseConfig;
 use crate::embedded::{Embedded, Role};
@@ -20,6 +20,7 @@ pub struct Connected {
     pub database: Database,
     /// Where it is, as the driver reads it.
     pub url: String,
+    pub(super) migrated: Migrated,
     embedded: Option<Embedded>,
 }
 
@@ -62,6 +63,42 @@ pub(super) async fn connect_with(
     open(globals, role, config, sessions_max.into(), IfMissing::Create).await
 }
 
+/// Connects for the sake of the migrations alone.
+pub(super) async fn connect_to_migrate(globals: &Globals, role: Role) -> Result<Connected, CliError> {
+    connect_with(globals, role, &DatabaseConfig::default(), SESSIONS_MAX).await
+}
+
+/// Connects to an external database and changes nothing in it.
+pub(super) async fn connect_unmigrated(globals: &Globals, url: &str, role: Role) -> Result<Database, CliError> {
+    let database = external(globals, url, &DatabaseConfig::default(), SESSIONS_MAX.into())?;
+    is_uninstalled(&database, role).await?;
+    Ok(database)
+}
+
+/// Applies `--schema`.
+pub(super) fn in_schema(globals: &Globals, settings: ConnectionSettings) -> ConnectionSettings {
+    match &globals.schema {
+        Some(schema) => settings.in_schema(schema.clone()),
+        None => settings,
+    }
+}
+
+fn external(globals: &Globals, url: &str, config: &DatabaseConfig, sessions: Sessions) -> Result<Database, CliError> {
+    let settings = in_schema(globals, ConnectionSettings::with_environment(url)?);
+    Ok(Database::connect_with(pooler(globals, config), settings, "surehook", sessions)?)
+}
+
+/// Whether migrating would create an installation. Fails where that looks like a mistake.
+async fn is_uninstalled(database: &Database, role: Role) -> Result<bool, CliError> {
+    let failed = |error| CliError::of_database(error, database.settings());
+    database.refuse_unknown_pooler().await.map_err(failed)?;
+    if was_applied(database).await.map_err(failed)? {
+        return Ok(false);
+    }
+    refuse_forgotten_schema(database, role).await?;
+    Ok(true)
+}
+
 async fn open(
     globals: &Globals,
     role: Role,
@@ -70,19 +107,17 @@ async fn open(
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
     let Some(url) = &globals.database_url else { return open_embedded(globals, role, sessions, if_missing).await };
-    let settings = ConnectionSettings::with_environment(url)?;
-    let database = Database::connect_with(pooler(globals, config), settings, "surehook", sessions)?;
+    let database = external(globals, url, config, sessions)?;
     let failed = |error| CliError::of_database(error, database.settings());
-    database.refuse_unknown_pooler().await.map_err(failed)?;
-    let is_new = !was_applied(&database).await.map_err(failed)?;
+    let is_new = is_uninstalled(&database, role).await?;
     if is_new && if_missing == IfMissing::Fail {
         if_missing.report(database.settings())?;
     }
-    prepare(&database, role).await.map_err(failed)?;
+    let migrated = migrate_all(&database, components(role)).await.map_err(failed)?;
     if is_new {
         if_missing.report(database.settings())?;
     }
-    Ok(Connected { database, url: url.clone(), embedded: None })
+    Ok(Connected { database, url: url.clone(), migrated, embedded: None })
 }
 
 async fn open_embedded(
@@ -106,22 +141,26 @@ async fn open_embedded(
     let url = embedded.url().to_owned();
     let opened = async {
         // PG* variables are meant for other servers, and this call ignores them.
-        let database = Database::connect(&url, "surehook", sessions)?;
-        prepare(&database, role).await?;
+        let settings = in_schema(globals, ConnectionSettings::parse(&url)?);
+        let database = Database::connect_with(Pooler::None, settings, "surehook", sessions)?;
+        if is_uninstalled(&database, role).await? && globals.schema.is_some() && if_missing == IfMissing::Fail {
+            if_missing.report(database.settings())?;
+        }
+        let migrated = migrate_all(&database, components(role)).await?;
         // An earlier command with the same mistyped --data has left an empty cluster.
         if !is_new && role == Role::Surehook && store::installation::is_unused(&database).await? {
             if_missing.report(&data.display())?;
         }
-        Ok::<_, CliError>(database)
+        Ok::<_, CliError>((database, migrated))
     };
-    let database = match opened.await {
-        Ok(database) => database,
+    let (database, migrated) = match opened.await {
+        Ok(opened) => opened,
         Err(error) => {
             stop(&embedded).await;
             return Err(error);
         }
     };
-    Ok(Connected { database, url, embedded: Some(embedded) })
+    Ok(Connected { database, url, migrated, embedded: Some(embedded) })
 }
 
 /// A server that cannot be ended is adopted by the next one who opens the data directory: that is worth a word, no failure.
@@ -131,10 +170,10 @@ async fn stop(embedded: &Embedded) {
     }
 }
 
-async fn prepare(database: &Database, role: Role) -> Result<(), DatabaseError> {
+pub(super) fn components(role: Role) -> &'static [Component<'static>] {
     match role {
-        Role::Surehook => store::prepare(database).await,
-        Role::Receive => migrate(database, "inbox", INBOX).await.map(drop),
+        Role::Surehook => store::COMPONENTS,
+        Role::Receive => &[("inbox", INBOX)],
     }
 }
 

@@ -111,6 +111,11 @@ async fn look(database: &Database) -> Result<Vec<Finding>, CliError> {
     let health = lookup::health(database).await?;
     let mut findings = judge(&health);
     findings.extend(check_database(database).await?);
+    let revokes = installation::unsafe_public_grants(database).await?;
+    if !revokes.is_empty() {
+        let found = "PUBLIC can call or influence functions that run as the owner of the outbox";
+        findings.push(Finding::warn("privileges", found, format!("Run: {}", revokes.join(" "))));
+    }
     for (name, node) in installation::unserved_repositories(database).await? {
         let found = format!("no server is known to host {name}, which is in a data directory on {node}");
         let advice = "Start or upgrade `surehook serve` with that directory, or delete the repository there.";

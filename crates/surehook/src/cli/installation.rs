@@ -1,10 +1,12 @@
 //! Reports options that point at no installation, or at a data directory and a database that do not belong together.
 
 use surehook_outbox::Database;
+use surehook_outbox::store::migrate::named_schemas;
 
 use super::connect::data_dir;
 use super::{CliError, Globals};
 use crate::backup::coverage::storages_elsewhere;
+use crate::embedded::Role;
 
 const STORAGES_NAMED_MAX: usize = 3;
 
@@ -25,18 +27,41 @@ impl IfMissing {
             Self::Create => tracing::info!(%location, "creating a new installation"),
             Self::Warn => eprintln!(
                 "warning: there is no surehook installation in {location}; using a new, empty one. If you expected \
-                 existing data, check --data and --database-url."
+                 existing data, check --data, --database-url and --schema."
             ),
             Self::Fail => {
                 return Err(CliError::new(
                     format!("There is no surehook installation in {location}."),
-                    "Check --data and --database-url (or SUREHOOK_DATA and SUREHOOK_DATABASE_URL). `surehook serve` \
+                    "Check --data, --database-url and --schema, and their SUREHOOK_* variables. `surehook serve` \
                      creates a new installation.",
                 ));
             }
         }
         Ok(())
     }
+}
+
+/// Call this before creating an installation: a forgotten `--schema` would put a second one among the application's tables.
+pub(super) async fn refuse_forgotten_schema(database: &Database, role: Role) -> Result<(), CliError> {
+    if database.settings().schema().is_some() {
+        return Ok(());
+    }
+    let table = match role {
+        Role::Surehook => "outbox_lanes",
+        Role::Receive => "inbox_builds",
+    };
+    let schemas = named_schemas(database, table).await?;
+    let Some(first) = schemas.first() else { return Ok(()) };
+    Err(CliError::new(
+        format!(
+            "In {}, surehook is installed outside the search path: in {}.",
+            database.settings(),
+            schemas.join(", ")
+        ),
+        format!(
+            "Pass --schema {first} or set SUREHOOK_SCHEMA. To add an installation, name its schema, such as --schema public."
+        ),
+    ))
 }
 
 /// Fails if the database has data directories and this is none of them. Only `serve` may add another: no server would

@@ -23,6 +23,7 @@ mod imported;
 mod installation;
 pub mod job;
 mod locks;
+mod migrate;
 mod output;
 mod receive;
 pub mod replay;
@@ -37,6 +38,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use surehook_outbox::store::Schema;
 use tokio::task::JoinSet;
 
 pub use connect::{Connected, connect, connect_receive};
@@ -95,6 +97,9 @@ pub struct Globals {
     /// gives each transaction to another session (pgbouncer in transaction mode, pgcat, Supavisor)
     #[arg(long, global = true, value_enum, value_name = "KIND", env = "SUREHOOK_POOLER")]
     pub pooler: Option<PoolerKind>,
+    /// The PostgreSQL schema that holds surehook's tables and functions; created if missing. Default: the search path
+    #[arg(long, global = true, value_name = "NAME", env = "SUREHOOK_SCHEMA")]
+    pub schema: Option<Schema>,
     /// Print JSON: a list as one array, anything else as one object; field names are those of the database
     #[arg(long, global = true)]
     pub json: bool,
@@ -170,6 +175,8 @@ pub enum Command {
     /// Tells the server that refs of an imported repository have moved; run by its hook.
     #[command(hide = true)]
     Ring(import::RingArgs),
+    /// Create or upgrade the database tables, or print the SQL that does
+    Migrate(migrate::MigrateArgs),
 }
 
 /// Parses the arguments of this process and runs them. Unlike parsing a [`Cli`] directly, this accepts id prefixes.
@@ -265,6 +272,7 @@ async fn carry_out(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Receive(args) => receive::run(globals, *args, out).await,
         Command::Demo(args) => services::demo(globals, args).await,
         Command::Doctor => doctor::run(&globals, out).await,
+        Command::Migrate(args) => migrate::run(&globals, args, out).await,
         Command::Drill(args) => drill::run(&globals, &args),
         Command::Backup(args) => backup::backup(&globals, args, out).await,
         Command::Restore(args) => backup::restore(&globals, args, out).await,

@@ -31,7 +31,10 @@ pub async fn restore(url: &str, version: u32, file: &Path) -> Result<(), Embedde
 pub(crate) async fn dump_with(settings: &ConnectionSettings, version: u32, file: &Path) -> Result<u32, EmbeddedError> {
     let found = Binaries::having("pg_dump");
     let chosen = found.iter().find(|found| found.version() >= version).ok_or_else(|| missing("pg_dump", version))?;
-    run(chosen, "pg_dump", settings, &["--format=custom".into(), option("--file=", file)]).await?;
+    let mut arguments = vec!["--format=custom".into(), option("--file=", file)];
+    // pg_dump takes a pattern, which it folds to lower case unless it is quoted.
+    arguments.extend(settings.schema().map(|schema| format!("--schema={}", schema.quoted()).into()));
+    run(chosen, "pg_dump", settings, &arguments).await?;
     Ok(chosen.version())
 }
 
@@ -46,7 +49,9 @@ pub(crate) async fn restore_with(
     let chosen = chosen.ok_or_else(|| missing("pg_restore", version))?;
     // Like owners and privileges, replication is the administrator's: creating it can need a superuser.
     let options = ["--single-transaction", "--exit-on-error", "--no-publications", "--no-subscriptions"];
-    let arguments: Vec<OsString> = options.into_iter().map(OsString::from).chain([file.into()]).collect();
+    // This also skips CREATE SCHEMA, so that an administrator can provide the schema.
+    let schema = settings.schema().map(|schema| format!("--schema={schema}").into());
+    let arguments: Vec<OsString> = options.into_iter().map(OsString::from).chain(schema).chain([file.into()]).collect();
     run(chosen, "pg_restore", settings, &arguments).await
 }
 

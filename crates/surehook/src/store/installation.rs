@@ -45,3 +45,16 @@ pub(crate) async fn has_fsync(database: &Database) -> Result<bool, DatabaseError
 pub(crate) async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
     database.session().await?.batch_execute("UPDATE surehook_migrations SET applied_at = applied_at").await
 }
+
+/// REVOKE statements for the privileges that let every role act as the owner of the outbox.
+pub(crate) async fn unsafe_public_grants(database: &Database) -> Result<Vec<String>, DatabaseError> {
+    let sql = "WITH home AS (SELECT relnamespace::regnamespace AS schema FROM pg_class WHERE oid = 'outbox_lanes'::regclass)
+               SELECT format('REVOKE CREATE ON SCHEMA %s FROM PUBLIC;', schema) FROM home
+                WHERE has_schema_privilege('public', schema, 'CREATE')
+               UNION ALL
+               SELECT format('REVOKE EXECUTE ON FUNCTION %s.%I FROM PUBLIC;', schema, proname)
+                 FROM home JOIN pg_proc AS p ON pronamespace = schema
+                WHERE prosecdef AND starts_with(proname, 'outbox_') AND has_function_privilege('public', p.oid, 'EXECUTE')";
+    let rows = database.session().await?.query(sql, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}

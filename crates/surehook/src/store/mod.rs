@@ -17,7 +17,7 @@ pub(crate) mod sequence;
 pub mod tokens;
 pub mod watch;
 
-use surehook_outbox::store::migrate::{Migration, OUTBOX, migrate};
+use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
 use surehook_outbox::store::{Database, DatabaseError};
 
 pub mod inbox;
@@ -36,9 +36,10 @@ pub const REPOSITORIES: &[Migration] = &[
     },
 ];
 
-/// Brings the outbox and the repositories to this program's schema. May be repeated. Err: what was applied stays, each migration whole.
+/// The tables of a server or worker.
+pub(crate) const COMPONENTS: &[Component<'_>] = &[("outbox", OUTBOX), ("repositories", REPOSITORIES)];
+
+/// Brings the outbox and the repositories to this program's schema. May be repeated. Err: nothing was changed.
 pub async fn prepare(database: &Database) -> Result<(), DatabaseError> {
-    migrate(database, "outbox", OUTBOX).await?;
-    migrate(database, "repositories", REPOSITORIES).await?;
-    Ok(())
+    migrate_all(database, COMPONENTS).await.map(drop)
 }

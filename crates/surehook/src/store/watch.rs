@@ -107,6 +107,11 @@ pub struct Watched {
     pub told: usize,
 }
 
+/// One lock per installation. In `public` it is the lock that version 0.1.0 takes, for rolling upgrades.
+const TRY_LOCK: &str = "
+    SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts', nullif(relnamespace, to_regnamespace('public')::oid))))
+      FROM pg_class WHERE oid = 'alerts'::regclass";
+
 /// One turn: opens and resolves what the outbox shows, and enqueues an event for each beginning and end that was not told,
 /// with the bodies that `render` gives. All of it commits together or not at all. One
 /// process at a time; a turn that finds another at work does nothing. May be repeated.
@@ -117,10 +122,7 @@ pub async fn watch(
 ) -> Result<Watched, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let is_mine: bool = transaction
-        .query_one("SELECT pg_try_advisory_xact_lock(hashtext('surehook.alerts'))", &[])
-        .await?
-        .try_get(0)?;
+    let is_mine: bool = transaction.query_one(TRY_LOCK, &[]).await?.try_get(0)?;
     if !is_mine {
         return Ok(Watched::default());
     }

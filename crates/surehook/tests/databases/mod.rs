@@ -5,6 +5,7 @@ mod installation;
 mod libpq;
 mod publications;
 mod server;
+mod shared;
 mod tls;
 
 use std::process::Command;

@@ -13,6 +13,7 @@ use tokio_postgres::config::{ChannelBinding, SslNegotiation};
 use super::parameters::{KNOWN, Parameters, SettingsError};
 use super::tls::{self, TlsMode, TlsSettings};
 use super::{files, syntax};
+use crate::store::Schema;
 
 /// These differ from libpq's defaults, with which a service would wait hours for an unreachable server.
 const DEFAULTS: [(&str, &str); 4] =
@@ -53,6 +54,7 @@ const UNSUPPORTED: [(&str, &[&str], &str); 7] = [
 #[non_exhaustive]
 pub struct ConnectionSettings {
     parameters: Parameters,
+    schema: Option<Schema>,
     /// The driver's settings that all servers share.
     pub(super) driver: Config,
     pub(super) servers: Vec<Server>,
@@ -101,6 +103,17 @@ impl ConnectionSettings {
     /// `~/.pgpass` and `~/.postgresql`.
     pub fn with_environment(text: &str) -> Result<Self, SettingsError> {
         Self::combine(text, &|name| std::env::var_os(name), std::env::home_dir())
+    }
+
+    /// Makes `schema` the whole search path of every session, also behind a transaction pooler.
+    #[must_use]
+    pub fn in_schema(self, schema: Schema) -> Self {
+        Self { schema: Some(schema), ..self }
+    }
+
+    /// The schema given to [`Self::in_schema`]. Without one, the server's search path applies.
+    pub fn schema(&self) -> Option<&Schema> {
+        self.schema.as_ref()
     }
 
     /// The role that connects.
@@ -183,6 +196,7 @@ impl ConnectionSettings {
             random_order: parameters.choice("load_balance_hosts", &[("disable", false), ("random", true)])?,
             timeout: timeout_s.map_or(Duration::MAX, |seconds| Duration::from_secs(seconds.into())),
             parameters,
+            schema: None,
         })
     }
 }
@@ -190,6 +204,9 @@ impl ConnectionSettings {
 impl fmt::Display for ConnectionSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let servers: Vec<String> = self.servers.iter().map(Server::to_string).collect();
+        if let Some(schema) = &self.schema {
+            write!(f, "schema {} of ", schema.quoted())?;
+        }
         write!(f, "database {:?} at {}", self.driver.get_dbname().unwrap_or_default(), servers.join(", "))
     }
 }

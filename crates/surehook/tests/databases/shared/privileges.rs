@@ -1,0 +1,102 @@
+//! What an application's role needs, and what it cannot do.
+
+use super::{assert_denied, connect_as, create_role, empty_world, execute, install_release, run, subscribe};
+use crate::databases::assert_mentions;
+use crate::world::{World, payloads};
+
+const ENQUEUE: &str = "SELECT outbox_enqueue('T', 'a', '1'); SELECT outbox_enqueue_many('{T}', '{a}', '{2}')";
+
+#[tokio::test]
+async fn a_producer_needs_only_usage_and_execute() {
+    let world = empty_world(Some("hooks")).await;
+    let receiver = subscribe(&world).await;
+    let _server = world.serve();
+    let role = create_role(&world, "app", "GRANT USAGE ON SCHEMA hooks TO ROLE").await;
+    let app = connect_as(&world, &role).await;
+    // The caller's tables of the same names are not used.
+    let decoys = "CREATE TEMP TABLE endpoints (); CREATE TEMP TABLE outbox_staged_events ()";
+    app.batch_execute(decoys).await.unwrap();
+    let calls = [("outbox_enqueue", "'T', 'a', '1'"), ("outbox_enqueue_many", "'{T}', '{a}', '{2}'")];
+    for (function, arguments) in calls {
+        let call = format!("SELECT hooks.{function}({arguments})");
+        assert_denied(&app, &call).await;
+        execute(&world, &format!("GRANT EXECUTE ON FUNCTION hooks.{function} TO {role}")).await;
+        app.batch_execute(&call).await.unwrap();
+    }
+    assert_eq!(payloads(&receiver.wait_for(calls.len()).await), [1, 2]);
+
+    execute(&world, &format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA hooks TO {role}")).await;
+    let relations = "SELECT oid::regclass::text FROM pg_class
+                      WHERE relnamespace = 'hooks'::regnamespace AND relkind IN ('r', 'p', 'v')";
+    for row in world.sql.query(relations, &[]).await.unwrap() {
+        assert_denied(&app, &format!("TABLE {}", row.get::<_, &str>(0))).await;
+    }
+    assert_denied(&app, "SELECT hooks.outbox_ensure_partitions(20)").await;
+}
+
+#[tokio::test]
+async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
+    let world = empty_world(None).await;
+    execute(&world, "CREATE FUNCTION outbox_enqueue(of_the_application integer) RETURNS integer RETURN 1").await;
+    world.run(&["token", "list"]);
+    let unpinned = "SELECT array_agg(proname::text ORDER BY proname) FROM pg_proc
+                     WHERE pronamespace = 'public'::regnamespace AND ('search_path=public, pg_temp' = ANY (proconfig)) IS NOT TRUE";
+    let expected = [
+        "outbox_delivery_hash",
+        "outbox_enqueue", // The application's overload.
+        "outbox_matching_endpoints",
+        "outbox_subscribed_endpoints",
+        "outbox_subscribes_to",
+        "outbox_uuid_v7",
+        "outbox_uuid_v8",
+    ];
+    let unpinned: Vec<String> = world.sql.query_one(unpinned, &[]).await.unwrap().get(0);
+    assert_eq!(unpinned, expected, "add new functions to store/migrate/functions.sql");
+    let exposed = "SELECT count(*) FROM pg_proc
+                    WHERE prosecdef AND (proconfig IS NULL OR has_function_privilege('public', oid, 'EXECUTE'))";
+    assert_eq!(world.count(exposed).await, 0);
+}
+
+#[tokio::test]
+async fn an_upgrade_keeps_exactly_the_roles_that_could_enqueue() {
+    let world = empty_world(None).await;
+    install_release(&world.database_url).await;
+    execute(&world, "INSERT INTO endpoints (name, url, secret) VALUES ('ci', 'http://127.0.0.1:1/', 's3cret')").await;
+    let writes =
+        "GRANT ALL ON ALL TABLES IN SCHEMA public TO ROLE; GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO ROLE";
+    let group = create_role(&world, "group", writes).await;
+    let member = create_role(&world, "member", &format!("GRANT {group} TO ROLE")).await;
+    let writer = create_role(&world, "writer", "GRANT pg_read_all_data, pg_write_all_data TO ROLE").await;
+    let reads = "GRANT pg_read_all_data TO ROLE; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO ROLE";
+    let reader = create_role(&world, "reader", reads).await;
+    let stranger = create_role(&world, "stranger", "").await;
+    let check = async || {
+        for role in [&group, &member, &writer] {
+            connect_as(&world, role).await.batch_execute(ENQUEUE).await.expect(role);
+        }
+        for role in [&reader, &stranger] {
+            assert_denied(&connect_as(&world, role).await, "SELECT outbox_enqueue('T', 'a', '1')").await;
+        }
+    };
+    check().await;
+    world.run(&["migrate"]);
+    check().await;
+    let event = surehook_outbox::NewEvent { event_type: "T", aggregate_id: "a", payload: b"3", ..Default::default() };
+    let mut client = connect_as(&world, &member).await;
+    let transaction = client.transaction().await.unwrap();
+    surehook_outbox::enqueue(&transaction, &event).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(world.count("SELECT count(*) FROM outbox_deliveries").await, 13);
+    execute(&world, &format!("REVOKE {group} FROM {member}")).await;
+    assert_denied(&client, ENQUEUE).await;
+}
+
+#[tokio::test]
+async fn doctor_warns_about_grants_to_public() {
+    let world = World::new().await;
+    assert!(!run(&world, 0, &["doctor"]).contains("privileges"));
+    execute(&world, "GRANT CREATE ON SCHEMA public TO PUBLIC; GRANT EXECUTE ON FUNCTION outbox_enqueue TO PUBLIC")
+        .await;
+    let advice = ["REVOKE CREATE ON SCHEMA public", "REVOKE EXECUTE ON FUNCTION public.outbox_enqueue"];
+    assert_mentions(&run(&world, 0, &["doctor"]), &advice);
+}
