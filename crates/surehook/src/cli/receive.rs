@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connect::{connect_with, data_dir, with_receive_database};
 use super::failure::chain;
+use super::filter::RefFilterArgs;
 use super::output::{Out, cell, span_words, table, when};
 use super::services::{Signals, start_logs};
 use super::values::{SecretArgs, parse_duration_ms};
@@ -40,10 +41,11 @@ const SESSIONS_MAX: usize = 8;
     after_help = "Examples:\n  \
         SUREHOOK_SECRET=… surehook receive --listen 127.0.0.1:9000 --exec ./build.sh\n  \
         surehook receive --secret-file secret.txt --exec 'make -C \"$HOME/ci\" ref=\"$SUREHOOK_REF\"'\n  \
+        surehook receive --secret-file secret.txt --branch main --tag 'v*' --exec ./deploy.sh\n  \
         surehook receive list\n  \
         surehook receive log 17\n\n\
-        Answers 202 to a new webhook, 409 to one that it has seen, 401 to a wrong signature. The push stands in the\n\
-        environment of the command and as JSON on its standard input."
+        Answers 202 to a new webhook, 409 to one that it has seen, 200 to one that the filters skip, and 401 to a\n\
+        wrong signature. The command gets the push in its environment, and as JSON on standard input."
 )]
 pub struct ReceiveArgs {
     /// What it has built.
@@ -67,6 +69,8 @@ pub struct ReceiveArgs {
     /// Believe X-Signature alone, which has no time and does not cover the id
     #[arg(long)]
     pub accept_untimed: bool,
+    #[command(flatten)]
+    filter: RefFilterArgs,
 }
 
 /// What a receiver has built.
@@ -176,7 +180,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         })?,
     };
     let shutdown = CancellationToken::new();
-    let receiver = match Receiver::start(settings, shutdown.clone()).await {
+    let receiver = match Receiver::start_filtered(settings, args.filter.into_filter(), shutdown.clone()).await {
         Ok(receiver) => receiver,
         Err(error) => {
             connected.close().await;

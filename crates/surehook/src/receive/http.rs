@@ -20,6 +20,7 @@ use tokio::net::TcpListener;
 use super::Shared;
 use super::push::Push;
 use crate::connections;
+use crate::filter::is_review_ref;
 use crate::routing::preview::PING_EVENT;
 use crate::store::inbox::{self, NewBuild, Recorded};
 
@@ -73,7 +74,19 @@ async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Respons
         }
     };
     match Push::parse(&body) {
-        Ok(push) => record(&shared, &verified.webhook_id, &push, &body).await,
+        Ok(push) => match shared.filter.check(&push.ref_name) {
+            Ok(()) => record(&shared, &verified.webhook_id, &push, &body).await,
+            Err(reason) => {
+                tracing::info!(
+                    webhook_id = verified.webhook_id,
+                    ref_name = &*push.ref_column(),
+                    reason,
+                    "delivery skipped"
+                );
+                // A success, so that the sender neither retries it nor holds back later pushes.
+                answer(StatusCode::OK, json!({ "status": "skipped", "reason": reason }))
+            }
+        },
         Err(_) if is_ping(&head.headers, &body) => answer(StatusCode::OK, json!({ "status": "pong" })),
         Err(error) => {
             tracing::warn!(webhook_id = verified.webhook_id, %error, "a delivery cannot start a build");
@@ -108,6 +121,14 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
             point("receive.recorded");
             shared.queued.notify_one();
             tracing::info!(webhook_id, build_id, ref_name = build.ref_name, "delivery accepted");
+            if is_review_ref(&push.ref_name) && !shared.filter.has_inclusions() {
+                tracing::warn!(
+                    build_id,
+                    ref_name = build.ref_name,
+                    "building a pull or merge request, which may contain code from people without write access; \
+                     use --branch '*' --tag '*' to build only branches and tags"
+                );
+            }
             point("receive.answering");
             answer(StatusCode::ACCEPTED, json!({ "status": "accepted", "build": build_id }))
         }

@@ -30,6 +30,7 @@ use uuid::Uuid;
 
 use self::folder::{Locking, create_private, lock_file};
 use self::runner::RunnerCommand;
+use crate::filter::RefFilter;
 use crate::store::inbox;
 
 /// Bodies over 5 MiB are refused, unless set otherwise.
@@ -98,6 +99,7 @@ pub enum ReceiverError {
 struct Shared {
     database: Database,
     verifier: Verifier,
+    filter: RefFilter,
     exec: OsString,
     runner: RunnerCommand,
     jobs: usize,
@@ -126,6 +128,15 @@ impl Receiver {
     /// Starts a receiver: when it returns, the schema is there and deliveries are answered. Cancelling `shutdown` stops
     /// it: nothing new is taken, what is in flight is answered, builds that run are left running.
     pub async fn start(settings: ReceiverSettings, shutdown: CancellationToken) -> Result<Self, ReceiverError> {
+        Self::start_filtered(settings, RefFilter::default(), shutdown).await
+    }
+
+    /// Like [`Self::start`], but pushes to refs that do not pass `filter` are acknowledged without a build.
+    pub(crate) async fn start_filtered(
+        settings: ReceiverSettings,
+        filter: RefFilter,
+        shutdown: CancellationToken,
+    ) -> Result<Self, ReceiverError> {
         let address = settings.listener.local_addr().map_err(ReceiverError::Address)?;
         let (root, lock, receiver_id) = open_folder(&settings.data_dir)?;
         migrate(&settings.database, "inbox", crate::store::INBOX).await?;
@@ -140,6 +151,7 @@ impl Receiver {
         let shared = Arc::new(Shared {
             database: settings.database,
             verifier: Verifier::new(settings.secrets).accept_untimed(settings.accept_untimed),
+            filter,
             exec: settings.exec,
             runner: settings.runner,
             jobs: settings.jobs.max(1),
