@@ -264,6 +264,7 @@ async fn what_is_corrupt_is_left_out_and_named() {
     let event = world.events(&repo).await.pop().unwrap();
     assert_eq!((event.commits(), event.text("before")), (vec![b.as_str()], a.as_str()));
     assert_eq!(event.body["incomplete"], serde_json::json!([format!("files of commit {b}: tree {tree} is missing")]));
+    assert_eq!(event.body["head_commit"]["files_truncated"], true);
     let c = work.commit("file", "three").await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
     std::fs::remove_file(object(&c)).unwrap();
@@ -345,4 +346,23 @@ async fn ranges_are_those_of_git_on_any_history() {
             assert_eq!(found.ancestor_reached, is_ancestor, "{graph:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn the_default_branch_keeps_its_commits_when_a_push_spans_transactions() {
+    let world = World::new().await;
+    let repo = world.repository("app").await;
+    let (_, commit) = world.seeded(&repo).await;
+    // Packed, with the reflog of main: the same push, however slow the machine is.
+    let mut packed = String::new();
+    for number in 0..1_001 {
+        writeln!(packed, "{commit} refs/heads/a{number:04}").unwrap();
+        let logs = repo.path.join("logs/refs/heads");
+        std::fs::copy(logs.join("main"), logs.join(format!("a{number:04}"))).unwrap();
+    }
+    std::fs::write(repo.path.join("packed-refs"), packed).unwrap();
+    assert_eq!(world.announce(&repo).await.events, 1_002);
+    let events = world.events(&repo).await;
+    let with_commits = events.iter().filter(|event| event.commits() == [&commit]);
+    assert_eq!(with_commits.map(|event| event.text("ref")).collect::<Vec<_>>(), ["refs/heads/main"]);
 }
