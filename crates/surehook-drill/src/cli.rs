@@ -123,16 +123,10 @@ fn scenarios(text: &str) -> Result<Scenarios, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is no time; write 90s, 10m or 1h");
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let seconds = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        _ => return Err(wrong()),
-    };
-    Ok(Duration::from_secs(number.checked_mul(seconds).ok_or_else(wrong)?))
+    let span = text.trim().to_ascii_lowercase().parse::<jiff::Span>();
+    span.and_then(|span| span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()))
+        .and_then(Duration::try_from)
+        .map_err(|_| "expected a duration with a unit, such as 90s, 10 min or 1h30m".into())
 }
 
 /// Runs the program.

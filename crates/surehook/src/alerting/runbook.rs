@@ -118,6 +118,7 @@ pub fn link(base: &str, kind: AlertKind) -> String {
 
 /// The same by the name of the section.
 pub(crate) fn link_to(base: &str, section: &str) -> String {
+    let base = base.trim();
     let base = if base.is_empty() { "docs/operating.md" } else { base };
     format!("{base}#{section}")
 }

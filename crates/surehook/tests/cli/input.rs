@@ -85,7 +85,8 @@ async fn every_id_can_be_a_unique_prefix() {
     for verb in ["show", "cancel", "resume"] {
         assert_eq!(run("job", verb, &job)["job_id"], job, "{verb}");
     }
-    for (noun, verb) in [("dlq", "show"), ("dlq", "dismiss"), ("dlq", "replay"), ("delivery", "skip")] {
+    assert_eq!(run("dlq", "dismiss", &delivery)["dismissed"], 1);
+    for (noun, verb) in [("dlq", "show"), ("dlq", "replay"), ("delivery", "skip")] {
         assert!(run(noun, verb, &delivery).to_string().contains(&delivery), "{verb}");
     }
     let sql =
@@ -163,4 +164,27 @@ async fn control_characters_do_not_reach_the_terminal() {
         assert!(shown.contains("שלום") && !shown.contains(controls), "{arguments:?}: {shown:?}");
     }
     assert_eq!(world.json(&["event", "show", &event])["payload"]["message"], text);
+}
+
+#[tokio::test]
+async fn whitespace_around_urls_is_ignored() {
+    let world = world().await;
+    world.repository("app").await;
+    let database = format!(" {}\n", world.database.url());
+    world.text(&[
+        "endpoint",
+        "add",
+        "ci",
+        "--repo",
+        "app",
+        "--url",
+        " https://a.example.com/x\n",
+        "--database-url",
+        &database,
+    ]);
+    assert_eq!(world.json(&["endpoint", "show", "ci"])["url"], "https://a.example.com/x");
+    assert_eq!(
+        world.json(&["endpoint", "set", "ci", "--url", "\thttps://b.example.com/\u{a0}"])["url"],
+        "https://b.example.com/"
+    );
 }
