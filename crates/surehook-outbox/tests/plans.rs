@@ -59,7 +59,7 @@ fn assert_no_scan(plan: &str, name: &str) {
 
 #[tokio::test]
 async fn hot_statements_cost_the_same_behind_a_hundred_thousand_deliveries() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::isolated().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let version: String = outbox.sql.query_one("SELECT updated_at::text FROM endpoints", &[]).await.unwrap().get(0);
     let mut costs = Vec::new();
@@ -148,7 +148,7 @@ async fn explain_record(outbox: &Outbox, owner: Uuid) -> String {
 
 #[tokio::test]
 async fn a_thousand_lanes_are_recorded_by_one_walk_over_them() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::isolated().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.sql.execute(FILL, &[&2_000]).await.unwrap();
     let owner = Uuid::new_v4();
@@ -170,7 +170,7 @@ const WHOLE_READS: &str = "
 /// Somebody vacuums a database that is still empty, and what is planned then is kept for as long as the sessions live.
 #[tokio::test]
 async fn what_was_planned_while_all_was_empty_reads_no_whole_table_later() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::isolated().await;
     outbox.endpoint("ci", "subscriber:counter", "").await;
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
     outbox.sql.batch_execute("SET enable_seqscan = off").await.unwrap();
@@ -192,7 +192,7 @@ async fn what_was_planned_while_all_was_empty_reads_no_whole_table_later() {
 /// Producers' sessions live for long as well, and plan when they first enqueue.
 #[tokio::test]
 async fn what_is_handed_over_touches_its_own_lane_alone() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::isolated().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
     let hand_over = async || {
@@ -226,7 +226,7 @@ const TOUCHED: &str = "
 /// reads all lanes and all events, and nobody here makes it plan again by analysing what has come.
 #[tokio::test]
 async fn what_was_planned_while_all_was_empty_is_planned_again() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::isolated().await;
     outbox.endpoint("ci", "subscriber:counter", "").await;
     let never_analysed = "
         DO $$ DECLARE t regclass; BEGIN
@@ -307,7 +307,7 @@ async fn pass(outbox: &Outbox, endpoint_id: Uuid, after: Timestamp) -> ([u64; 3]
 /// A dump, or a session that somebody forgot: nothing that was superseded since can be removed.
 #[tokio::test]
 async fn while_an_old_snapshot_is_held_lanes_are_found_as_before() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::isolated().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.sql.batch_execute(SETTINGS).await.unwrap();
     let others = "INSERT INTO outbox_lanes (endpoint_id, ordering_key) SELECT gen_random_uuid(), 'idle' FROM generate_series(1, 50000)";

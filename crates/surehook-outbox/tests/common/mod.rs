@@ -29,20 +29,30 @@ pub fn is_pooled() -> bool {
 /// Sessions that the pooler has for all that the tests do at once.
 const SERVER_SESSIONS: u32 = 4;
 
+async fn install(url: &str) {
+    let database = Database::connect(url, "template", 1).unwrap();
+    migrate(&database, "outbox", OUTBOX).await.unwrap();
+    database.close().await;
+}
+
 impl Outbox {
     pub async fn new() -> Self {
         // What the worker logs is shown with a test that fails.
         let _ = tracing_subscriber::fmt().with_test_writer().with_max_level(tracing::Level::WARN).try_init();
-        let test_database = postgres::database("outbox", async |url| {
-            let database = Database::connect(url, "template", 1).unwrap();
-            migrate(&database, "outbox", OUTBOX).await.unwrap();
-            database.close().await;
-        })
-        .await;
+        let test_database = postgres::database("outbox", install).await;
         let pooler = pooler().await;
         let database = connect(&test_database, pooler.as_ref(), 8);
         let sql = test_database.client().await;
         Self { database, sql, wake: Wake::default(), test_database, pooler }
+    }
+
+    /// An outbox that other tests cannot disturb, and that is never pooled.
+    pub async fn isolated() -> Self {
+        let test_database = postgres::isolated_database().await;
+        install(test_database.url()).await;
+        let database = connect(&test_database, None, 8);
+        let sql = test_database.client().await;
+        Self { database, sql, wake: Wake::default(), test_database, pooler: None }
     }
 
     /// An endpoint that may be private and retries quickly; `settings` is the rest of an UPDATE's SET list, or empty.

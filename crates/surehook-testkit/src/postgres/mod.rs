@@ -63,12 +63,19 @@ pub async fn database(template: &str, prepare: impl AsyncFnOnce(&str)) -> TestDa
     cell.get_or_init(|| make_template(cluster, &admin, &template, prepare)).await;
     let name = format!("test_{}", NEXT.fetch_add(1, Ordering::Relaxed));
     run(&admin, &format!("CREATE DATABASE {name} TEMPLATE {template}")).await;
-    TestDatabase { url: cluster.url(&name), name }
+    TestDatabase { url: cluster.url(&name), name, own_cluster: None }
 }
 
 /// A fresh empty database.
 pub async fn empty_database() -> TestDatabase {
     database("empty", async |_| ()).await
+}
+
+/// An empty database in a cluster of its own, for tests that count pages: open transactions and cache invalidations in other
+/// databases of a cluster change those counts.
+pub async fn isolated_database() -> TestDatabase {
+    let cluster = Cluster::start(Settings { more: vec!["autovacuum=off".into()], ..Settings::default() }).await;
+    TestDatabase { url: cluster.url("postgres"), name: "postgres".into(), own_cluster: Some(cluster) }
 }
 
 async fn make_template(cluster: &Cluster, admin: &Client, template: &str, prepare: impl AsyncFnOnce(&str)) {
@@ -141,6 +148,7 @@ impl std::ops::DerefMut for Client {
 pub struct TestDatabase {
     url: String,
     name: String,
+    own_cluster: Option<Cluster>,
 }
 
 impl TestDatabase {
@@ -163,7 +171,9 @@ impl TestDatabase {
 impl Drop for TestDatabase {
     fn drop(&mut self) {
         // Best effort: whatever is left goes away with the cluster.
-        let _ = remover().send(std::mem::take(&mut self.name));
+        if self.own_cluster.is_none() {
+            let _ = remover().send(std::mem::take(&mut self.name));
+        }
     }
 }
 
