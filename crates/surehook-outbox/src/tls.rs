@@ -1,7 +1,7 @@
 //! The certificates that outbound connections trust: the system's, those in `SSL_CERT_FILE` and `SSL_CERT_DIR`, and an
 //! endpoint's own. Reads them from disk once; opens no connection.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use base64::Engine as _;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -40,10 +40,8 @@ pub(crate) fn client_config() -> ClientConfig {
 
 /// A client configuration that also trusts `extra`.
 pub(crate) fn client_config_with(extra: Vec<CertificateDer<'static>>) -> ClientConfig {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(system_certificates().iter().chain(&extra).cloned());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Verifier { roots, extra, algorithms: provider.signature_verification_algorithms };
+    let verifier = Verifier { roots: OnceLock::new(), extra, algorithms: provider.signature_verification_algorithms };
     ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap_or_else(|error| unreachable!("ring offers the default protocol versions: {error}"))
@@ -90,7 +88,8 @@ pub(crate) fn subjects(pem: &str) -> Vec<String> {
 /// `openssl req -x509` marks its certificates as authorities, and webpki rejects an authority as a server certificate.
 #[derive(Debug)]
 struct Verifier {
-    roots: RootCertStore,
+    /// Loaded at the first handshake: parsing the system's certificates would dominate the start of a process.
+    roots: OnceLock<RootCertStore>,
     extra: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -108,7 +107,12 @@ impl ServerCertVerifier for Verifier {
         if self.extra.iter().chain(system_certificates()).any(|trusted| trusted == end_entity) {
             check_validity(end_entity, now)?;
         } else {
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
+            let roots = self.roots.get_or_init(|| {
+                let mut roots = RootCertStore::empty();
+                roots.add_parsable_certificates(system_certificates().iter().chain(&self.extra).cloned());
+                roots
+            });
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)?;
         }
         verify_server_name(&parsed, server_name)?;
         Ok(ServerCertVerified::assertion())
