@@ -214,14 +214,16 @@ async fn calls_over_many_lanes_and_jobs_that_hold_them_do_not_deadlock() {
     const AGGREGATES: [&str; 8] = ["h", "b", "g", "a", "f", "c", "e", "d"];
     let outbox = Arc::new(Outbox::new().await);
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    let enough = Arc::new(AtomicBool::new(false));
+    // Bounded, so that three writers cannot outrun the job for ever on a busy machine.
+    let budget = Arc::new(tokio::sync::Semaphore::new(0));
     let writers: Vec<_> = (0..3)
         .map(|writer| {
-            let (outbox, enough) = (outbox.clone(), enough.clone());
+            let (outbox, budget) = (outbox.clone(), budget.clone());
             tokio::spawn(async move {
                 let (mut written, mut calls) = (0, 0);
                 let session = outbox.database.session().await.unwrap();
-                while !enough.load(Ordering::Relaxed) {
+                while let Ok(permit) = budget.acquire().await {
+                    permit.forget();
                     // Each call begins elsewhere in the row of the lanes that there are, and some make one too.
                     let mut aggregates = AGGREGATES.map(str::to_owned).to_vec();
                     aggregates.rotate_left((writer + calls) % AGGREGATES.len());
@@ -251,8 +253,10 @@ async fn calls_over_many_lanes_and_jobs_that_hold_them_do_not_deadlock() {
         for types in ["'{Else}'", "NULL"] {
             outbox.sql.execute(&format!("UPDATE endpoints SET event_types = {types}"), &[]).await.unwrap();
             let more = outbox.count("SELECT count(*) FROM outbox_events").await + 20;
+            budget.add_permits(5);
             outbox.until(&format!("SELECT count(*) > {more} FROM outbox_events")).await;
         }
+        budget.add_permits(60);
         let job = outbox.backfill(ci, since).await;
         if round % 2 == 0 {
             cancel(&outbox.database, job.job_id).await.unwrap();
@@ -261,7 +265,7 @@ async fn calls_over_many_lanes_and_jobs_that_hold_them_do_not_deadlock() {
             assert_eq!(outbox.work_to_the_end(&job).await.failures, 0);
         }
     }
-    enough.store(true, Ordering::Relaxed);
+    budget.close();
     let mut written = 0;
     for writer in writers {
         written += writer.await.unwrap();

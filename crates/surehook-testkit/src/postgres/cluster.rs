@@ -261,9 +261,11 @@ impl Cluster {
         server.args(["-D", "data", "-k"]).arg(&self.folder);
         // Shared memory in the cluster's own folder is removed with it; segments elsewhere would outlive a kill.
         server.args(["-c", "dynamic_shared_memory_type=mmap"]);
-        server.args(["-c", "listen_addresses=", "-c", "max_connections=500", "-c", "log_min_messages=fatal"]);
+        server.args(["-c", "listen_addresses=", "-c", "max_connections=300", "-c", "log_min_messages=fatal"]);
         if !self.settings.durable {
             server.args(["-c", "fsync=off", "-c", "full_page_writes=off"]);
+            // Tests restart clusters hundreds of times, and each start initializes all shared memory.
+            server.args(["-c", "shared_buffers=16MB", "-c", "max_connections=120"]);
             // What tests ask is dear by estimate alone: compiling it takes seconds, running it none.
             server.args(["-c", "jit=off"]);
         }

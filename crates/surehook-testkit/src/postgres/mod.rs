@@ -33,7 +33,8 @@ const TEMPLATE_QUIET_WITHIN: Duration = Duration::from_secs(10);
 
 /// The cluster that the tests of this process share.
 pub async fn shared() -> &'static Cluster {
-    SHARED.get_or_init(|| Cluster::start(Settings::default())).await
+    let more = vec!["shared_buffers=128MB".into(), "max_connections=500".into()];
+    SHARED.get_or_init(|| Cluster::start(Settings { more, ..Settings::default() })).await
 }
 
 /// A fresh database, copied from the template database named `template`.
@@ -62,7 +63,7 @@ pub async fn database(template: &str, prepare: impl AsyncFnOnce(&str)) -> TestDa
     let admin = connect(&cluster.url("postgres")).await;
     cell.get_or_init(|| make_template(cluster, &admin, &template, prepare)).await;
     let name = format!("test_{}", NEXT.fetch_add(1, Ordering::Relaxed));
-    run(&admin, &format!("CREATE DATABASE {name} TEMPLATE {template}")).await;
+    run(&admin, &format!("CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy")).await;
     TestDatabase { url: cluster.url(&name), name, own_cluster: None }
 }
 
@@ -74,7 +75,11 @@ pub async fn empty_database() -> TestDatabase {
 /// An empty database in a cluster of its own, for tests that count pages: open transactions and cache invalidations in other
 /// databases of a cluster change those counts.
 pub async fn isolated_database() -> TestDatabase {
-    let cluster = Cluster::start(Settings { more: vec!["autovacuum=off".into()], ..Settings::default() }).await;
+    let cluster = Cluster::start(Settings {
+        more: vec!["autovacuum=off".into(), "shared_buffers=128MB".into()],
+        ..Settings::default()
+    })
+    .await;
     TestDatabase { url: cluster.url("postgres"), name: "postgres".into(), own_cluster: Some(cluster) }
 }
 

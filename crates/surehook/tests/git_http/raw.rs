@@ -111,15 +111,14 @@ pub(crate) fn processes_using(path: &Path) -> Vec<i32> {
 /// Bytes that no compression makes smaller.
 pub(crate) fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    std::iter::repeat_with(|| {
+    let mut noise = Vec::with_capacity(bytes);
+    for _ in 0..bytes / 8 {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        state.to_le_bytes()
-    })
-    .take(bytes / 8)
-    .flatten()
-    .collect()
+        noise.extend_from_slice(&state.to_le_bytes());
+    }
+    noise
 }
 
 /// Puts a hook into a repository on the server's disk.

@@ -195,6 +195,8 @@ async fn a_worker_that_hangs_pages_until_it_moves_again() {
     pager.until(&world, "surehook:worker_stuck:", 1, 1).await;
 
     // All of another stands still: the others take over, and somebody is told.
+    // Drained first: a page that this worker had sent but not recorded would be sent again.
+    world.drained().await;
     stopped.signal("STOP");
     let page = pager.until(&world, "surehook:worker_stuck:", 2, 1).await;
     let summary = page["payload"]["summary"].as_str().unwrap();
