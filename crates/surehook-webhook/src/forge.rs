@@ -94,10 +94,13 @@ const GITEA: &[(&str, Source)] = &[
     ("x-gogs-delivery", Source::DeliveryId),
     ("x-gogs-signature", Source::Sha256),
     ("x-github-event-type", Source::Rendering),
+    ("x-gitea-hook-installation-target-type", Source::Rendering),
+    ("x-github-hook-installation-target-type", Source::Rendering),
 ];
 
 const GITLAB: &[(&str, Source)] = &[
     ("x-gitlab-event", Source::Rendering),
+    ("x-gitlab-instance", Source::Rendering),
     ("x-gitlab-event-uuid", Source::EventId),
     ("x-gitlab-webhook-uuid", Source::DeliveryId),
     ("x-gitlab-token", Source::Secret),
