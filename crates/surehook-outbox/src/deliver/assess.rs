@@ -50,7 +50,7 @@ impl Assessment<'_> {
             if Box::pin(self.is_duplicate(verdict.next)).await {
                 verdict = retry::judge_for(target, Head { may_have_arrived: true, ..head }, sent.answer, jitter);
             } else {
-                annotate(sent, "not a duplicate, because this delivery cannot have arrived before");
+                annotate(sent, "no earlier arrival of this delivery is known");
             }
         }
         // A server can fail after it has recorded the delivery.

@@ -3,7 +3,7 @@
 //! Workers ask only when a receiver answers 409 and nothing else explains it.
 
 use super::claim::Delivery;
-use super::{DatabaseError, Session, Sql};
+use super::{Database, DatabaseError, Session, Sql};
 
 /// Records that a restore lost about `events` events of an aggregate and that the caller is about to enqueue them again
 /// under their old ids. A 409 response to those deliveries then counts as a duplicate.
@@ -15,12 +15,16 @@ pub async fn note_restored(transaction: &impl Sql, aggregate_id: &str, events: i
     Ok(())
 }
 
+/// Records that the database was just restored. Workers detect this themselves, except for a backup made by version
+/// 0.1.0, which has no identity to compare.
+pub async fn note_database_restored(database: &Database) -> Result<(), DatabaseError> {
+    database.session().await?.execute(NOTE_RESTORE, &[&true]).await?;
+    Ok(())
+}
+
 /// Notes the time if the database was restored or has failed over since the last call.
 pub(crate) async fn detect_restore(session: &Session) -> Result<(), DatabaseError> {
-    let sql =
-        "UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
-                WHERE identity <> outbox_database_identity()";
-    if session.execute(sql, &[]).await? > 0 {
+    if session.execute(NOTE_RESTORE, &[&false]).await? > 0 {
         tracing::info!("the database was restored or has failed over; receivers may see duplicates");
     }
     Ok(())
@@ -35,6 +39,10 @@ pub(crate) enum Evidence {
     /// It is a replay, or was pending when a claim was lost or a backup taken, or its event was enqueued again.
     MayHaveArrived,
 }
+
+const NOTE_RESTORE: &str = "
+    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
+     WHERE $1 OR identity <> outbox_database_identity()";
 
 const EVIDENCE: &str = "
     SELECT d.replay AND NOT EXISTS (SELECT FROM outbox_dlq AS letter

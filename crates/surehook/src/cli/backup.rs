@@ -203,7 +203,9 @@ async fn fill(database: &Database, from: &Path, place: &Path) -> Result<(), CliE
     dump::restore_with(database.settings(), version, &from.join(DUMP)).await.map_err(not_dumped)?;
     std::fs::rename(&unfinished, place).map_err(|error| unusable(place, &error))?;
     // pg_restore commits asynchronously if that is the default.
-    Ok(installation::flush_commits(database).await?)
+    installation::flush_commits(database).await?;
+    crate::store::prepare(database).await?;
+    Ok(surehook_outbox::store::repeats::note_database_restored(database).await?)
 }
 
 fn make_private(folder: &Path) -> Result<(), CliError> {

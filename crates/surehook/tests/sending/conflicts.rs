@@ -102,3 +102,20 @@ async fn a_restore_explains_409s_and_makes_no_dead_letters() {
     assert_eq!(outcomes(&world, "pending").await[2..], ["strike", "strike", "strike", "strike", "conflict"]);
     assert_eq!(world.count("SELECT count(*) FROM outbox_dlq").await, 0);
 }
+
+#[tokio::test]
+async fn a_restore_by_other_tools_is_detected() {
+    let world = World::new().await;
+    let receiver = answering(&[409]).await;
+    add(&world, "ci", &receiver.url("/"), HURRIED);
+    enqueue(&world, "ci", "{}").await;
+    let other = postgres::empty_database().await;
+    let database = surehook_outbox::Database::connect(other.url(), "test", 1).unwrap();
+    surehook::store::prepare(&database).await.unwrap();
+    database.close().await;
+    // A dump carries the identity of the database that it was taken from.
+    let row = other.client().await.query_one("SELECT identity FROM outbox_identity", &[]).await.unwrap();
+    world.sql.execute("UPDATE outbox_identity SET identity = $1", &[&row.get::<_, &str>(0)]).await.unwrap();
+    let _server = world.serve();
+    assert_eq!(outcomes(&world, "ci").await, ["conflict"]);
+}
