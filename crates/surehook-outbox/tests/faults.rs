@@ -344,18 +344,8 @@ async fn what_cannot_be_sent_ends_in_the_dead_letter_queue_and_stops_nothing_els
 
 #[tokio::test]
 async fn private_addresses_are_refused_at_connect_time_and_kept() {
-    for host in [
-        "127.0.0.1",
-        "localhost",
-        "[::1]",
-        "[::ffff:127.0.0.1]",
-        "0x7f.1",
-        "127.1",
-        "100.64.0.1",
-        "0.0.0.0",
-        "169.254.169.254",
-        "10.0.0.1",
-    ] {
+    // Only spellings of the test's own listener. The unit test in address.rs classifies the other ranges.
+    for host in ["127.0.0.1", "localhost", "[::1]", "[::ffff:127.0.0.1]", "0x7f.1", "127.1"] {
         let outbox = Outbox::new().await;
         let receiver = Receiver::accepting().await;
         let url = format!("http://{host}:{}/", receiver.address().port());
@@ -384,9 +374,13 @@ async fn who_cannot_be_reached_is_tried_again_and_was_sent_nothing() {
     let outbox = Outbox::new().await;
     let plain = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoints = [
-        ("name", "http://no-such-host.invalid/", "looked up"),
-        ("network", "http://224.0.0.1/", "no connection to 224.0.0.1:80"),
+    let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+    not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let refusing = not_listening.local_addr().unwrap();
+    let endpoints: [(&str, &str, &str); 4] = [
+        // The label is too long for DNS, so the lookup fails without a query.
+        ("name", &format!("http://{}.invalid/", "x".repeat(64)), "looked up"),
+        ("network", &format!("http://{refusing}/"), &format!("no connection to {refusing}")),
         ("tls", &format!("https://{}/", plain.local_addr().unwrap()), "corrupt message"),
         ("silent", &format!("https://{}/", silent.local_addr().unwrap()), "no connection within 200ms"),
     ];

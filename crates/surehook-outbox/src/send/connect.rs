@@ -129,9 +129,6 @@ mod tests {
 
     use super::*;
 
-    /// A group of hosts takes no connections: the system refuses at once, as it does where no network leads on.
-    const UNREACHABLE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(224, 0, 0, 1)), 80);
-
     #[test]
     fn address_families_alternate() {
         let parse = |list: &str| list.split(' ').map(|address| address.parse().unwrap()).collect::<Vec<SocketAddr>>();
@@ -155,11 +152,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_that_cannot_be_reached_hides_no_other() {
-        let error = connect_to_one("ci.example.com", Ok(vec![UNREACHABLE]), true).await.unwrap_err();
-        assert!(matches!(error, ConnectError::Tcp { address: UNREACHABLE, .. }), "{error}");
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let refusing = not_listening.local_addr().unwrap();
+        let error = connect_to_one("ci.example.com", Ok(vec![refusing]), true).await.unwrap_err();
+        assert!(matches!(error, ConnectError::Tcp { address, .. } if address == refusing), "{error}");
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let there = listener.local_addr().unwrap();
-        let stream = connect_to_one("ci.example.com", Ok(vec![UNREACHABLE, there]), true).await.unwrap();
+        let stream = connect_to_one("ci.example.com", Ok(vec![refusing, there]), true).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), there);
     }
 }

@@ -119,7 +119,6 @@ async fn an_alert_never_tells_of_itself() {
 #[tokio::test]
 async fn pagerduty_needs_a_key_and_is_told_of_alerts_alone() {
     let world = World::new().await;
-    let _server = world.serve();
     let refused = |arguments: &[&str]| {
         let output = world.command(&world.database_url, arguments).output().unwrap();
         assert!(!output.status.success());
