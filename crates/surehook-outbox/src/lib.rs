@@ -1,6 +1,6 @@
 //! A transactional outbox on PostgreSQL.
 //!
-//! Events are recorded in the transaction of the change that they tell of ([`enqueue`]) and delivered as signed webhooks,
+//! Events are recorded in the transaction of the change that they tell of ([`publish`] or [`enqueue`]) and delivered as signed webhooks,
 //! at least once and in order ([`Worker`]). Nothing in this crate knows of Git.
 //!
 //! The way of an event: [`store::enqueue`] fans it out to lanes, [`deliver`] claims lanes and sends ([`send`]), [`retry`]
@@ -32,6 +32,9 @@ pub use deliver::{Handover, KeptWorker, Worker, WorkerSettings};
 pub use loops::Loops;
 pub use pulse::Pulse;
 pub use store::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many};
+pub use store::publish::publish;
+#[cfg(feature = "sqlx")]
+pub use store::publish::publish_sqlx;
 pub use store::{Database, DatabaseError, Pooler, Session, Sessions, Sql, Transaction};
 pub use subscriber::Subscribers;
 pub use wake::Wake;

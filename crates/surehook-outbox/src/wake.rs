@@ -14,10 +14,17 @@ use crate::deliver::handover::Desk;
 pub struct Wake {
     here: Arc<Notify>,
     elsewhere: Arc<Notify>,
+    jobs: Arc<Notify>,
     desk: Desk,
+    is_polling_only: bool,
 }
 
 impl Wake {
+    /// A wake-up whose workers poll for published events. They open no connection for LISTEN and never ask producers to NOTIFY.
+    pub fn polling_only() -> Self {
+        Self { is_polling_only: true, ..Self::default() }
+    }
+
     /// Says that there may be work. Call it after the commit: before it there is nothing to see.
     pub fn wake(&self) {
         self.wake_here();
@@ -32,6 +39,15 @@ impl Wake {
     /// Resolves at the next wake-up, or at once if one came since the last wait. Register before you look for work.
     pub fn notified(&self) -> Notified<'_> {
         self.here.notified()
+    }
+
+    pub(crate) fn is_polling_only(&self) -> bool {
+        self.is_polling_only
+    }
+
+    /// Wakes the job service of this process.
+    pub(crate) fn jobs(&self) -> &Notify {
+        &self.jobs
     }
 
     /// Where what was enqueued here can be handed over.

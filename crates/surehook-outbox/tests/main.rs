@@ -17,6 +17,7 @@ mod odd_rows;
 mod operate;
 mod plans;
 mod pooled;
+mod publish;
 mod removal;
 mod renderings;
 mod replay;

@@ -18,10 +18,10 @@ use super::fence::Life;
 use super::lane::InHand;
 use super::scout::{Known, Scene};
 use super::suspicion::{Suspicion, Turn};
-use super::{Shared, chain, doubt, recorder};
+use super::{Shared, chain, contended, doubt, recorder};
 use crate::crash::point;
 use crate::store::claim::{self, ClaimedLane, Quota, Range, Reading};
-use crate::store::{DatabaseError, Session};
+use crate::store::{DatabaseError, Session, contention};
 use crate::target::NATIVE;
 
 /// The claim loop's books.
@@ -243,7 +243,13 @@ impl Hands<'_> {
         books.suspicion.begins(Instant::now());
         let (claimed_at, endpoint_id) = (Instant::now(), known.target.endpoint_id);
         let not_before = feed::recent(self.shared);
-        let claimed = claim::claim_suspect(session, self.shared.id, endpoint_id, known.version, not_before).await;
+        let mut claimed = claim::claim_suspect(session, self.shared.id, endpoint_id, known.version, not_before).await;
+        if matches!(claimed, Ok(None)) {
+            let locked = contention::skipped_lanes(session, &[(endpoint_id, 1)], true).await?;
+            if !locked.is_empty() {
+                claimed = Box::pin(contended::claim_suspect(self.shared, known, &locked)).await;
+            }
+        }
         let claimed = claimed.inspect_err(|_| self.shared.doubts.everywhere())?;
         // What the scout saw is no longer so: the lane is in hand, or another's.
         self.shared.scout.ask();

@@ -15,7 +15,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What is in doubt, and until when.
 #[derive(Debug, Default)]
-pub(super) struct Doubts(Mutex<Open>);
+pub(super) struct Doubts {
+    open: Mutex<Open>,
+    /// Held by the fan-out loop from the start of a statement that may claim lanes until they are registered as held.
+    pub(super) claiming: tokio::sync::Mutex<()>,
+}
 
 #[derive(Debug, Default)]
 struct Open {
@@ -38,7 +42,7 @@ impl Doubts {
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut Open) -> T) -> T {
-        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.open.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -85,5 +89,7 @@ pub(super) async fn give_back_unknown(
     if unknown.is_empty() {
         return Ok(0);
     }
+    drop(shared.doubts.claiming.lock().await);
+    unknown.retain(|(lane_id, epoch)| shared.held.get(*lane_id, *epoch).is_none());
     workers::give_back(session, shared.id, &unknown).await
 }

@@ -64,6 +64,15 @@ impl Gate {
         door.window.free(door.in_hand, door.max, now)
     }
 
+    /// Like [`Gate::free`], but allows one lane over the limit, because a backlog takes every free slot at once. That lane must
+    /// not send while [`Gate::is_over`].
+    pub(super) fn free_for_starved(&self, target: &Target) -> usize {
+        let free = self.free(target);
+        let is_at_limit =
+            |door: &Door| door.window.circuit() == Circuit::Closed && door.in_hand == door.window.limit(door.max);
+        free.max(usize::from(self.doors().get(&target.endpoint_id).is_some_and(is_at_limit)))
+    }
+
     /// Whether a lane of an endpoint may be begun at once, and none that waits would be passed over.
     pub(super) fn is_wide_open(&self, target: &Target) -> bool {
         self.free(target) > 0

@@ -1,11 +1,13 @@
 //! The worker: claims lanes, delivers them side by side, records what happened. Holds no transaction while it sends.
 //!
-//! Tasks: the scout; the claim loop; one per lane in hand; the feed; the recorder; the heartbeat. All are joined by
-//! [`Worker::stop`].
+//! Tasks: the fan-out loop; the scout; the claim loop and its helper for contended lanes; one per lane in hand; the feed;
+//! the recorder; the heartbeat. All are joined by [`Worker::stop`].
 
 mod assess;
 mod claims;
+mod contended;
 mod doubt;
+mod fan_out;
 mod feed;
 mod fence;
 mod gate;
@@ -13,6 +15,7 @@ pub(crate) mod handover;
 mod heartbeat;
 mod held;
 mod lane;
+mod lock_wait;
 mod log;
 mod recorder;
 mod scout;
@@ -35,6 +38,7 @@ use self::gate::Gate;
 use self::handover::Clerk;
 pub use self::handover::Handover;
 use self::held::Held;
+use self::lock_wait::LockWait;
 use self::scout::Scout;
 pub use self::watch_loops::KeptWorker;
 use self::watch_loops::Watched;
@@ -155,6 +159,7 @@ struct Shared {
     doubts: Doubts,
     gate: Gate,
     scout: Scout,
+    lock_wait: LockWait,
     watched: Watched,
     pulses: Pulses,
     /// The lanes that producers have handed over, and retry timers; the claim loop waits for them at its end.
@@ -223,6 +228,7 @@ impl Worker {
             doubts: Doubts::default(),
             gate: Gate::new(window_start),
             scout: Scout::default(),
+            lock_wait: LockWait::default(),
             watched: watched.clone(),
             pulses: pulses.clone(),
             handed: TaskTracker::new(),
@@ -235,7 +241,10 @@ impl Worker {
         spawn(&tasks, &shared, "heartbeat", heartbeat::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", scout::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), asks));
-        wake.desk().staff(Clerk::new(&shared, &reports, &feed));
+        let clerk = Clerk::new(&shared, &reports, &feed);
+        spawn(&tasks, &shared, "fan_out", Box::pin(fan_out::run(Arc::clone(&shared), clerk.clone())));
+        spawn(&tasks, &shared, "claims", Box::pin(contended::run(Arc::clone(&shared), clerk.clone())));
+        wake.desk().staff(clerk);
         spawn(&tasks, &shared, "claims", claims::run(Arc::clone(&shared), reports, feed));
         tasks.close();
         Self { id, wake, stops, grace, tasks, watched, pulses }

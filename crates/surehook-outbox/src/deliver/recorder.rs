@@ -2,18 +2,19 @@
 //! database is away, a lane is locked by another) waits for the next flush; nothing is dropped.
 
 use std::cmp::Ordering;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, Notify, mpsc};
 use uuid::Uuid;
 
+use super::lock_wait::in_time;
 use super::{Shared, chain, doubt};
-use crate::store::DatabaseError;
 use crate::store::claim::ClaimedLane;
 use crate::store::record::{self, Attempt, Batch, DeadLetter, LaneState, Release, Written};
 use crate::store::workers::{self, Freed};
+use crate::store::{DatabaseError, Transaction};
 
 /// How long a group gathers while reports keep coming.
 const GATHER: Duration = Duration::from_millis(5);
@@ -25,6 +26,11 @@ const NOTE_SUCCESS_EVERY: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_millis(50);
 /// Retries that wait longer than this are found by polling.
 const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// A locked lane is retried after half the time that it has been locked, but at least this often.
+const LOCKED_RETRY_MAX: Duration = Duration::from_secs(1);
+/// The recorder queues for a lane that has been locked for this long.
+const QUEUE_AFTER: Duration = Duration::from_millis(25);
 
 /// What a lane says after one of its deliveries.
 #[derive(Debug, Default)]
@@ -95,9 +101,15 @@ struct Waiting {
     /// So many lanes are written in one transaction at most.
     group_max: usize,
     /// Lanes that another had locked when they were last to be written: the others go first.
-    locked: HashSet<i64>,
+    locked: HashMap<i64, Locked>,
     /// When it was last noted of an endpoint that something got through to it.
     successes_noted: HashMap<Uuid, Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct Locked {
+    since: Instant,
+    retry_at: Instant,
 }
 
 impl Default for Waiting {
@@ -129,10 +141,27 @@ impl Waiting {
         }
     }
 
-    /// Takes up to `group_max` lanes out as one batch.
-    fn take(&mut self) -> (Batch, HashMap<i64, Report>) {
-        let (later, first): (Vec<i64>, Vec<i64>) = self.lanes.keys().partition(|id| self.locked.contains(id));
-        let ids: Vec<i64> = first.into_iter().chain(later).take(self.group_max).collect();
+    /// When the next lane can be written; `None` if none waits.
+    fn due_at(&self, now: Instant) -> Option<Instant> {
+        self.lanes.keys().map(|id| self.locked.get(id).map_or(now, |locked| locked.retry_at)).min()
+    }
+
+    /// Puts back the reports of lanes that were locked, and forgets the locks of lanes that were written.
+    fn back_off(&mut self, reports: HashMap<i64, Report>, now: Instant) {
+        for (lane_id, report) in reports {
+            let since = self.locked.get(&lane_id).map_or(now, |locked| locked.since);
+            self.locked.insert(lane_id, Locked { since, retry_at: now + ((now - since) / 2).min(LOCKED_RETRY_MAX) });
+            self.add(report);
+        }
+        self.locked.retain(|id, _| self.lanes.contains_key(id));
+    }
+
+    /// Takes up to `group_max` lanes that are due by then out as one batch.
+    fn take(&mut self, due_by: Instant, first: Option<i64>) -> (Batch, HashMap<i64, Report>) {
+        let is_due = |id: &i64| self.locked.get(id).is_none_or(|locked| locked.retry_at <= due_by);
+        let mut ids: Vec<i64> = self.lanes.keys().copied().filter(is_due).collect();
+        ids.sort_by_key(|id| (Some(*id) != first, self.locked.contains_key(id)));
+        ids.truncate(self.group_max);
         let taken: HashMap<i64, Report> =
             ids.into_iter().filter_map(|id| Some((id, self.lanes.remove(&id)?))).collect();
         let mut batch = Batch::default();
@@ -162,54 +191,15 @@ fn merge(old: &mut Report, new: Report) {
     old.succeeded |= new.succeeded;
 }
 
-pub(super) async fn run(shared: Arc<Shared>, mut inbox: mpsc::UnboundedReceiver<Report>) {
-    let mut waiting = Waiting::default();
-    let mut failures = 0u32;
-    let mut tracker = shared.settings.pulse.track_failures("recorder");
-    loop {
-        shared.pulses.recorder.rest();
-        if waiting.lanes.is_empty() {
-            shared.watched.recorder.rests();
-            tokio::select! {
-                report = inbox.recv() => match report {
-                    Some(report) => waiting.add(report),
-                    None => break,
-                },
-                () = shared.stops.give_up.cancelled() => break,
-            }
-        }
-        shared.pulses.recorder.beat();
-        while let Ok(report) = inbox.try_recv() {
-            waiting.add(report);
-        }
-        shared.watched.recorder.works();
-        let pause = match tracker.record(flush(&shared, &mut waiting).await) {
-            Ok(()) if waiting.lanes.is_empty() => {
-                failures = 0;
-                GATHER
-            }
-            // Lanes that were locked, or a group that was full.
-            Ok(()) => GATHER,
-            Err(error) => {
-                failures += 1;
-                if failures == 1 || failures.is_multiple_of(200) {
-                    let lanes = waiting.lanes.len();
-                    tracing::warn!(error = %chain(&error), lanes, failures, "cannot record; keeping it and trying again");
-                }
-                AGAIN
-            }
-        };
-        // While reports keep coming they gather for a moment; an idle recorder writes the next one at once.
-        if !waiting.lanes.is_empty() || !inbox.is_empty() {
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = shared.stops.give_up.cancelled() => break,
-            }
-        }
+pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Report>) {
+    let (waiting, found_locked) = (Mutex::new(Waiting::default()), Notify::new());
+    tokio::select! {
+        () = gather(&shared, inbox, &waiting, &found_locked) => {}
+        () = Box::pin(queue_for_locks(&shared, &waiting, &found_locked)) => {}
     }
     shared.pulses.recorder.rest();
-    if !waiting.lanes.is_empty() {
-        let lanes = waiting.lanes.len();
+    let lanes = waiting.into_inner().lanes.len();
+    if lanes > 0 {
         tracing::warn!(
             lanes,
             "stopping without the database: these lanes are free again when their lease ends, and may be delivered twice"
@@ -218,10 +208,93 @@ pub(super) async fn run(shared: Arc<Shared>, mut inbox: mpsc::UnboundedReceiver<
     leave(&shared).await;
 }
 
-async fn flush(shared: &Shared, waiting: &mut Waiting) -> Result<(), DatabaseError> {
-    let (batch, mut taken) = waiting.take();
+/// Writes reports, skipping locked lanes, until all are written and no more can come.
+async fn gather(
+    shared: &Shared,
+    mut inbox: mpsc::UnboundedReceiver<Report>,
+    waiting: &Mutex<Waiting>,
+    found_locked: &Notify,
+) {
+    let mut failures = 0u32;
+    let mut tracker = shared.settings.pulse.track_failures("recorder");
+    loop {
+        shared.pulses.recorder.rest();
+        shared.watched.recorder.rests();
+        let due_at = waiting.lock().await.due_at(Instant::now());
+        let next = async {
+            tokio::select! {
+                Some(report) = inbox.recv() => Some(report),
+                () = tokio::time::sleep_until(due_at.unwrap_or_else(Instant::now).into()), if due_at.is_some() => None,
+                else => None,
+            }
+        };
+        let Some(first) = shared.stops.give_up.run_until_cancelled(next).await else { return };
+        if first.is_none() && due_at.is_none() {
+            return;
+        }
+        shared.pulses.recorder.beat();
+        shared.watched.recorder.works();
+        let mut waiting = waiting.lock().await;
+        first.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())).for_each(|report| waiting.add(report));
+        let result = tracker.record(flush(shared, &mut waiting, None).await);
+        let lanes = waiting.lanes.len();
+        if !waiting.locked.is_empty() {
+            found_locked.notify_one();
+        }
+        drop(waiting);
+        failures = if result.is_ok() { 0 } else { failures + 1 };
+        if let Err(error) = result
+            && (failures == 1 || failures.is_multiple_of(200))
+        {
+            tracing::warn!(error = %chain(&error), lanes, failures, "cannot record; keeping it and trying again");
+        }
+        // While reports keep coming they gather for a moment; an idle recorder writes the next one at once.
+        if lanes > 0 || !inbox.is_empty() {
+            tokio::time::sleep(if failures == 0 { GATHER } else { AGAIN }).await;
+        }
+    }
+}
+
+/// Queues for a lane that stays locked, and flushes in the transaction that gets it. Between overlapping producers a lane is
+/// never free. Does not return.
+async fn queue_for_locks(shared: &Shared, waiting: &Mutex<Waiting>, found_locked: &Notify) {
+    loop {
+        tokio::time::sleep(QUEUE_AFTER).await;
+        let mut locked = waiting.lock().await.locked.clone();
+        if locked.is_empty() {
+            found_locked.notified().await;
+        }
+        locked.retain(|_, locked| locked.since.elapsed() >= QUEUE_AFTER);
+        let lanes: Vec<i64> = locked.into_keys().collect();
+        let queue = async {
+            let mut turn = shared.lock_wait.turn(&shared.database).await?;
+            let Some((transaction, lane)) = turn.lock_one(&lanes).await? else { return Ok(()) };
+            flush(shared, &mut *waiting.lock().await, Some((transaction, lane.lane_id))).await
+        };
+        if !lanes.is_empty()
+            && let Err(error) = queue.await
+        {
+            tracing::debug!(error = %chain(&error), "cannot record a locked lane");
+            tokio::time::sleep(LOCKED_RETRY_MAX).await;
+        }
+    }
+}
+
+/// `granted` is a transaction that has locked the given lane. Its previous holder may have released others too, so all are tried.
+async fn flush(
+    shared: &Shared,
+    waiting: &mut Waiting,
+    granted: Option<(Transaction<'_>, i64)>,
+) -> Result<(), DatabaseError> {
     let began = Instant::now();
-    match write(shared, &batch).await {
+    let (transaction, lane_id) = granted.unzip();
+    let (batch, mut taken) = waiting.take(lane_id.map_or(began, |_| began + LOCKED_RETRY_MAX), lane_id);
+    let written = match transaction {
+        _ if taken.is_empty() => Ok(record::Recorded::default()),
+        Some(transaction) => in_time(record::record_in(transaction, shared.id, &batch)).await,
+        None => write(shared, &batch).await,
+    };
+    match written {
         Ok(recorded) => {
             let mut successes: Vec<Uuid> = Vec::new();
             for written in &recorded.done {
@@ -246,8 +319,7 @@ async fn flush(shared: &Shared, waiting: &mut Waiting) -> Result<(), DatabaseErr
             }
             // What is left was locked by another: it waits for the next flush.
             waiting.group_max = (waiting.group_max * 2).min(GROUP_MAX);
-            waiting.locked = taken.keys().copied().collect();
-            taken.into_values().for_each(|report| waiting.add(report));
+            waiting.back_off(taken, Instant::now());
             if recorded.more_is_due() {
                 shared.wake.wake_here();
             }

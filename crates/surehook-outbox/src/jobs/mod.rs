@@ -74,6 +74,7 @@ pub async fn run_routed(
         if !wait.is_zero() {
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
+                () = wake.jobs().notified() => {}
                 () = stop.cancelled() => {}
             }
         }

@@ -10,7 +10,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ_NATIVE, SCENE};
-use super::{DatabaseError, Session, column};
+use super::{DatabaseError, Session, Sql, column};
 use crate::clock::milliseconds;
 use crate::retry::{Conflict, Head, Policy};
 use crate::target::{NATIVE, Options, Prepared, Target};
@@ -174,8 +174,9 @@ pub async fn claim_suspect(
         .pop())
 }
 
-async fn claim_of(
-    session: &Session,
+/// Claims either lanes under suspicion or the others.
+pub(crate) async fn claim_of(
+    session: &impl Sql,
     worker: Uuid,
     quotas: &[Quota],
     reading: Reading,

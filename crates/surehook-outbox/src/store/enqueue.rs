@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::claim::{ClaimedLane, Delivery, lease};
+use super::session::Params;
 use super::{DatabaseError, Sql, column};
 use crate::clock::milliseconds;
 use crate::retry::Head;
@@ -74,6 +75,7 @@ pub const FORMAT_NOT_RENDERED: &str = "SH001";
 /// Until the transaction ends nobody else records events under the same ordering keys. So call this late in it. Two transactions that call
 /// it more than once, for keys in another order, may wait for each other: PostgreSQL aborts one of them then (SQLSTATE 40P01), which may be
 /// repeated; [`enqueue_many`] takes all keys in one order. Above READ COMMITTED expect 40001 (repeat it, too) where a lane is busy.
+/// [`publish`](crate::publish) has none of these restrictions.
 pub async fn enqueue(transaction: &impl Sql, event: &NewEvent<'_>) -> Result<Enqueued, DatabaseError> {
     let mut enqueued = enqueue_many(transaction, std::slice::from_ref(event), None, &[]).await?;
     enqueued.pop().ok_or_else(|| DatabaseError::Unsuitable("outbox_enqueue_many returned no row".into()))
@@ -90,6 +92,12 @@ pub async fn enqueue_many(
     fan_out(transaction, events, rendered_formats, renderings, None).await
 }
 
+const ENQUEUE_MANY: &str = "
+    SELECT event_id, already FROM outbox_enqueue_many($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ORDER BY event_position";
+const FAN_OUT: &str = "
+    SELECT event_id, already FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14::text::jsonb)
+     ORDER BY event_position";
+
 /// `decisions` is a JSON array with one value of `outbox_events.routes` per event.
 pub(super) async fn fan_out(
     transaction: &impl Sql,
@@ -98,28 +106,25 @@ pub(super) async fn fan_out(
     renderings: &[Rendering<'_>],
     decisions: Option<&str>,
 ) -> Result<Vec<Enqueued>, DatabaseError> {
-    let rows = transaction
-        .query(
-            "SELECT event_id, already FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14::text::jsonb)
-              ORDER BY event_position",
-            &[
-                &column(events, |e| e.event_type),
-                &column(events, |e| e.aggregate_id),
-                &column(events, |e| e.payload),
-                &column(events, |e| e.event_id),
-                &column(events, |e| e.aggregate_name),
-                &column(events, |e| e.ordering_key),
-                &column(events, |e| e.idempotency_key),
-                &rendered_formats,
-                &column(renderings, |r| i32::try_from(r.event + 1).unwrap_or(i32::MAX)),
-                &column(renderings, |r| r.format),
-                &column(renderings, |r| r.webhook_name),
-                &column(renderings, |r| r.headers),
-                &column(renderings, |r| r.body),
-&decisions,
-            ],
-        )
-        .await?;
+    let params: Params<'_> = &[
+        &column(events, |e| e.event_type),
+        &column(events, |e| e.aggregate_id),
+        &column(events, |e| e.payload),
+        &column(events, |e| e.event_id),
+        &column(events, |e| e.aggregate_name),
+        &column(events, |e| e.ordering_key),
+        &column(events, |e| e.idempotency_key),
+        &rendered_formats,
+        &column(renderings, |r| i32::try_from(r.event + 1).unwrap_or(i32::MAX)),
+        &column(renderings, |r| r.format),
+        &column(renderings, |r| r.webhook_name),
+        &column(renderings, |r| r.headers),
+        &column(renderings, |r| r.body),
+        &decisions,
+    ];
+    // An application's role may call only outbox_enqueue_many.
+    let (sql, params) = if decisions.is_some() { (FAN_OUT, params) } else { (ENQUEUE_MANY, &params[..13]) };
+    let rows = transaction.query(sql, params).await?;
     Ok(rows
         .iter()
         .map(|row| if row.get(1) { Enqueued::Already(row.get(0)) } else { Enqueued::New(row.get(0)) })

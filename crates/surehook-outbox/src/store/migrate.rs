@@ -70,6 +70,8 @@ pub const OUTBOX: &[Migration] = &[
     },
     Migration { name: "20261225_routing", sql: include_str!("../../migrations/20261225_routing.sql") },
     Migration { name: PRODUCER_PRIVILEGES, sql: include_str!("../../migrations/20261225_producer_privileges.sql") },
+    Migration { name: "20261225_linear_fan_out", sql: include_str!("../../migrations/20261225_linear_fan_out.sql") },
+    Migration { name: "20261225_publish", sql: include_str!("../../migrations/20261225_publish.sql") },
 ];
 
 /// From this migration on, the producer functions run as their owner.

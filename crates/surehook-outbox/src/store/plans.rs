@@ -44,7 +44,7 @@ async fn execute(connection: &Connection, sql: &str) -> HookResult {
 
 /// Whether plans are due to be made again between two ages of a session: at 1, 2, 4, 8 and 16 seconds, then every 16. A table
 /// grows to twice its size meanwhile at most, or by what 16 seconds bring.
-fn are_outgrown(before: Duration, now: Duration) -> bool {
+pub(super) fn are_outgrown(before: Duration, now: Duration) -> bool {
     let next_s = match before.as_secs() {
         0 => 1,
         seconds if seconds < AGAIN_EVERY_S => (seconds + 1).next_power_of_two(),

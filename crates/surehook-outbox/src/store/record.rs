@@ -237,7 +237,15 @@ pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Resul
         point("record.committed");
         return Ok(recorded);
     }
-    let transaction = session.transaction().await?;
+    record_in(session.transaction().await?, worker, batch).await
+}
+
+/// Like [`record`], in a transaction that may already have locked some of the lanes. Commits it.
+pub(crate) async fn record_in(
+    transaction: Transaction<'_>,
+    worker: Uuid,
+    batch: &Batch,
+) -> Result<Recorded, DatabaseError> {
     let (recorded, stood) = write(&transaction, worker, batch).await?;
     for letter in batch.dead.iter().filter(|letter| stood.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq)) {
         bury(&transaction, letter).await?;

@@ -83,7 +83,7 @@ pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
 /// The state of the outbox in numbers, read at the moment of asking.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Gauges {
-    /// Deliveries that have not ended.
+    /// Deliveries that have not ended, plus published events that await fan-out.
     pub pending: i64,
     /// Lanes that have work.
     pub lanes_with_work: i64,
@@ -108,11 +108,12 @@ pub struct Gauges {
     pub jobs_running: i64,
 }
 
-/// Reads the gauges; its cost grows with the lanes that have work, not with backlog or history.
+/// Reads the gauges; its cost grows with the lanes that have work and the staged events, not with deliveries or history.
 pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
     let row = session
         .query_one(
-            "SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint AS pending, count(*) AS lanes,
+            "SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint + (SELECT count(*) FROM outbox_staged_events) AS pending, count(*) AS lanes,
+                    coalesce(extract(epoch FROM clock_timestamp() - (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1)), 0)::float8 AS oldest_staged,
                     (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.created_at)), 0)::float8 FROM endpoints AS w
                       CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
                                             WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at LIMIT 100)
@@ -142,7 +143,7 @@ pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
     Ok(Gauges {
         pending: row.get("pending"),
         lanes_with_work: row.get("lanes"),
-        oldest_pending_age_s: row.get::<_, f64>("oldest").max(0.0),
+        oldest_pending_age_s: row.get::<_, f64>("oldest").max(row.get("oldest_staged")).max(0.0),
         dead_letters: row.get("dead"),
         endpoints_paused: row.get("paused"),
         workers_alive: row.get("workers"),

@@ -20,6 +20,7 @@ pub(crate) enum Victim {
 pub(crate) enum Trigger {
     Push,
     Replay,
+    Publish,
 }
 
 /// A row.
@@ -30,7 +31,7 @@ pub(crate) struct Row {
     pub(crate) trigger: Trigger,
 }
 
-use Trigger::{Push, Replay};
+use Trigger::{Publish, Push, Replay};
 use Victim::{GitChild, Postgres, Surehook};
 
 /// Where no git child lives, there is none to kill.
@@ -64,6 +65,9 @@ const ANNOUNCE: &[Row] = &[
     row("announce.marked", BOTH, Push),
 ];
 
+/// The fan-out of published events.
+pub(crate) const FAN_OUT: &[Row] = &[row("fan_out.written", BOTH, Publish), row("fan_out.committed", BOTH, Publish)];
+
 /// The delivery.
 const DELIVER: &[Row] = &[
     row("claim.chosen", BOTH, Push),
@@ -96,7 +100,7 @@ const RECEIVE: &[Row] = &[
 
 /// All rows, in the order in which a push comes by them.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
-    [PUSH, ANNOUNCE, DELIVER, REPLAY, RECEIVE].into_iter().flatten().copied()
+    [PUSH, ANNOUNCE, FAN_OUT, DELIVER, REPLAY, RECEIVE].into_iter().flatten().copied()
 }
 
 /// One case: the kill, once or twice in a row, and what must be true afterwards.
@@ -121,6 +125,7 @@ async fn case(ground: &mut Ground, work: &Checkout<'_>, row: Row, victim: Victim
         match row.trigger {
             Push => pushes.push(ground.push(work, APP).await),
             Replay => replays.push(ground.replay()),
+            Publish => unreachable!("fan_out.rs walks these rows"),
         }
         if row.point == BEGINS {
             ground.reached(AFTER_THE_REFS).await;

@@ -2,5 +2,6 @@
 //! killed, once and twice in a row. Afterwards every ref that moved has exactly one event, which arrived and was built once.
 
 mod document;
+mod fan_out;
 mod ground;
 mod matrix;

@@ -90,7 +90,11 @@ pub async fn show_event(database: &Database, event_id: Uuid) -> Result<Option<(E
             "SELECT e.event_id, e.event_type, e.aggregate_id, e.aggregate_name, e.ordering_key, e.created_at,
                     octet_length(e.payload) AS payload_bytes, e.payload,
                     (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = e.event_id AND NOT d.replay) AS deliveries
-               FROM outbox_events AS e WHERE e.event_id = $1 ORDER BY e.created_at DESC LIMIT 1",
+               FROM outbox_events AS e WHERE e.event_id = $1
+             UNION ALL
+             SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, staged_at, octet_length(payload), payload, 0
+               FROM outbox_staged_events WHERE event_id = $1 AND NOT EXISTS (SELECT FROM outbox_events WHERE event_id = $1)
+             ORDER BY created_at DESC LIMIT 1",
             &[&event_id],
         )
         .await?;

@@ -3,6 +3,7 @@
 //! Reads are bounded: every list has a limit and a stable order, newest first. Nothing here holds a lock for longer than
 //! its own statements take, and lanes are locked one at a time, so it cannot deadlock with workers or producers.
 
+mod blocker;
 mod dead_letters;
 mod deliveries;
 mod dismiss;
@@ -13,6 +14,8 @@ mod outdated;
 mod redeliver;
 mod replay;
 
+pub(crate) use blocker::find_blocker;
+pub use blocker::{Blocker, lane_blocker};
 pub use dead_letters::{
     DeadLetter, DeadLetterCount, DeadLetterFilter, DeadLetterReason, DeadLetterState, count_dead_letters,
     list_dead_letters, show_dead_letter,

@@ -1,0 +1,64 @@
+//! Waiting for locks that producers hold, on at most one connection per worker.
+//!
+//! The connection comes from the general pool, so that waiting never delays claims or the heartbeat.
+
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::store::contention::{LockedLane, wait_for_lane};
+use crate::store::operate::find_blocker;
+use crate::store::{Database, DatabaseError, Session, Transaction};
+
+const WARN_EVERY: Duration = Duration::from_secs(60);
+/// Connections of the general pool have no deadline of their own.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Gives out turns in the order of the requests. Holds the time of the last warning.
+#[derive(Debug, Default)]
+pub(super) struct LockWait(Mutex<Option<Instant>>);
+
+/// The right to wait, and the connection to do it on.
+pub(super) struct Turn<'a> {
+    pub(super) session: Session,
+    warned_at: MutexGuard<'a, Option<Instant>>,
+}
+
+impl LockWait {
+    pub(super) async fn turn(&self, database: &Database) -> Result<Turn<'_>, DatabaseError> {
+        let warned_at = self.0.lock().await;
+        Ok(Turn { session: database.session().await?, warned_at })
+    }
+}
+
+impl Turn<'_> {
+    /// Returns a transaction that has locked one of these lanes, or `None` if that took too long.
+    pub(super) async fn lock_one(
+        &mut self,
+        lanes: &[i64],
+    ) -> Result<Option<(Transaction<'_>, LockedLane)>, DatabaseError> {
+        let transaction = in_time(self.session.transaction()).await?;
+        if let Some(lane) = in_time(wait_for_lane(&transaction, lanes)).await? {
+            return Ok(Some((transaction, lane)));
+        }
+        if self.warned_at.is_none_or(|at| at.elapsed() > WARN_EVERY)
+            && let Some(&lane_id) = lanes.first()
+            && let Some(blocker) = in_time(find_blocker(&transaction, lane_id)).await?
+        {
+            *self.warned_at = Some(Instant::now());
+            tracing::warn!(
+                lane_id,
+                pid = blocker.pid,
+                application = blocker.application_name,
+                "an open transaction has locked a lane and delays its deliveries; commit soon after outbox_enqueue, or use outbox_publish"
+            );
+        }
+        Ok(None)
+    }
+}
+
+/// Fails an operation on a turn's connection if the server does not respond.
+pub(super) async fn in_time<T>(operation: impl Future<Output = Result<T, DatabaseError>>) -> Result<T, DatabaseError> {
+    let late = |_| DatabaseError::Unsuitable("PostgreSQL did not respond in time".into());
+    tokio::time::timeout(RESPONSE_TIMEOUT, operation).await.map_err(late)?
+}

@@ -1,0 +1,142 @@
+//! The fan-out loop's dedicated connection: it holds the wake-up lock, listens, and runs the batches.
+//!
+//! `outbox_publish` notifies only if it cannot share the wake-up lock. So when a worker gets the lock, every producer that did
+//! not notify has ended, and one more scan finds their events. `20261225_publish.sql` lists the lock keys.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+use tokio_postgres::{AsyncMessage, Client, Row, Statement};
+use tokio_util::sync::CancellationToken;
+
+use super::FAN_OUT;
+use super::floor::Floor;
+use crate::crash::{self, point};
+use crate::store::session::Params;
+use crate::store::{Database, DatabaseError, guarantees, plans};
+
+const TRY_LEAD: &str = "SELECT pg_try_advisory_lock(1936223002, 'outbox_staged_events'::regclass::integer)";
+/// A transaction that has notified cannot be prepared, so producers are never asked to where two-phase commit is enabled.
+const TRY_LOCK: &str = "SELECT CASE WHEN current_setting('max_prepared_transactions') <> '0' THEN false
+                                    ELSE pg_try_advisory_lock(1936223001, 'outbox_staged_events'::regclass::integer) END";
+const UNLOCK: &str = "SELECT pg_advisory_unlock(1936223001, 'outbox_staged_events'::regclass::integer)";
+
+/// A connection's part in the wake-up protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Another worker leads. This one polls slowly, in case that one stalls.
+    Standby,
+    /// It leads, and producers do not notify.
+    Polling,
+    /// It leads and holds the wake-up lock: every producer notifies.
+    Listening,
+}
+
+/// Dropping it closes the connection, which releases its locks.
+pub(crate) struct Connection {
+    client: Client,
+    fan_out: Statement,
+    try_lock: Statement,
+    role: Role,
+    floor: Floor,
+    notified: Arc<Notify>,
+    ended: CancellationToken,
+    /// The connection is closed if it stays silent for twice as long.
+    silent_max: Duration,
+    opened_at: Instant,
+    /// Its age at the last [`Connection::maintain`].
+    age: Duration,
+}
+
+impl Connection {
+    pub(crate) async fn open(database: &Database) -> Result<Self, DatabaseError> {
+        let (notified, ended) = (Arc::new(Notify::new()), CancellationToken::new());
+        let (notify, end) = (Arc::clone(&notified), ended.clone().drop_guard());
+        let on_message = move |message| {
+            let _dropped_with_the_connection = &end;
+            if matches!(message, AsyncMessage::Notification(_)) {
+                notify.notify_one();
+            }
+        };
+        let client = database.connect_alone("fan-out", on_message).await?;
+        client.batch_execute(guarantees::FOR_SESSION).await?;
+        client.batch_execute(plans::SETTINGS).await?;
+        Ok(Self {
+            fan_out: client.prepare(FAN_OUT).await?,
+            try_lock: client.prepare(TRY_LOCK).await?,
+            client,
+            role: Role::Standby,
+            floor: Floor::new(),
+            notified,
+            ended,
+            silent_max: database.answers_within() / 2,
+            opened_at: Instant::now(),
+            age: Duration::ZERO,
+        })
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.role
+    }
+
+    /// Asks producers to notify. If the role becomes [`Role::Listening`], scan once more before waiting.
+    pub(crate) async fn try_listen(&mut self) -> Result<(), DatabaseError> {
+        if self.role == Role::Standby && self.client.query_typed_one(TRY_LEAD, &[]).await?.get(0) {
+            self.client.batch_execute("LISTEN surehook_publish").await?;
+            self.role = Role::Polling;
+        }
+        if self.role == Role::Polling && self.client.query_one(&self.try_lock, &[]).await?.get(0) {
+            self.role = Role::Listening;
+        }
+        Ok(())
+    }
+
+    /// Lets producers commit without notifying.
+    pub(crate) async fn stop_listening(&mut self) -> Result<(), DatabaseError> {
+        if self.role == Role::Listening {
+            self.client.batch_execute(UNLOCK).await?;
+            self.role = Role::Polling;
+        }
+        Ok(())
+    }
+
+    /// Waits for the timeout, the end of the connection or, while listening, a notification.
+    pub(crate) async fn wait(&self, timeout: Duration) {
+        tokio::select! {
+            () = self.notified.notified(), if self.role == Role::Listening => {}
+            () = self.ended.cancelled() => {}
+            () = tokio::time::sleep(timeout.min(self.silent_max)) => {}
+        }
+    }
+
+    /// Renews plans and settings as the pool does, and advances the floor, each when it is due.
+    pub(crate) async fn maintain(&mut self) -> Result<(), DatabaseError> {
+        let before = std::mem::replace(&mut self.age, self.opened_at.elapsed());
+        if plans::are_outgrown(before, self.age) {
+            self.client.batch_execute(&format!("DISCARD PLANS; {}", guarantees::FOR_SESSION)).await?;
+        }
+        if before.as_secs() != self.age.as_secs() {
+            self.floor.advance(&self.client).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn floor(&self) -> i64 {
+        self.floor.id()
+    }
+
+    pub(super) async fn fan_out(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
+        if !crash::is_watched() {
+            return Ok(self.client.query(&self.fan_out, params).await?);
+        }
+        // Tests stop the process between the statement and its commit. After an error, COMMIT rolls back.
+        self.client.batch_execute("BEGIN").await?;
+        let rows = self.client.query(&self.fan_out, params).await;
+        if rows.iter().flatten().any(|row| row.get::<_, i32>("events") > 0) {
+            point("fan_out.written");
+        }
+        self.client.batch_execute("COMMIT").await?;
+        Ok(rows?)
+    }
+}

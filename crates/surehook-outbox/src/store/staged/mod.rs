@@ -1,0 +1,169 @@
+//! Fanning out staged events: the Rust side of `outbox_fan_out_staged`.
+
+mod connection;
+mod floor;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+pub(crate) use self::connection::{Connection, Role};
+use super::claim::{ClaimedLane, Delivery, lease};
+use super::session::Params;
+use super::{DatabaseError, Session, column};
+use crate::clock::milliseconds;
+use crate::retry::Head;
+use crate::target::Target;
+
+const FAN_OUT: &str = "SELECT * FROM outbox_fan_out_staged($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+
+/// Events per batch. The SQL function also limits bytes and deliveries.
+const BATCH_EVENTS_MAX: i32 = 2_000;
+
+/// Where a batch runs.
+#[derive(Clone, Copy)]
+pub(crate) enum Via<'a> {
+    Dedicated(&'a Connection),
+    Pool(&'a Session),
+}
+
+/// Which staged events a batch may take, by ordering key.
+#[derive(Clone, Copy)]
+pub(crate) enum Selection<'a> {
+    Except(&'a [String]),
+    /// `until_id` bounds the scan, which has no index by key.
+    Only {
+        keys: &'a [String],
+        until_id: i64,
+    },
+}
+
+/// Lets a small batch claim idle lanes for the calling worker.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Offer<'a> {
+    pub(crate) worker: Uuid,
+    /// The endpoints, with the versions of their settings.
+    pub(crate) targets: &'a [(Arc<Target>, Timestamp)],
+    /// How many more lanes each of them can take.
+    pub(crate) lanes_max: usize,
+}
+
+/// How a batch ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// All selected events were fanned out.
+    Done,
+    /// The batch was full.
+    More,
+    /// Another worker is running a batch.
+    Busy,
+    /// A lock was not granted in time, and nothing was changed.
+    Locked,
+}
+
+/// The result of a batch.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) outcome: Outcome,
+    pub(crate) events: i32,
+    /// The highest `staged_id` taken, or 0.
+    pub(crate) last_id: i64,
+    pub(crate) claimed: Vec<ClaimedLane>,
+    /// Lanes other than the claimed ones received deliveries.
+    pub(crate) has_unclaimed: bool,
+    /// A lane is held for the job service's router.
+    pub(crate) needs_router: bool,
+}
+
+/// Fans out one batch in one transaction. May be repeated. After a lost response, lanes may have been claimed.
+pub(crate) async fn fan_out(
+    via: Via<'_>,
+    selection: Selection<'_>,
+    lock_timeout: Duration,
+    offer: Offer<'_>,
+) -> Result<Batch, DatabaseError> {
+    let (only, skipped, until_id) = match selection {
+        Selection::Except(keys) => (None, Some(keys).filter(|keys| !keys.is_empty()), i64::MAX),
+        Selection::Only { keys, until_id } => (Some(keys), None, until_id),
+    };
+    let from_id = match via {
+        Via::Dedicated(connection) => connection.floor(),
+        Via::Pool(_) => 0,
+    };
+    let params: Params<'_> = &[
+        &from_id,
+        &until_id,
+        &only,
+        &skipped,
+        &BATCH_EVENTS_MAX,
+        // Zero would disable the timeout.
+        &milliseconds(lock_timeout).max(1),
+        &offer.worker,
+        &i32::try_from(offer.lanes_max).unwrap_or(i32::MAX),
+        &column(offer.targets, |(target, _)| target.endpoint_id),
+        &column(offer.targets, |(_, version)| *version),
+        &column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1))),
+    ];
+    let rows = match via {
+        Via::Dedicated(connection) => connection.fan_out(params).await?,
+        Via::Pool(session) => session.query(FAN_OUT, params).await?,
+    };
+    let first =
+        rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_staged returned no row".into()))?;
+    Ok(Batch {
+        outcome: match first.get("outcome") {
+            "more" => Outcome::More,
+            "busy" => Outcome::Busy,
+            "locked" => Outcome::Locked,
+            _ => Outcome::Done,
+        },
+        events: first.get("events"),
+        last_id: first.get::<_, Option<i64>>("last_id").unwrap_or(0),
+        claimed: rows.iter().filter_map(|row| claimed(row, offer)).collect(),
+        has_unclaimed: first.get::<_, Option<bool>>("has_unclaimed") == Some(true),
+        needs_router: first.get::<_, Option<bool>>("needs_router") == Some(true),
+    })
+}
+
+/// The ordering keys of the next batch, and its highest `staged_id`.
+pub(crate) async fn next_keys(session: &Session, skipped: &[String]) -> Result<(Vec<String>, i64), DatabaseError> {
+    let sql = "SELECT coalesce(array_agg(DISTINCT ordering_key), '{}'), coalesce(max(staged_id), 0)
+                 FROM (SELECT ordering_key, staged_id FROM outbox_staged_events
+                        WHERE ordering_key NOT IN (SELECT unnest($1::text[])) ORDER BY staged_id LIMIT $2::integer) AS oldest";
+    let row = session.query_one(sql, &[&skipped, &BATCH_EVENTS_MAX]).await?;
+    Ok((row.get(0), row.get(1)))
+}
+
+fn claimed(row: &Row, offer: Offer<'_>) -> Option<ClaimedLane> {
+    let endpoint_id = row.get::<_, Option<Uuid>>("endpoint_id")?;
+    let (target, _) = offer.targets.iter().find(|(target, _)| target.endpoint_id == endpoint_id)?;
+    let done_seq: i64 = row.get("done_seq");
+    let head = Delivery {
+        seq: done_seq + 1,
+        delivery_id: row.get("delivery_id"),
+        event_id: row.get("event_id"),
+        event_type: row.get("event_type"),
+        aggregate_id: row.get("aggregate_id"),
+        aggregate_name: row.get("aggregate_name"),
+        webhook_name: row.get("event_type"),
+        replay: false,
+        event_created_at: row.get("created_at"),
+        headers: "{}".into(),
+        body: Some(Bytes::copy_from_slice(row.get("payload"))),
+    };
+    Some(ClaimedLane {
+        lane_id: row.get("lane_id"),
+        endpoint_id,
+        epoch: row.get("epoch"),
+        done_seq,
+        last_seq: row.get("last_seq"),
+        head: Head { others_got_through: row.get("others"), ..Head::default() },
+        crashes: 0,
+        lease: lease(target.timeout, 1),
+        deliveries: vec![head],
+    })
+}

@@ -1,0 +1,114 @@
+//! The worker's side: order, late commits, and events that must not hold up others.
+
+use futures_util::future::join_all;
+use surehook_outbox::{Wake, Worker};
+
+use super::{bodies, client_after, outbox_with_receiver, publish};
+use crate::common::{connect, settings};
+
+#[tokio::test]
+async fn several_workers_deliver_each_event_once_and_in_commit_order() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    let _workers = [Wake::default(), Wake::default(), Wake::polling_only()]
+        .map(|wake| Worker::start(connect(&outbox.test_database, outbox.pooler.as_ref(), 2), settings(), wake));
+    let produce = async |producer: usize| {
+        let client = outbox.test_database.client().await;
+        for n in 0..200 {
+            publish(&client, &(producer % 2).to_string(), &format!("[{producer}, {n}]")).await;
+        }
+    };
+    join_all((0..4).map(produce)).await;
+    let mut next = [0; 4];
+    for body in bodies(&receiver, 800).await {
+        let [producer, n]: [usize; 2] = serde_json::from_str(&body).unwrap();
+        assert_eq!(n, next[producer]);
+        next[producer] += 1;
+    }
+    outbox.drained().await;
+    assert_eq!(outbox.states().await, [("published".to_owned(), 800)]);
+}
+
+#[tokio::test]
+async fn a_late_commit_is_not_skipped() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    let _worker = outbox.worker();
+    let late = client_after(&outbox, "BEGIN; SELECT outbox_publish('Happened', 'a', '0')").await;
+    // Enough ids and time for the floor to advance twice, if it ignored the open transaction.
+    for round in 1..=3 {
+        outbox.count("SELECT count(nextval('outbox_staged_events_staged_id_seq')) FROM generate_series(1, 1000)").await;
+        publish(&outbox.sql, "a", &round.to_string()).await;
+        receiver.wait_for(round).await;
+        outbox.until("SELECT max(created_at) < now() - interval '1 second' FROM outbox_events").await;
+    }
+    late.batch_execute("COMMIT").await.unwrap();
+    publish(&outbox.sql, "a", "4").await;
+    assert_eq!(bodies(&receiver, 5).await, ["1", "2", "3", "0", "4"]);
+}
+
+#[tokio::test]
+async fn an_open_enqueue_delays_only_its_own_keys() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    let _worker = outbox.worker();
+    publish(&outbox.sql, "old", "0").await;
+    receiver.wait_for(1).await;
+    outbox.drained().await;
+    // One lane is locked, and the other is being created.
+    let holder =
+        client_after(&outbox, "BEGIN; SELECT outbox_enqueue('T', 'old', '10'), outbox_enqueue('T', 'new', '20')").await;
+    for n in 1..=2 {
+        let mixed = format!(
+            "SELECT outbox_publish('T', 'old', '1{n}'), outbox_publish('T', 'new', '2{n}');
+             SELECT outbox_publish('T', 'other-' || i, '0') FROM generate_series(1, 20) AS i"
+        );
+        outbox.sql.batch_execute(&mixed).await.unwrap();
+        assert!(bodies(&receiver, 1 + 20 * n).await.iter().all(|body| body == "0"));
+    }
+    holder.batch_execute("COMMIT").await.unwrap();
+    let mut delayed = bodies(&receiver, 47).await.split_off(41);
+    delayed.sort_by_key(|body| body.starts_with('2'));
+    assert_eq!(delayed, ["10", "11", "12", "20", "21", "22"]);
+}
+
+#[tokio::test]
+async fn an_event_that_the_database_rejects_is_kept_and_delays_only_its_key() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    outbox.sql.batch_execute("ALTER TABLE outbox_events ADD CONSTRAINT custom CHECK (payload <> '1')").await.unwrap();
+    for (aggregate, body) in [("a", "1"), ("a", "2"), ("b", "3")] {
+        publish(&outbox.sql, aggregate, body).await;
+    }
+    let _worker = outbox.worker();
+    assert_eq!(bodies(&receiver, 1).await, ["3"]);
+    outbox.sql.batch_execute("UPDATE outbox_staged_events SET payload = '4' WHERE payload = '1'").await.unwrap();
+    assert_eq!(bodies(&receiver, 3).await, ["3", "4", "2"]);
+}
+
+#[tokio::test]
+async fn a_repeated_event_id_is_delivered_again_under_the_same_webhook_id() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    let twice = "SELECT outbox_publish('T', 'a', to_jsonb(n), md5('same')::uuid) FROM generate_series(1, 2) AS n";
+    outbox.sql.batch_execute(twice).await.unwrap();
+    let _worker = outbox.worker();
+    receiver.wait_for(2).await;
+    outbox.drained().await;
+    // This one finds a known endpoint and an idle lane, so its batch claims it.
+    outbox.sql.batch_execute("SELECT outbox_publish('T', 'a', '3', md5('same')::uuid)").await.unwrap();
+    assert_eq!(bodies(&receiver, 3).await, ["1", "2", "3"]);
+    let requests = receiver.requests();
+    assert!(
+        requests
+            .iter()
+            .all(|request| request.header("webhook-id").unwrap() == requests[0].header("webhook-id").unwrap())
+    );
+}
+
+#[tokio::test]
+async fn publishing_needs_no_partition_and_the_worker_creates_them() {
+    let (outbox, receiver) = outbox_with_receiver().await;
+    let drop_all =
+        "DO $$ BEGIN EXECUTE (SELECT 'DROP TABLE ' || string_agg(partition, ', ') FROM outbox_partitions); END $$";
+    outbox.sql.batch_execute(drop_all).await.unwrap();
+    publish(&outbox.sql, "a", "1").await;
+    let _worker = outbox.worker();
+    assert_eq!(bodies(&receiver, 1).await, ["1"]);
+    outbox.drained().await;
+}
