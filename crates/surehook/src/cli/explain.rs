@@ -4,7 +4,7 @@ use comfy_table::Table;
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::endpoint::EndpointState;
-use surehook_outbox::store::operate::{Attempt, DeliveryStatus, Explanation, LaneStanding};
+use surehook_outbox::store::operate::{Attempt, Blocker, DeliveryStatus, Explanation, LaneStanding};
 
 use super::output::{cell, count, table, trimmed, when};
 
@@ -13,6 +13,8 @@ use super::output::{cell, count, table, trimmed, when};
 pub(super) struct Explained {
     #[serde(flatten)]
     facts: Explanation,
+    /// The transaction that has locked the lane of a pending delivery.
+    blocked_by: Option<Blocker>,
     /// Sentences.
     explanation: Vec<String>,
     /// Commands.
@@ -20,13 +22,15 @@ pub(super) struct Explained {
 }
 
 impl Explained {
-    pub(super) fn new(facts: Explanation) -> Self {
+    pub(super) fn new(facts: Explanation, blocker: Option<Blocker>) -> Self {
+        let blocked_by = blocker.filter(|_| facts.delivery.status == DeliveryStatus::Pending);
         let mut explanation = vec![state_words(&facts)];
         let mut next = Vec::new();
         let id = facts.delivery.delivery_id;
         match facts.delivery.status {
             DeliveryStatus::Pending => {
-                waiting_words(&facts, &mut explanation, &mut next);
+                waiting_words(&facts, blocked_by.is_some(), &mut explanation, &mut next);
+                explanation.extend(blocked_by.as_ref().map(|blocker| describe_blocker(blocker, facts.as_of)));
             }
             DeliveryStatus::Failed => {
                 if facts.lane == LaneStanding::Blocked && facts.delivery.is_head {
@@ -40,7 +44,7 @@ impl Explained {
             DeliveryStatus::Published | DeliveryStatus::Skipped | DeliveryStatus::Cancelled => {}
         }
         explanation.extend(diagnosis(&facts));
-        Self { facts, explanation, next }
+        Self { facts, blocked_by, explanation, next }
     }
 
     /// All of it for a person.
@@ -65,6 +69,23 @@ impl Explained {
         }
         text
     }
+}
+
+fn describe_blocker(blocker: &Blocker, now: Timestamp) -> String {
+    let details = [
+        blocker.pid.map(|pid| format!("PostgreSQL process {pid}")),
+        blocker.gid.as_deref().map(|gid| format!("prepared as {}", cell(gid, 200))),
+        blocker.application_name.as_deref().map(|name| format!("application {}", cell(name, 64))),
+        blocker.role.as_deref().map(|role| format!("role {}", cell(role, 64))),
+        blocker.state.clone(),
+        blocker.since.map(|since| format!("started {}", when(since, now))),
+    ];
+    format!(
+        "An open transaction has locked its lane: {}{}.\n\
+         Delivery continues when it ends. outbox_enqueue holds this lock until the commit; outbox_publish does not take it.",
+        if blocker.is_certain { "" } else { "probably " },
+        details.into_iter().flatten().collect::<Vec<_>>().join(", "),
+    )
 }
 
 /// Explains a timeout or a 409 of this delivery, or of the one that it waits for.
@@ -109,7 +130,7 @@ fn state_words(facts: &Explanation) -> String {
     }
 }
 
-fn waiting_words(facts: &Explanation, explanation: &mut Vec<String>, next: &mut Vec<String>) {
+fn waiting_words(facts: &Explanation, is_locked: bool, explanation: &mut Vec<String>, next: &mut Vec<String>) {
     let delivery = &facts.delivery;
     let first = facts.head_delivery_id.unwrap_or(delivery.delivery_id);
     if facts.ahead > 0 {
@@ -151,6 +172,9 @@ fn waiting_words(facts: &Explanation, explanation: &mut Vec<String>, next: &mut 
             "Worker {owner} has not given the lane back since {}; the next worker takes it over.",
             when(*since, facts.as_of)
         )),
+        LaneStanding::Due { since } if is_locked => {
+            explanation.push(format!("Its lane became due {}.", when(*since, facts.as_of)));
+        }
         LaneStanding::Due { since } => {
             explanation.push(format!("Any worker may send {it} now; due since {}.", when(*since, facts.as_of)));
             explanation.push("If that was long ago, no worker is running, or the endpoint has no free slot.".into());

@@ -46,6 +46,9 @@ async fn reason(database: &Database, event: &Event, endpoint: &EndpointMatch) ->
     if let Some(Decision::Skip(reason)) = preview::decide(database, endpoint.endpoint_id, event.event_id).await? {
         return Ok(reason);
     }
+    if endpoint.is_staged {
+        return Ok("waiting for a worker to fan it out".into());
+    }
     if endpoint.is_lane_held {
         return Ok("waiting for a worker or a running backfill to enqueue it".into());
     }

@@ -21,8 +21,9 @@ use crate::upkeep::Upkeep;
 /// A turn of statements that takes longer than this stands still.
 const STILL_AFTER: Duration = Duration::from_secs(300);
 
-/// Every loop, by the name under which it is reported. The first five are those of a worker, and `worker` is all of one.
-pub(crate) const NAMES: [&str; 14] = [
+/// Every loop, by the name under which it is reported. The first six are those of a worker, and `worker` is all of one.
+pub(crate) const NAMES: [&str; 15] = [
+    "fan_out",
     "scout",
     "claims",
     "feed",

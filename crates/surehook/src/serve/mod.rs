@@ -115,7 +115,7 @@ impl Engine {
     fn start(database: &Database, config: &Config, watchdog: Option<WatchdogSettings>) -> Result<Self, ServeError> {
         let pulse = Pulse::default();
         let metrics = Metrics::new(pulse.clone())?;
-        let wake = Wake::default();
+        let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
         let node = format!("{} (process {})", crate::config::node_name(), std::process::id());
         let observed = metrics.clone();
         let settings = WorkerSettings {

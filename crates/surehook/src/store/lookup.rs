@@ -99,7 +99,7 @@ pub struct Health {
     pub endpoints_paused: Vec<String>,
     /// Dead letters that wait for an operator.
     pub dead_letters: i64,
-    /// Deliveries that have not ended.
+    /// Deliveries that have not ended, plus published events that await fan-out.
     pub pending: i64,
     /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
     pub oldest_pending_at: Option<Timestamp>,
@@ -124,8 +124,10 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
                     (SELECT max(name) FROM surehook_migrations) AS schema_version,
                     ARRAY(SELECT name FROM endpoints WHERE state = 'paused' ORDER BY name LIMIT 100) AS endpoints_paused,
                     (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead_letters,
-                    (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL) AS pending,
-                    (SELECT min(d.created_at) FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE ready_at IS NOT NULL LIMIT 10000) AS l
+                    (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL)
+                      + (SELECT count(*) FROM outbox_staged_events) AS pending,
+                    (SELECT least(min(d.created_at), (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1))
+                       FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE ready_at IS NOT NULL LIMIT 10000) AS l
                        JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
                     (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity') AS lanes_blocked,
                     (SELECT count(*)::integer FROM generate_series(1, 8) AS w
@@ -156,7 +158,7 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
 /// How an endpoint stands. Serialised with these names.
 #[derive(Clone, Debug, Serialize)]
 pub struct Standing {
-    /// Deliveries that have not ended.
+    /// Deliveries that have not ended, plus published events that await fan-out.
     pub pending: i64,
     /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
     pub oldest_pending_at: Option<Timestamp>,
@@ -185,13 +187,16 @@ pub async fn standing(database: &Database, endpoint_id: Uuid) -> Result<Standing
         .query_one(
             "WITH waiting AS (
                  SELECT * FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at IS NOT NULL
+             ), staged AS (
+                 SELECT s.staged_at FROM (SELECT * FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
+                   JOIN outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m ON m.endpoint_id = $1
              ), failing AS (
                  SELECT last_error, updated_at FROM waiting WHERE last_error IS NOT NULL ORDER BY updated_at DESC LIMIT 1
              )
-             SELECT coalesce(sum(last_seq - done_seq), 0)::bigint AS pending, count(*) AS lanes,
+             SELECT coalesce(sum(last_seq - done_seq), 0)::bigint + (SELECT count(*) FROM staged) AS pending, count(*) AS lanes,
                     count(*) FILTER (WHERE ready_at = 'infinity') AS blocked, count(last_error) AS failing,
                     min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at,
-                    (SELECT min(d.created_at) FROM (SELECT lane_id, done_seq FROM waiting LIMIT 10000) AS l
+                    (SELECT least(min(d.created_at), (SELECT min(staged_at) FROM staged)) FROM (SELECT lane_id, done_seq FROM waiting LIMIT 10000) AS l
                        JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
                     (SELECT last_error FROM failing) AS last_error, (SELECT updated_at FROM failing) AS last_error_at,
                     (SELECT count(*) FROM outbox_dlq WHERE endpoint_id = $1 AND state = 'dead') AS dead,

@@ -22,6 +22,8 @@ pub(crate) struct EndpointMatch {
     pub(crate) is_subscribed: bool,
     pub(crate) is_newer: bool,
     pub(crate) is_lane_held: bool,
+    /// The event awaits fan-out.
+    pub(crate) is_staged: bool,
 }
 
 /// Columns of `outbox_status`.
@@ -36,19 +38,27 @@ const ENDPOINT_MATCHES: &str = "
     WITH sent AS MATERIALIZED (
         SELECT endpoint_id, json_agg(json_build_object('delivery_id', delivery_id, 'webhook_name', webhook_name, 'status', status) ORDER BY seq) AS deliveries
           FROM outbox_status WHERE event_id = $1 GROUP BY endpoint_id
+    ), recorded AS (
+        SELECT event_type, aggregate_id, aggregate_name, ordering_key, created_at, routes, false AS is_staged
+          FROM outbox_events WHERE event_id = $1 AND created_at >= $2 ORDER BY created_at LIMIT 1
+    ), event AS (
+        SELECT * FROM recorded
+        UNION ALL
+        SELECT event_type, aggregate_id, aggregate_name, ordering_key, staged_at, NULL, true FROM outbox_staged_events WHERE event_id = $1
+        LIMIT 1
     ), matches AS (
         SELECT p.endpoint_id, p.name, coalesce(s.deliveries, '[]') AS deliveries,
                e.routes -> p.endpoint_id::text ->> 'reason' AS recorded_reason,
                coalesce(p.aggregate_id = e.aggregate_id, starts_with(e.aggregate_name, p.aggregate_group || '/'), true) AS is_in_scope,
                outbox_subscribes_to(p.event_types, p.format, e.event_type) AS is_subscribed,
-               p.created_at > e.created_at AS is_newer,
+               p.created_at > e.created_at AS is_newer, e.is_staged,
                EXISTS (SELECT FROM outbox_lanes AS l
                         WHERE l.endpoint_id = p.endpoint_id AND l.ordering_key = e.ordering_key AND l.held_since IS NOT NULL
                           AND e.created_at >= least(l.held_since, j.since)) AS is_lane_held
-          FROM outbox_events AS e CROSS JOIN endpoints AS p
+          FROM event AS e CROSS JOIN endpoints AS p
           LEFT JOIN sent AS s ON s.endpoint_id = p.endpoint_id
           LEFT JOIN outbox_jobs AS j ON j.endpoint_id = p.endpoint_id AND j.kind = 'backfill' AND j.state = 'running'
-         WHERE e.event_id = $1 AND e.created_at = $2 AND (p.state <> 'removed' OR s.deliveries IS NOT NULL)
+         WHERE p.state <> 'removed' OR s.deliveries IS NOT NULL
     )
     SELECT coalesce(json_agg(matches ORDER BY NOT is_in_scope, name), '[]')::text FROM matches";
 

@@ -44,6 +44,8 @@ const CONDITIONS: &str = "
     WITH watched AS (
         SELECT endpoint_id, name, state, state_reason FROM endpoints
          WHERE state <> 'removed' AND event_types IS DISTINCT FROM ARRAY['surehook.alert']
+    ), staged AS (
+        SELECT event_type, aggregate_id, aggregate_name, staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 100
     ), waiting AS (
         SELECT w.endpoint_id, min(h.created_at) AS since FROM watched AS w
          CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
@@ -53,6 +55,9 @@ const CONDITIONS: &str = "
                                WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at DESC LIMIT 100)) AS l
          CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS h
          GROUP BY w.endpoint_id
+        UNION ALL
+        SELECT m.endpoint_id, s.staged_at FROM staged AS s, outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m
+         WHERE s.staged_at < now() - $1 * interval '1 second'
     )
     SELECT 'dead_letters' AS kind, w.endpoint_id::text AS subject, w.name AS name,
            format('%s of endpoint %s: %s; the last since %s',
@@ -80,12 +85,13 @@ const CONDITIONS: &str = "
     SELECT 'oldest_pending', w.endpoint_id::text, w.name,
            format('endpoint %s has not received what waits for it since %s', w.name,
                   to_char(x.since AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC')
-      FROM watched AS w JOIN waiting AS x ON x.endpoint_id = w.endpoint_id
+      FROM watched AS w JOIN (SELECT endpoint_id, min(since) AS since FROM waiting GROUP BY endpoint_id) AS x ON x.endpoint_id = w.endpoint_id
      WHERE x.since < clock_timestamp() - $1 * interval '1 second'
     UNION ALL
     SELECT 'workers_away', 'outbox', '', 'deliveries are due, and no worker has been alive for 30 seconds'
      WHERE EXISTS (SELECT 1 FROM outbox_lanes AS l JOIN watched AS w ON w.endpoint_id = l.endpoint_id AND w.state = 'active'
-                    WHERE l.ready_at < clock_timestamp() - interval '30 seconds')
+                    WHERE l.ready_at < clock_timestamp() - interval '30 seconds'
+                   UNION ALL SELECT 1 FROM staged WHERE staged_at < clock_timestamp() - interval '30 seconds')
        AND NOT EXISTS (SELECT 1 FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds')
     UNION ALL
     SELECT 'worker_stuck', worker_id::text, node, format('worker %s hangs: its loop %s stands still or keeps failing, although its heartbeat goes on', node, stalled)
@@ -231,13 +237,16 @@ pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
             "WITH waiting AS (
                  SELECT l.lane_id, l.done_seq, l.last_seq, l.ready_at FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
                   WHERE l.ready_at IS NOT NULL AND e.state = 'active' LIMIT 10000
+             ), staged AS (
+                 SELECT count(*) AS events, min(staged_at) AS since FROM (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
              )
              SELECT clock_timestamp() AS now,
-                    (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM waiting) AS pending,
-                    (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.created_at)), 0)::float8 FROM waiting AS w
+                    (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM waiting) + staged.events AS pending,
+                    (SELECT coalesce(extract(epoch FROM clock_timestamp() - least(min(h.created_at), staged.since)), 0)::float8 FROM waiting AS w
                       CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = w.lane_id AND d.seq = w.done_seq + 1 LIMIT 1) AS h) AS oldest,
-                    EXISTS (SELECT FROM waiting WHERE ready_at < clock_timestamp() - interval '30 seconds')
-                      AND NOT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds') AS unattended",
+                    least((SELECT min(ready_at) FROM waiting), staged.since, 'infinity') < clock_timestamp() - interval '30 seconds'
+                      AND NOT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds') AS unattended
+               FROM staged",
             &[],
         )
         .await?;

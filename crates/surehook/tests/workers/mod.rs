@@ -6,6 +6,7 @@ mod loops;
 mod news;
 mod outages;
 mod pooler;
+mod producers;
 mod replica;
 mod rolling;
 mod takeover;

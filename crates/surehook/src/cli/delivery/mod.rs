@@ -10,7 +10,7 @@ use serde::Serialize;
 use surehook_outbox::Database;
 use surehook_outbox::store::operate::{
     Attempt, Delivery, DeliveryFilter, DeliveryStatus, EventFilter, HowToReplay, OnHead, attempts, database_time,
-    explain, list_deliveries, retry_now, show_delivery, skip,
+    explain, lane_blocker, list_deliveries, retry_now, show_delivery, skip,
 };
 use uuid::Uuid;
 
@@ -139,7 +139,8 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
         }
         DeliveryCommand::Explain { delivery_id } => {
             let explanation = explain(database, delivery_id).await?.ok_or_else(|| unknown(delivery_id))?;
-            let explained = Explained::new(explanation);
+            let blocker = lane_blocker(database, explanation.delivery.lane_id).await?;
+            let explained = Explained::new(explanation, blocker);
             out.one(&explained, || explained.text())
         }
         DeliveryCommand::Retry { delivery_id } => retry(database, delivery_id, out).await,
