@@ -5,3 +5,4 @@ mod announce;
 mod common;
 mod delivery;
 mod names;
+mod staging;

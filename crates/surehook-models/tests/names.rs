@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use surehook_models::announce::Action;
-use surehook_models::delivery::{Answer, Step};
+use surehook_models::delivery::{Answer, Step, staging};
 
 /// What follows the name of a step in its debug text is left away; the rest is written like the name of a function.
 fn function_name(step: &impl std::fmt::Debug) -> String {
@@ -86,5 +86,19 @@ fn the_steps_of_delivery_are_functions() {
         ("give_back_unknown", "surehook-outbox/src/deliver/doubt.rs"),
     ] {
         assert_is_there(name, file);
+    }
+}
+
+#[test]
+fn the_steps_of_staging_are_functions() {
+    for (step, file) in [
+        (staging::Step::Publish, "publish.rs"),
+        (staging::Step::FanOut(0), "staged/mod.rs"),
+        (staging::Step::TryListen, "staged/connection.rs"),
+        (staging::Step::StopListening, "staged/connection.rs"),
+        (staging::Step::Wait, "staged/connection.rs"),
+        (staging::Step::Advance, "staged/floor.rs"),
+    ] {
+        assert_is_there(&function_name(&step), &format!("surehook-outbox/src/store/{file}"));
     }
 }

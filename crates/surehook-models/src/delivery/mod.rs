@@ -9,6 +9,7 @@
 //! over, cut statements that commit later, that nobody is judged right after an outage (what must hold, holds without), and how
 //! long an endpoint waits before the next attempt.
 
+pub mod staging;
 pub mod state;
 pub mod steps;
 pub mod truth;
