@@ -47,10 +47,15 @@ step_lint_scripts() {
         skip shellcheck shellcheck
     fi
     if bin=$(python_tools ruff ruff==0.14.0); then
-        "$bin/ruff" check tests
-        "$bin/ruff" format --check tests
+        "$bin/ruff" check tests examples
+        "$bin/ruff" format --check tests examples
     else
         skip ruff "Python with venv and pip"
+    fi
+    if bin=$(python_tools mypy mypy==2.5.0 "$(cat examples/python/requirements.txt)"); then
+        "$bin/mypy" --strict examples/python
+    else
+        skip mypy "Python with venv and pip"
     fi
 }
 

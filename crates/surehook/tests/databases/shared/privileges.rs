@@ -16,14 +16,18 @@ async fn a_producer_needs_only_usage_and_execute() {
     // The caller's tables of the same names are not used.
     let decoys = "CREATE TEMP TABLE endpoints (); CREATE TEMP TABLE outbox_staged_events ()";
     app.batch_execute(decoys).await.unwrap();
-    let calls = [("outbox_enqueue", "'T', 'a', '1'"), ("outbox_enqueue_many", "'{T}', '{a}', '{2}'")];
+    let calls = [
+        ("outbox_enqueue", "'T', 'a', '1'"),
+        ("outbox_enqueue_many", "'{T}', '{a}', '{2}'"),
+        ("outbox_publish", "'T', 'a', '3'"),
+    ];
     for (function, arguments) in calls {
         let call = format!("SELECT hooks.{function}({arguments})");
         assert_denied(&app, &call).await;
         execute(&world, &format!("GRANT EXECUTE ON FUNCTION hooks.{function} TO {role}")).await;
         app.batch_execute(&call).await.unwrap();
     }
-    assert_eq!(payloads(&receiver.wait_for(calls.len()).await), [1, 2]);
+    assert_eq!(payloads(&receiver.wait_for(calls.len()).await), [1, 2, 3]);
 
     execute(&world, &format!("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA hooks TO {role}")).await;
     let relations = "SELECT oid::regclass::text FROM pg_class

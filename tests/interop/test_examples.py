@@ -1,0 +1,53 @@
+"""The programs in examples/ publish with minimal privileges, and only when their transaction commits."""
+
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+from harness.processes import environment, installed, run, server, wait_for
+from harness.surehook import Surehook
+from harness.web import recorder
+
+SETUP = Path(__file__).parents[2] / "examples" / "setup.sql"
+ITEM = 'C:\\new "café" l\'été 100% $1 \U0001fad6\n'
+EXAMPLES = [
+    pytest.param("psycopg", ["bin/python", "place_order.py"], marks=pytest.mark.psycopg),
+    pytest.param("pg", ["node", "place-order.js"], marks=pytest.mark.pg),
+    pytest.param("pgx", ["./place-order"], marks=pytest.mark.pgx),
+]
+
+
+@pytest.fixture(scope="module")
+def shop(surehook, tmp_path_factory):
+    """Follows examples/README.md in the server's cluster. Yields the application's URL and the received requests."""
+    binary, _, data = surehook.command
+    socket = quote((Path(data) / "postgres.socket").read_text().strip(), safe="")
+
+    def url(role, database="shop"):
+        return f"postgres://{role}@/{database}?host={socket}"
+
+    psql = ["psql", "-X", "-vON_ERROR_STOP=1", "-d"]
+    run([*psql, url("surehook", "postgres"), "-c", "CREATE DATABASE shop"])
+    outbox = Surehook([binary, "--database-url", url("surehook"), "--schema", "surehook"], port=0)
+    outbox("migrate")
+    run([*psql, url("surehook"), "-f", SETUP])
+    with recorder() as (hook, requests):
+        outbox("endpoint", "add", "orders", "--repo=*", "--event-type=order.placed", "--url", hook, "--allow-private")
+        with server([*outbox.command, "worker"], None, tmp_path_factory.mktemp("worker") / "log"):
+            yield url("shop"), requests
+
+
+@pytest.mark.parametrize(("driver", "command"), EXAMPLES)
+def test_only_the_committed_order_is_delivered(shop, driver, command):
+    url, requests = shop
+    requests.clear()
+    options = {"cwd": installed(driver), "env": environment(DATABASE_URL=url)}
+    event_id = run([*command, driver, ITEM], **options)
+    run([*command, driver, "a duplicate order"], status=1, **options)
+    # An aggregate's events arrive in order, so the rolled-back event would precede this marker.
+    run(["psql", "-X", "-d", url, "-c", f"SELECT surehook.outbox_publish('order.placed', '{driver}', '0')"])
+    wait_for("the marker", lambda: any(request.payload == 0 for request in requests))
+
+    assert [request.payload for request in requests] == [{"order_id": driver, "item": ITEM}, 0]
+    headers = [requests[0].headers[name] for name in ("x-event-id", "x-event-type", "x-aggregate-id")]
+    assert headers == [event_id, "order.placed", driver]
