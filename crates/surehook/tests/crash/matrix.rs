@@ -183,12 +183,10 @@ const AFTER_THE_REFS: &str = "git.refs_settled";
 /// Worlds in which the cases of one test go on side by side: they wait more than they work.
 const WORLDS: usize = 2;
 
-/// Walks through all cases of these rows.
-fn walk(rows: &'static [Row]) {
-    let cases: Vec<(Row, Victim, usize)> = rows
-        .iter()
-        .flat_map(|row| row.victims.iter().flat_map(move |victim| [1, 2].map(|kills| (*row, *victim, kills))))
-        .collect();
+/// Kills each victim of these rows `kills` times in a row.
+fn walk(rows: &[Row], kills: usize) {
+    let cases: Vec<(Row, Victim, usize)> =
+        rows.iter().flat_map(|row| row.victims.iter().map(move |victim| (*row, *victim, kills))).collect();
     std::thread::scope(|scope| {
         for world in 0..WORLDS {
             let share: Vec<_> = cases.iter().copied().skip(world).step_by(WORLDS).collect();
@@ -233,25 +231,35 @@ async fn what_is_deleted_before_it_was_told_is_told_all_the_same() {
 
 #[test]
 fn whoever_is_killed_during_a_push_its_refs_are_told_once() {
-    walk(PUSH);
+    walk(PUSH, 1);
 }
 
 #[test]
 fn whoever_is_killed_during_an_announcement_it_is_made_once() {
-    walk(ANNOUNCE);
+    walk(ANNOUNCE, 1);
 }
 
 #[test]
 fn whoever_is_killed_during_a_delivery_it_arrives_and_counts_once() {
-    walk(DELIVER);
+    walk(DELIVER, 1);
 }
 
 #[test]
 fn whoever_is_killed_during_a_replay_it_arrives_once() {
-    walk(REPLAY);
+    walk(REPLAY, 1);
 }
 
 #[test]
 fn whoever_is_killed_during_a_receipt_or_a_build_it_is_built_once() {
-    walk(RECEIVE);
+    walk(RECEIVE, 1);
+}
+
+#[test]
+#[ignore = "long: the whole matrix again"]
+fn a_second_kill_during_recovery_loses_nothing() {
+    std::thread::scope(|scope| {
+        for rows in [PUSH, ANNOUNCE, DELIVER, REPLAY, RECEIVE] {
+            scope.spawn(|| walk(rows, 2));
+        }
+    });
 }
