@@ -1,5 +1,6 @@
 //! Applications that write to the outbox in SQL: busy producers starve nothing, and operators see what waits and why.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -48,7 +49,9 @@ async fn overlapping_enqueues_do_not_starve_delivery() {
     let (yard, receiver) = yard_with_receiver().await;
     let _worker = yard.worker();
     while_producing(&yard, "outbox_enqueue", keeps_delivering(&yard)).await;
-    assert!(super::yard::arrivals(&receiver.requests()).values().all(|times| *times == 1));
+    let requests = receiver.requests();
+    let ids: HashSet<_> = requests.iter().map(|request| request.header("webhook-id")).collect();
+    assert_eq!(ids.len(), requests.len(), "a delivery was repeated");
 }
 
 #[tokio::test]
@@ -137,16 +140,7 @@ async fn staged_events_count_as_pending_and_raise_the_alert() {
 #[tokio::test]
 async fn published_events_pass_through_templates_in_order() {
     let (yard, receiver) = (Yard::new().await, Receiver::accepting().await);
-    yard.world.run(&[
-        "endpoint",
-        "add",
-        "shop",
-        "--repo",
-        "*",
-        "--allow-private",
-        "--url",
-        &receiver.url("/{{ order }}"),
-    ]);
+    yard.world.endpoint("shop", "*", &receiver.url("/{{ order }}"), &["--event-type", "OrderPaid"]);
     let _worker = yard.worker();
     let three =
         "SELECT outbox_publish('OrderPaid', 'a', jsonb_build_object('order', n)) FROM generate_series(1, 3) AS n";
