@@ -69,13 +69,12 @@ pub const OUTBOX: &[Migration] = &[
         sql: include_str!("../../migrations/20261225_delivery_options.sql"),
     },
     Migration { name: "20261225_routing", sql: include_str!("../../migrations/20261225_routing.sql") },
-    Migration { name: PRODUCER_PRIVILEGES, sql: include_str!("../../migrations/20261225_producer_privileges.sql") },
     Migration { name: "20261225_linear_fan_out", sql: include_str!("../../migrations/20261225_linear_fan_out.sql") },
-    Migration { name: "20261225_publish", sql: include_str!("../../migrations/20261225_publish.sql") },
+    Migration { name: PUBLISH, sql: include_str!("../../migrations/20261225_publish.sql") },
 ];
 
-/// From this migration on, the producer functions run as their owner.
-const PRODUCER_PRIVILEGES: &str = "20261225_producer_privileges";
+/// From this migration on, `functions.sql` applies.
+const PUBLISH: &str = "20261225_publish";
 
 /// Migrations lock tables in another order than running producers and workers do.
 const DEADLOCK_RETRIES: usize = 5;
@@ -157,7 +156,7 @@ pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> 
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
-    if plan::hashes(&transaction, "outbox").await?.contains_key(PRODUCER_PRIVILEGES) {
+    if plan::hashes(&transaction, "outbox").await?.contains_key(PUBLISH) {
         transaction.batch_execute(statements::FUNCTIONS).await?;
     }
     transaction.commit().await
@@ -192,5 +191,5 @@ fn is_built_in(component: &str) -> bool {
 }
 
 fn secures_functions(components: &[Component<'_>]) -> bool {
-    components.iter().flat_map(|(_, migrations)| *migrations).any(|migration| migration.name == PRODUCER_PRIVILEGES)
+    components.iter().flat_map(|(_, migrations)| *migrations).any(|migration| migration.name == PUBLISH)
 }

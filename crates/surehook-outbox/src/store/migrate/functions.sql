@@ -5,24 +5,27 @@
 -- a setting would prevent their inlining, and they inherit the path of their caller.
 DO $$
 DECLARE
-    for_producers text[] := ARRAY[
+    -- Programs written for 0.1.0 enqueue with table privileges and PUBLIC's EXECUTE, so those functions keep running as the caller.
+    -- That version had no --schema, so no such program uses an installation that was created with it.
+    in_named_schema boolean := obj_description('surehook_migrations'::regclass, 'pg_class') LIKE '%--schema%';
+    enqueue text[] := ARRAY[
         'outbox_enqueue(text, text, bytea, uuid, text, text)',
-        'outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[], text[], text[], text[], bytea[])',
-        'outbox_publish(text, text, jsonb, uuid, text, text, text)'];
+        'outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[], text[], text[], text[], bytea[])'];
     internal text[] := ARRAY[
         'outbox_database_identity', 'outbox_delivery_id', 'outbox_enqueue_and_claim', 'outbox_ensure_partitions',
         'outbox_fan_out', 'outbox_fan_out_staged', 'outbox_forget_lane_keys', 'outbox_make_lanes', 'outbox_record_events',
         'outbox_set_lane_turn', 'outbox_wait_for_lane'];
     signature regprocedure;
-    is_for_producers boolean;
+    runs_as_owner boolean;
 BEGIN
-    FOR signature, is_for_producers IN SELECT to_regprocedure(unnest(for_producers))::oid, true
-                                       UNION ALL SELECT to_regproc(unnest(internal))::oid, false LOOP
+    FOR signature, runs_as_owner IN SELECT to_regprocedure('outbox_publish(text, text, jsonb, uuid, text, text, text)')::oid, true
+                                    UNION ALL SELECT to_regprocedure(unnest(enqueue))::oid, in_named_schema
+                                    UNION ALL SELECT to_regproc(unnest(internal))::oid, false LOOP
         -- A restored backup can be older than this list.
         CONTINUE WHEN signature IS NULL;
         -- Unless it is listed, pg_temp is searched first, and a caller's temporary table would replace ours.
         EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', signature, current_schema());
-        IF is_for_producers THEN
+        IF runs_as_owner THEN
             EXECUTE format('ALTER FUNCTION %s SECURITY DEFINER', signature);
             EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', signature);
         END IF;

@@ -8,7 +8,7 @@ use crate::store::{DatabaseError, Sql};
 
 /// False after a restore without privileges, which gives EXECUTE back to PUBLIC, and after a schema rename.
 const FUNCTIONS_ARE_SECURED: &str = "EXISTS (
-    SELECT FROM pg_proc WHERE oid = to_regprocedure('outbox_enqueue(text, text, bytea, uuid, text, text)') AND proacl IS NOT NULL
+    SELECT FROM pg_proc WHERE oid = to_regprocedure('outbox_publish(text, text, jsonb, uuid, text, text, text)') AND proacl IS NOT NULL
        AND format('search_path=%s, pg_temp', pronamespace::regnamespace) = ANY (proconfig))";
 
 #[derive(Debug, Default)]

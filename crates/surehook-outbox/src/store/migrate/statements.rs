@@ -9,7 +9,7 @@ pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
 pub(super) const PARTITION_IS_MISSING: &str =
     r#"to_regclass('outbox_events' || to_char(now() AT TIME ZONE 'UTC', '_IYYY"w"IW')) IS NULL"#;
 
-/// The comment on `surehook_migrations` if its schema was chosen explicitly.
+/// The comment on `surehook_migrations` if its schema was chosen explicitly. `functions.sql` reads it too.
 pub(super) const IN_NAMED_SCHEMA: &str = "Applied migrations. Run surehook with --schema to use this installation.";
 
 const LOCK: &str = "SET LOCAL client_min_messages = warning;

@@ -93,14 +93,18 @@ async fn an_upgrade_keeps_exactly_the_roles_that_could_enqueue() {
     assert_eq!(world.count("SELECT count(*) FROM outbox_deliveries").await, 13);
     execute(&world, &format!("REVOKE {group} FROM {member}")).await;
     assert_denied(&client, ENQUEUE).await;
+
+    // A provisioning script that was written for the release still works.
+    let later = create_role(&world, "later", writes).await;
+    connect_as(&world, &later).await.batch_execute(ENQUEUE).await.unwrap();
 }
 
 #[tokio::test]
 async fn doctor_warns_about_grants_to_public() {
     let world = World::new().await;
     assert!(!run(&world, 0, &["doctor"]).contains("privileges"));
-    execute(&world, "GRANT CREATE ON SCHEMA public TO PUBLIC; GRANT EXECUTE ON FUNCTION outbox_enqueue TO PUBLIC")
+    execute(&world, "GRANT CREATE ON SCHEMA public TO PUBLIC; GRANT EXECUTE ON FUNCTION outbox_publish TO PUBLIC")
         .await;
-    let advice = ["REVOKE CREATE ON SCHEMA public", "REVOKE EXECUTE ON FUNCTION public.outbox_enqueue"];
+    let advice = ["REVOKE CREATE ON SCHEMA public", "REVOKE EXECUTE ON FUNCTION public.outbox_publish"];
     assert_mentions(&run(&world, 0, &["doctor"]), &advice);
 }
