@@ -42,7 +42,8 @@ step_clippy() {
 
 step_lint_scripts() {
     if have shellcheck; then
-        shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh
+        shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
+            tests/interop/run benches/publish.sh
     else
         skip shellcheck shellcheck
     fi
