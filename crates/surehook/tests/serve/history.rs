@@ -49,7 +49,8 @@ fn history() -> String {
 #[tokio::test]
 async fn a_long_history_goes_in_and_comes_back_whole_with_one_event_per_ref() {
     let world = World::new().await;
-    let server = world.serve();
+    // Without frequent scans, which could capture the push in two parts.
+    let server = world.start_with(&world.database_url, &["serve", "--listen", "127.0.0.1:0"]);
     let url = world.repository(&server, "app");
     let receiver = Receiver::accepting().await;
     world.endpoint("ci", "app", &receiver.url("/"), &[]);
@@ -86,8 +87,8 @@ async fn a_long_history_goes_in_and_comes_back_whole_with_one_event_per_ref() {
     assert_eq!(names, expected);
     let new_commits: i64 = told.iter().map(|p| p["total_commits"].as_i64().unwrap()).sum();
     assert_eq!(new_commits, i64::try_from(COMMITS).unwrap(), "each commit is new exactly once");
-    // Of the first branch all is new: the newest hundred of its commits, oldest first.
-    let first = told.iter().find(|p| p["ref"].as_str().unwrap().starts_with("refs/heads/")).unwrap();
+    // Of the default branch all is new: the newest hundred of its commits, oldest first.
+    let first = told.iter().find(|p| p["ref"] == "refs/heads/main").unwrap();
     let listed: Vec<&str> = first["commits"].as_array().unwrap().iter().map(|c| c["id"].as_str().unwrap()).collect();
     let name = first["ref"].as_str().unwrap();
     let newest = source.ok(["rev-list", "--max-count=100", "--reverse", name]).await;
