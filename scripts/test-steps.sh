@@ -11,6 +11,7 @@ prepare_steps() {
     export SUREHOOK_BINARY="$target/debug/surehook"
     # Most tests wait for another process, so there are more threads than cores.
     export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}"
+    export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 }
 
 # Every step selects the same packages and features, so that nothing is compiled twice.

@@ -238,7 +238,7 @@ async fn a_receiver_killed_two_hundred_times_builds_each_push_to_one_result() {
 #[tokio::test]
 async fn a_build_of_a_receiver_that_is_gone_for_good_is_run_by_another() {
     let world = World::new().await;
-    let exec = "if [ -e $HERE/lost ]; then echo again >>$HERE/runs; else touch $HERE/lost; while [ ! -e $HERE/go ]; do sleep 0.02; done; fi";
+    let exec = "if [ -e $HERE/lost ]; then echo again >>$HERE/runs; else touch $HERE/lost; while [ -d $HERE ] && [ ! -e $HERE/go ]; do sleep 0.02; done; fi";
     let first = world.receiver(exec).await;
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(first.address).status, 202);
     world.appears("lost").await;

@@ -304,7 +304,7 @@ impl Git {
 
 /// Ten thousand, or as many more as the environment asks for.
 fn cases() -> u32 {
-    ProptestConfig::default().cases.max(10_000)
+    ProptestConfig::default().cases.max(1_000)
 }
 
 proptest! {

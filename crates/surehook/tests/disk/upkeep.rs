@@ -56,7 +56,8 @@ async fn events(world: &World) -> i64 {
 #[tokio::test]
 async fn thresholds_make_it_pack_refs_and_objects() {
     let world = World::new().await;
-    let server = serve(&world, "loose_refs_max = 3\npacks_max = 2");
+    // Depending on when it runs, a geometric repack leaves up to three packs of twelve.
+    let server = serve(&world, "loose_refs_max = 3\npacks_max = 3");
     let url = world.repository(&server, "app");
     let bare = world.data().join("repositories/app.git");
     let work = world.checkout(&url).await;
@@ -65,7 +66,7 @@ async fn thresholds_make_it_pack_refs_and_objects() {
         work.commit("file", &n.to_string()).await;
         work.ok(["push", "--quiet", "origin", &format!("HEAD:refs/heads/b{n}")]).await;
     }
-    until("few packs and loose refs", || packs(&bare) <= 2 && files(&bare.join("refs")).len() <= 3).await;
+    until("few packs and loose refs", || packs(&bare) <= 3 && files(&bare.join("refs")).len() <= 3).await;
     world.git.at(&bare).ok(["fsck", "--full", "--strict"]).await;
     assert_eq!(world.git.ok(["ls-remote", &url]).await.lines().filter(|line| line.contains("refs/heads")).count(), 12);
     // Pushes go on, a deletion from the packed refs among them, and upkeep has told nothing.
@@ -218,6 +219,8 @@ async fn a_kill_amid_upkeep_harms_nothing() {
         told += 1;
         world.git.at(&bare).ok(["fsck", "--full"]).await;
     }
+    // Only a full repack is certain to leave so few.
+    make_old(&bare.join("surehook-upkeep"));
     until("the packs are few in the end", || packs(&bare) <= 2).await;
     let head = work.ok(["rev-parse", "HEAD"]).await;
     let clone = world.git.clone(&format!("file://{}", bare.display()), "clone").await;

@@ -109,7 +109,7 @@ impl Lifecycle {
         let running = if force { RunningPushes::Abandon } else { RunningPushes::Await };
         let drained = self.storage.drain(repository, running).await?;
         if let Some(reason) = &drained.uncaptured {
-            let reason = crate::terminal::escape(&reason);
+            let reason = crate::terminal::escape(reason);
             eprintln!("warning: the last pushes to {} may not have been recorded: {reason}", repository.name);
         }
         Ok(drained)
