@@ -57,6 +57,10 @@ async fn check(shared: &Shared, clerk: &Clerk, scene: &Scene) -> Result<Duration
     if scene.endpoints.is_empty() {
         return Ok(Duration::ZERO);
     }
+    // Locking a lane here would make a failing claim skip it and succeed, which hides the failure from /readyz.
+    if shared.settings.pulse.failures().iter().any(|failure| failure.name == "claims") {
+        return Ok(CHECK_EVERY);
+    }
     let endpoints: Vec<_> = (scene.endpoints.iter())
         .filter(|(_, known)| known.due_since.is_some() && shared.gate.free_for_starved(&known.target) > 0)
         .map(|(id, _)| (*id, if shared.gate.is_crowded(*id) { EXAMINED_IN_BACKLOG } else { EXAMINED_MAX }))
