@@ -7,7 +7,7 @@ set -eu
 if [ -z "${RUSTDOC_JSON_DIRECTORY:-}" ]; then
     rm -f "$1"/surehook*.json
     # The unique flag stops cargo from treating the documentation as up to date.
-    RUSTDOC_JSON_DIRECTORY=$(realpath -m "$1") RUSTDOC=$(realpath "$0") RUSTDOCFLAGS="--cfg run_$$_$(date +%s)" \
+    RUSTDOC_JSON_DIRECTORY=$(realpath -m "$1") RUSTDOC=$(realpath "$0") RUSTDOCFLAGS="-D warnings --cfg run_$$_$(date +%s)" \
         exec cargo doc --locked --quiet --workspace --all-features --no-deps --lib
 fi
 previous=

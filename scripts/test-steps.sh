@@ -1,7 +1,7 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts licences docs rust-api build tests upgrade interop drill demo readme'
+standard_steps='format clippy lint-scripts licences rust-api build tests upgrade interop drill demo readme'
 long_steps='pooled slow properties kills drills naive newest interop-long first-run benches'
 
 prepare_steps() {
@@ -10,7 +10,7 @@ prepare_steps() {
     target=$(target_dir)
     export SUREHOOK_BINARY="$target/debug/surehook"
     # Most tests wait for another process, so there are more threads than cores.
-    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-8}"
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-6}"
     export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 }
 
@@ -69,10 +69,7 @@ step_licences() {
     fi
 }
 
-step_docs() {
-    RUSTDOCFLAGS='-D warnings' workspace doc --quiet --no-deps
-}
-
+# Also fails on warnings in the documentation.
 step_rust_api() {
     scripts/rustdoc-json.sh "$target/rust-api"
     python3 tests/upgrade/rust_api.py "$target/rust-api"

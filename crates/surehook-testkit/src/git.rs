@@ -106,7 +106,8 @@ impl Checkout<'_> {
 
     /// git with these arguments, not yet started: for tests that feed it, watch it or kill it. Killed when dropped.
     pub fn command(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
-        let mut command = Command::new("git");
+        // With a bare name and a new PATH, the standard library would fork the whole test process.
+        let mut command = Command::new(crate::prerequisite::locate("git").expect("git is on PATH"));
         command
             .env_clear()
             .env("PATH", std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into()))

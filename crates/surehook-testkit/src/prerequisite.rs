@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "reads the test environment")]
 
 use std::io::Write as _;
+use std::path::PathBuf;
 
 /// Reports that the calling test cannot run because it `needs` something. The caller then returns.
 ///
@@ -21,9 +22,13 @@ pub fn skip(needs: &str) {
 /// Whether all programs exist, on `PATH` or by absolute path. Otherwise the calling test is [skipped](skip).
 #[must_use]
 pub fn programs(names: &[&str]) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let exists = |name: &str| std::env::split_paths(&path).any(|directory| directory.join(name).is_file());
-    names.iter().find(|name| !exists(name)).inspect(|name| skip(name)).is_none()
+    names.iter().find(|name| locate(name).is_none()).inspect(|name| skip(name)).is_none()
+}
+
+pub(crate) fn locate(program: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|directory| directory.join(program))
+        .find(|path| path.is_file())
 }
 
 /// Whether this process runs as root. Otherwise the calling test is [skipped](skip).
