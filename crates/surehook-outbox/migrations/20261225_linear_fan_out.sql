@@ -27,7 +27,7 @@ SET plan_cache_mode = 'force_generic_plan' SET enable_seqscan = off SET enable_b
 DECLARE
     n integer := cardinality(event_types);
     body_names jsonb;
-    missing text;
+    missing text[];
     events_at tid[];
     -- One element per delivery.
     fan_positions integer[];
@@ -81,9 +81,10 @@ BEGIN
     END IF;
 
     -- Where each event goes. A webhook without a name marks a format that was not rendered, or a missing decision.
+    -- No aggregate here may have DISTINCT or ORDER BY: PostgreSQL 16 and later would sort the input of all of them for it.
     SELECT array_agg(i), array_agg(endpoint_id), array_agg(lane_key), array_agg(webhook_name),
            array_agg((SELECT k.lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = f.endpoint_id AND k.ordering_key = f.lane_key)),
-           string_agg(DISTINCT format, ', ') FILTER (WHERE webhook_name IS NULL AND NOT routed)
+           array_agg(format) FILTER (WHERE webhook_name IS NULL AND NOT routed)
       INTO fan_positions, fan_endpoints, fan_keys, fan_webhooks, fan_lanes, missing
       FROM (SELECT i, e.endpoint_id, e.format, e.routed, w.webhook_name,
                    CASE WHEN e.ordered OR w.webhook_name IS NULL
@@ -98,7 +99,8 @@ BEGIN
              WHERE NOT done[i]
              ORDER BY i, w.nth) AS f;
     IF missing IS NOT NULL THEN
-        RAISE EXCEPTION 'an endpoint wants a format that was not rendered: %', missing USING ERRCODE = 'SH001';
+        RAISE EXCEPTION 'an endpoint wants a format that was not rendered: %',
+            (SELECT string_agg(DISTINCT m, ', ') FROM unnest(missing) AS m) USING ERRCODE = 'SH001';
     END IF;
     needs_router := array_position(fan_webhooks, NULL) IS NOT NULL;
 

@@ -276,3 +276,20 @@ async fn bad_rows_are_impossible() {
         assert_eq!(error.code(), Some(&tokio_postgres::error::SqlState::CHECK_VIOLATION), "{sql}: {error}");
     }
 }
+
+/// From PostgreSQL 16 on, a DISTINCT aggregate in the fan-out would sort its input by format, and that sort is not stable.
+#[tokio::test]
+async fn a_batch_keeps_its_order_when_endpoints_have_different_formats() {
+    let outbox = Outbox::new().await;
+    outbox.endpoint("native", "http://127.0.0.1:9/", "").await;
+    outbox.endpoint("other", "http://127.0.0.1:9/", "format = 'other'").await;
+    let batch = "
+        SELECT outbox_enqueue_many(names, names, bodies, body_positions => positions, body_formats => names,
+                                   body_webhook_names => names, body_bytes => bodies)
+          FROM (SELECT array_agg('other'::text) AS names, array_agg('{}'::bytea) AS bodies, array_agg(i) AS positions
+                  FROM generate_series(1, 50) AS i) AS batch";
+    outbox.sql.batch_execute(batch).await.unwrap();
+    let in_order =
+        "SELECT count(*) FROM outbox_deliveries JOIN outbox_events USING (event_id) WHERE seq = position_in_call";
+    assert_eq!(outbox.count(in_order).await, 100);
+}
