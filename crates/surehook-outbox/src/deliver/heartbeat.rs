@@ -29,6 +29,7 @@ const IN_VAIN: Duration = Duration::from_secs(15);
 const SETTLE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(shared: Arc<Shared>) {
+    let _ended = shared.stops.heartbeat_ended.clone().drop_guard();
     let mut judge_from = Instant::now();
     let mut tracker = shared.settings.pulse.track_failures("heartbeat");
     shared.pulses.heartbeat.beat();

@@ -143,6 +143,8 @@ struct Stops {
     recorder: CancellationToken,
     /// The recorder must not try any longer.
     give_up: CancellationToken,
+    /// The heartbeat loop has ended.
+    heartbeat_ended: CancellationToken,
 }
 
 /// What the tasks of a worker share.

@@ -424,6 +424,8 @@ async fn leave(shared: &Shared) {
         let session = shared.database.worker_session().await?;
         // Of a claim whose answer was lost lanes may bear our name that nobody here knows of.
         doubt::give_back_unknown(shared, &session, None).await?;
+        // A heartbeat in flight would insert the row again, and the worker would be reported as lost.
+        shared.stops.heartbeat_ended.cancelled().await;
         workers::leave(&session, shared.id).await
     };
     match tokio::time::timeout(Duration::from_secs(2), left).await {
