@@ -45,7 +45,7 @@ async fn two_share_one_server_and_the_last_one_out_ends_it() {
     let (serve, receive) = (serve.unwrap(), receive.unwrap());
     assert_eq!(one(serve.url(), "SELECT current_database()::text").await, "surehook");
     assert_eq!(one(serve.url(), "SHOW server_encoding").await, "UTF8");
-    assert_eq!(one(serve.url(), "SHOW lc_collate").await, "C");
+    assert_eq!(one(serve.url(), "SELECT datcollate FROM pg_database WHERE datname = 'surehook'").await, "C");
     assert_eq!(one(serve.url(), "SHOW listen_addresses").await, "");
     assert_eq!(one(serve.url(), "SHOW fsync").await, "on");
     let mode = if geteuid().is_root() { 0o710 } else { 0o700 };

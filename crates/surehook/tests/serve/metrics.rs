@@ -284,8 +284,9 @@ async fn an_old_transaction_and_what_it_keeps_from_being_cleaned_up_are_shown() 
     let still: i64 = world.count("SELECT n_dead_tup FROM pg_stat_user_tables WHERE relname = 'outbox_lanes'").await;
     assert!(still >= 50, "{still}");
     old.rollback().await.unwrap();
-    world.sql.batch_execute("VACUUM outbox_lanes").await.unwrap();
     eventually(SOON, async || {
+        // Repeated, because the worker's sessions can report their dead rows after a VACUUM.
+        world.sql.batch_execute("VACUUM outbox_lanes").await.unwrap();
         let (_, text) = server.get("/metrics").await;
         (dead(&text) == 0.0 && value(&text, "surehook_database_oldest_transaction_seconds") < 2.0).then_some(())
     })
