@@ -9,7 +9,7 @@ pub enum DatabaseError {
     /// The connection URL cannot be read.
     #[error("the database URL cannot be read; it looks like postgres://user:password@host:5432/name")]
     Url(#[source] tokio_postgres::Error),
-    /// No session could be had: PostgreSQL is away, refuses us, or all sessions stayed busy.
+    /// No connection is available: PostgreSQL is unreachable or rejected the login, or the pool stayed exhausted.
     #[error("{}", connection_failure(.0))]
     Session(PoolError),
     /// A statement failed.
@@ -93,7 +93,7 @@ impl DatabaseError {
 
     /// Whether the server refuses the values of a statement, so that saying it again would be in vain.
     pub fn is_about_values(&self) -> bool {
-        // A week without a partition is a violation too, of no constraint that has a name: that may be mended.
+        // A missing partition is also a violation, but of no named constraint, and is temporary.
         self.sqlstate()
             .is_some_and(|state| state.starts_with("22") || (state.starts_with("23") && self.constraint().is_some()))
     }
