@@ -164,7 +164,7 @@ pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> 
 
 impl Migration {
     fn hash(&self) -> String {
-        format!("{:x}", Sha256::digest(self.sql))
+        hex::encode(Sha256::digest(self.sql))
     }
 }
 
