@@ -42,7 +42,7 @@ fn the_steps_of_announce_are_functions() {
         assert_is_there(&function_name(&step), file);
     }
     for name in ["prepare_push", "note_push", "refs_at_risk", "pushed"] {
-        assert_is_there(name, "surehook/src/serve/backend.rs");
+        assert_is_there(name, "surehook/src/server/backend.rs");
     }
     for (name, file) in [
         ("settle", "surehook/src/capture/snapshot.rs"),
@@ -61,29 +61,29 @@ fn the_steps_of_announce_are_functions() {
 #[test]
 fn the_steps_of_delivery_are_functions() {
     let steps = [
-        (Step::Watch(0, true), "surehook-outbox/src/deliver/heartbeat.rs"),
+        (Step::Watch(0, true), "surehook-outbox/src/worker/heartbeat.rs"),
         (Step::DeclareDead(0), "surehook-outbox/src/store/workers.rs"),
-        (Step::Look(0), "surehook-outbox/src/deliver/claims.rs"),
+        (Step::Look(0), "surehook-outbox/src/worker/claims.rs"),
         (Step::Claim(0, true), "surehook-outbox/src/store/claim.rs"),
         (Step::Named(0), "surehook-outbox/src/store/workers.rs"),
         (Step::GiveBack(0), "surehook-outbox/src/store/workers.rs"),
-        (Step::Open(0), "surehook-outbox/src/deliver/handover.rs"),
+        (Step::Open(0), "surehook-outbox/src/worker/handover.rs"),
         (Step::EnqueueAndClaim(0, 0, true), "surehook-outbox/src/store/enqueue.rs"),
-        (Step::IsClearToSend(0, 0), "surehook-outbox/src/deliver/lane.rs"),
-        (Step::Send(0, 0, Answer::Ok), "surehook-outbox/src/deliver/lane.rs"),
+        (Step::IsClearToSend(0, 0), "surehook-outbox/src/worker/lane.rs"),
+        (Step::Send(0, 0, Answer::Ok), "surehook-outbox/src/worker/lane.rs"),
         (Step::Record(0, 0, true), "surehook-outbox/src/store/record.rs"),
     ];
     for (step, file) in steps {
         assert_is_there(&function_name(&step), file);
     }
     for (name, file) in [
-        ("beaten", "surehook-outbox/src/deliver/fence.rs"),
-        ("life", "surehook-outbox/src/deliver/fence.rs"),
+        ("beaten", "surehook-outbox/src/worker/fence.rs"),
+        ("life", "surehook-outbox/src/worker/fence.rs"),
         ("beat_with_start", "surehook-outbox/src/store/workers.rs"),
         ("others", "surehook-outbox/src/store/workers.rs"),
-        ("add", "surehook-outbox/src/deliver/recorder.rs"),
-        ("note", "surehook-outbox/src/deliver/recorder.rs"),
-        ("give_back_unknown", "surehook-outbox/src/deliver/doubt.rs"),
+        ("add", "surehook-outbox/src/worker/recorder.rs"),
+        ("note", "surehook-outbox/src/worker/recorder.rs"),
+        ("give_back_unknown", "surehook-outbox/src/worker/doubt.rs"),
     ] {
         assert_is_there(name, file);
     }

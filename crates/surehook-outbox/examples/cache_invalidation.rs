@@ -9,11 +9,11 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use surehook_outbox::endpoint::{EndpointChange, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::store::upkeep;
-use surehook_outbox::subscriber::Told;
+use surehook_outbox::worker::subscriber::Told;
 use surehook_outbox::{Database, NewEvent, Session, Subscribers, Wake, Worker, WorkerSettings, enqueue};
 
 /// Prices that were looked up once.

@@ -1,5 +1,5 @@
 //! Measures what the news for other processes costs those who enqueue: how long 200 transactions that are under way at once take to
-//! commit, without news, with news after the commit ([`surehook_outbox::news`]), and with NOTIFY in each transaction; and how
+//! commit, without news, with news after the commit ([`surehook_outbox::worker::notifications`]), and with NOTIFY in each transaction; and how
 //! soon another process hears. Figures: docs/measurements.md.
 //!
 //! `cargo run --release -p surehook-outbox --example measure_news` takes about two minutes. It starts its own PostgreSQL, with

@@ -7,7 +7,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use surehook_outbox::endpoint::{EndpointChange, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::store::upkeep;

@@ -6,35 +6,29 @@
 //! The way of an event: [`store::enqueue`] fans it out to lanes, [`deliver`] claims lanes and sends ([`send`]), [`retry`]
 //! judges what came back, [`store::record`] writes it down.
 
-pub mod address;
-pub mod clock;
+pub mod admin;
+mod compat;
 #[doc(hidden)]
 pub mod crash;
-pub mod deliver;
-pub mod endpoint;
-pub mod jobs;
-pub mod loops;
-pub mod news;
-pub mod pulse;
-pub mod retention;
-pub mod retry;
+mod error;
+pub mod http;
+pub mod maintenance;
+pub mod model;
 pub mod routing;
-pub mod send;
 pub mod store;
-pub mod subscriber;
-pub mod sweep;
-pub mod target;
-mod text_enum;
+pub mod supervision;
 mod tls;
-pub mod wake;
+pub mod worker;
 
-pub use deliver::{Handover, KeptWorker, Worker, WorkerSettings};
-pub use loops::Loops;
-pub use pulse::Pulse;
+pub use compat::*;
+pub use error::error_chain;
 pub use store::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many};
 pub use store::publish::publish;
 #[cfg(feature = "sqlx")]
 pub use store::publish::publish_sqlx;
 pub use store::{Database, DatabaseError, Pooler, Session, Sessions, Sql, Transaction};
-pub use subscriber::Subscribers;
-pub use wake::Wake;
+pub use supervision::liveness::Pulse;
+pub use supervision::loops::Loops;
+pub use worker::subscriber::Subscribers;
+pub use worker::wake::Wake;
+pub use worker::{Handover, KeptWorker, Worker, WorkerSettings};

@@ -2,7 +2,7 @@
 //!
 //! An endpoint is *routed* once it has routing settings ([`crate::store::routing::set`]). A [`Router`] decides what it
 //! receives, either in the producer's transaction ([`crate::store::routing::enqueue_routed`]) or, for backfills and for
-//! producers without a router, in the job service ([`crate::jobs::run_routed`]).
+//! producers without a router, in the job service ([`crate::admin::jobs::run_routed`]).
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::common::{Outbox, SOON, is_pooled, settings};
 use surehook_outbox::WorkerSettings;
-use surehook_outbox::retry::{Head, Outcome};
+use surehook_outbox::model::retry::{Head, Outcome};
 use surehook_outbox::store::claim::{self, ClaimedLane, Quota, Reading};
 use surehook_outbox::store::record::{Attempt, Batch, Ends, LaneState, Release, record};
 use surehook_outbox::store::workers;

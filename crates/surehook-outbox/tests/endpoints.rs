@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::common::Outbox;
-use surehook_outbox::endpoint::{EndpointChange, EndpointState, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, EndpointState, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
 
 #[tokio::test]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::common::{Outbox, SOON};
 use jiff::Timestamp;
-use surehook_outbox::endpoint::Scope;
-use surehook_outbox::jobs::{self, JobSettings};
+use surehook_outbox::admin::jobs::{self, JobSettings};
+use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::endpoints::NewEndpoint;
 use surehook_outbox::store::jobs::{
     Backfill, Job, JobState, NewReplay, OnJob, Stepped, add_with_backfill, cancel, create_replay, find, list, resume,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::common::{Outbox, SOON, settings};
-use surehook_outbox::news::{self, NewsSeen};
+use surehook_outbox::worker::notifications::{self, NewsSeen};
 use surehook_outbox::{Database, Sessions, Worker, WorkerSettings};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
@@ -246,10 +246,10 @@ impl Behind {
         let database = Database::connect(&proxy.url(name(url)), "proxied", sessions).unwrap();
         let (listens_again, stop) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
         let count = Arc::clone(&listens_again);
-        let observer: news::NewsObserver = Arc::new(move |seen| {
+        let observer: notifications::NewsObserver = Arc::new(move |seen| {
             count.fetch_add(usize::from(seen == NewsSeen::Listening { again: true }), Ordering::SeqCst);
         });
-        let running = news::run(database.clone(), outbox.wake.clone(), Some(observer), stop.clone());
+        let running = notifications::run(database.clone(), outbox.wake.clone(), Some(observer), stop.clone());
         let listener = tokio::spawn(running);
         let worker = Worker::start(database, settings(), outbox.wake.clone());
         Self { outbox, receiver, proxy, worker, listener, listens_again, stop }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::{Outbox, SOON, settings};
-use surehook_outbox::news::{self, NewsSeen};
+use surehook_outbox::worker::notifications::{self, NewsSeen};
 use surehook_outbox::{Database, NewEvent, Pooler, Wake, Worker, WorkerSettings, enqueue};
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Pgbouncer, Settings};
@@ -39,14 +39,14 @@ impl Node {
         let (wake, stop) = (Wake::default(), CancellationToken::new());
         let (began, began_again) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let (first, more) = (Arc::clone(&began), Arc::clone(&began_again));
-        let observer: news::NewsObserver = Arc::new(move |seen| match seen {
+        let observer: notifications::NewsObserver = Arc::new(move |seen| match seen {
             NewsSeen::Listening { again } => {
                 first.fetch_add(1, Ordering::SeqCst);
                 more.fetch_add(usize::from(again), Ordering::SeqCst);
             }
             NewsSeen::Deaf => {}
         });
-        let running = news::run(database.clone(), wake.clone(), Some(observer), stop.clone());
+        let running = notifications::run(database.clone(), wake.clone(), Some(observer), stop.clone());
         Self { database, wake, stop, task: tokio::spawn(running), began, began_again }
     }
 
@@ -94,7 +94,7 @@ async fn what_one_node_enqueues_another_delivers_without_looking() {
     outbox.drained().await;
     // A program that ends tells it itself.
     outbox.tell_quietly("b", b"{}").await;
-    news::tell(&outbox.database).await.unwrap();
+    notifications::tell(&outbox.database).await.unwrap();
     receiver.wait_for(202).await;
     worker.stop().await;
     producer.stop().await;

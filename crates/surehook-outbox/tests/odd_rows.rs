@@ -81,7 +81,7 @@ async fn what_was_recorded_before_the_clock_was_set_back_arrives() {
                  UPDATE outbox_deliveries SET created_at = created_at + interval '3 hours', event_created_at = event_created_at + interval '3 hours';
                  UPDATE outbox_lanes SET ready_at = ready_at + interval '3 hours'";
     outbox.sql.batch_execute(ahead).await.unwrap();
-    surehook_outbox::sweep::sweep(&outbox.database).await.unwrap();
+    surehook_outbox::maintenance::sweep::sweep(&outbox.database).await.unwrap();
     let worker = outbox.worker();
     outbox.drained().await;
     worker.stop().await;

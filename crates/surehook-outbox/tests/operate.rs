@@ -1,6 +1,6 @@
 //! Endpoints and what an operator does, against a real PostgreSQL.
 
-use surehook_outbox::endpoint::{EndpointState, OnDead, Scope};
+use surehook_outbox::model::endpoint::{EndpointState, OnDead, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::operate::{
     DeadLetterFilter, DeadLetterReason, DeadLetterState, DeliveryFilter, DeliveryStatus, Dismissed, EventFilter,

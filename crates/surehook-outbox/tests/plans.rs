@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use surehook_outbox::store::SETTINGS;
 use surehook_outbox::store::claim::{self, CLAIM, CLAIM_NATIVE, Quota, READ, READ_NATIVE, Reading, SCENE};
 use surehook_outbox::store::record::{Batch, LaneState, RECORD, Release, record};
-use surehook_outbox::subscriber::Told;
+use surehook_outbox::worker::subscriber::Told;
 use surehook_outbox::{Subscribers, WorkerSettings};
 use uuid::Uuid;
 

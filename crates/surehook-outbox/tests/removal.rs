@@ -92,6 +92,6 @@ async fn a_removal_waits_for_nobody_who_enqueues_and_nobody_for_it() {
     assert_eq!(removed.cancelled, 19);
     outbox.tell_quietly("repo-5", b"{}").await;
     other.commit().await.unwrap();
-    surehook_outbox::sweep::sweep(&outbox.database).await.unwrap();
+    surehook_outbox::maintenance::sweep::sweep(&outbox.database).await.unwrap();
     assert_eq!(outbox.pending().await, 0);
 }

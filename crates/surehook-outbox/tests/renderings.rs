@@ -1,6 +1,6 @@
 //! How stored renderings are sent: forge headers, pseudo-headers, and inspection of a request.
 
-use surehook_outbox::send::Sender;
+use surehook_outbox::http::Sender;
 use surehook_outbox::store::claim::{self, Range};
 use surehook_outbox::{NewEvent, Rendering, enqueue_many};
 use surehook_testkit::receiver::{Answer, Receiver, Request};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::common::Outbox;
-use surehook_outbox::endpoint::EndpointState;
-use surehook_outbox::retry::{DeathReason, Outcome};
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::retry::{DeathReason, Outcome};
 use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState, DeliveryStatus};
 use surehook_outbox::store::record::Ends;

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::common::{Outbox, settings};
-use surehook_outbox::endpoint::{EndpointChange, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
-use surehook_outbox::subscriber::{Subscriber, Told};
+use surehook_outbox::worker::subscriber::{Subscriber, Told};
 use surehook_outbox::{Subscribers, Worker, WorkerSettings};
 
 /// What handlers were told, in the order in which that was.

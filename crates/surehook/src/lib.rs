@@ -1,30 +1,25 @@
 //! surehook: `git push`, and the webhook arrives.
 //!
-//! The way of a push: [`git`] takes it, [`capture`] turns ref changes into events (rendered by [`payload`]) in one
-//! transaction ([`store`]), the outbox delivers them, and [`receive`] starts a build for each, once. [`serve`] puts the
-//! parts together; [`cli`] is what a person types. ARCHITECTURE.md is the map.
+//! [`web`] accepts a push, [`capture`] records its ref updates as events in one transaction, and the outbox delivers them.
+//! [`server`] starts these parts, and [`cli`] is the command line. ARCHITECTURE.md describes the layers.
 
 pub mod alerting;
-pub mod backup;
+mod app;
 pub mod capture;
 pub mod cli;
+mod compat;
 pub mod config;
-mod connections;
-pub mod doorbell;
-pub mod embedded;
-mod filter;
 pub mod git;
-pub mod hosting;
-pub mod importing;
-mod input;
-pub mod owner;
+mod listener;
+mod model;
 pub mod payload;
-mod probe;
-pub mod receive;
+pub mod postgres;
+pub mod receiver;
+pub mod repository;
 mod routing;
-pub mod serve;
+pub mod server;
 pub mod store;
 pub mod telemetry;
-mod terminal;
-pub mod upkeep;
-pub mod watchdog;
+pub mod web;
+
+pub use compat::*;

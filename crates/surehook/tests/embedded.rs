@@ -12,7 +12,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
-use surehook::embedded::{self, EmbeddedError, Role};
+use surehook::postgres::{self, EmbeddedError, Role};
 use surehook_testkit::{
     eventually,
     postgres::{connect, try_connect},
@@ -41,7 +41,7 @@ async fn one(url: &str, question: &str) -> String {
 #[tokio::test]
 async fn two_share_one_server_and_the_last_one_out_ends_it() {
     let (_folder, data) = place(&format!("it's a \"data\" folder/{}", "long ".repeat(30).trim()));
-    let (serve, receive) = tokio::join!(embedded::open(&data, Role::Surehook), embedded::open(&data, Role::Receive));
+    let (serve, receive) = tokio::join!(postgres::open(&data, Role::Surehook), postgres::open(&data, Role::Receive));
     let (serve, receive) = (serve.unwrap(), receive.unwrap());
     assert_eq!(one(serve.url(), "SELECT current_database()::text").await, "surehook");
     assert_eq!(one(serve.url(), "SHOW server_encoding").await, "UTF8");
@@ -53,7 +53,7 @@ async fn two_share_one_server_and_the_last_one_out_ends_it() {
 
     let session = connect(receive.url()).await;
     session.batch_execute("CREATE TABLE kept (n bigint); INSERT INTO kept VALUES (7)").await.unwrap();
-    let third = embedded::open(&data, Role::Receive).await.unwrap();
+    let third = postgres::open(&data, Role::Receive).await.unwrap();
     third.stop().await.unwrap();
     serve.stop().await.unwrap();
     serve.stop().await.unwrap();
@@ -67,17 +67,17 @@ async fn two_share_one_server_and_the_last_one_out_ends_it() {
     assert!(!data.join("postgres/postmaster.pid").exists());
     assert!(!data.join("postgres.socket").exists());
 
-    let again = embedded::open(&data, Role::Receive).await.unwrap();
+    let again = postgres::open(&data, Role::Receive).await.unwrap();
     assert_eq!(one(again.url(), "SELECT n::text FROM kept").await, "7");
     drop(again);
     eventually(SOON, async || (!data.join("postgres/postmaster.pid").exists()).then_some(())).await;
-    embedded::open(&data, Role::Receive).await.unwrap().stop().await.unwrap();
+    postgres::open(&data, Role::Receive).await.unwrap().stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn a_killed_postmaster_comes_back_at_the_same_url() {
     let (_folder, data) = place("data");
-    let embedded = embedded::open(&data, Role::Surehook).await.unwrap();
+    let embedded = postgres::open(&data, Role::Surehook).await.unwrap();
     let busy = connect(embedded.url()).await;
     let long = busy.query_one("SELECT 1 FROM pg_sleep(600)", &[]);
     for _ in 0..2 {
@@ -95,7 +95,7 @@ async fn short_commands_that_come_and_go_at_once_all_get_their_answer() {
         let data = data.clone();
         tokio::spawn(async move {
             for _ in 0..4 {
-                let embedded = embedded::open(&data, Role::Surehook).await.unwrap();
+                let embedded = postgres::open(&data, Role::Surehook).await.unwrap();
                 let session = connect(embedded.url()).await;
                 for _ in 0..5 {
                     assert_eq!(session.query_one("SELECT 1", &[]).await.unwrap().get::<_, i32>(0), 1);
@@ -121,7 +121,7 @@ async fn a_command_that_is_interrupted_leaves_no_server_behind() {
     let mut child = command.spawn().unwrap();
     let cluster = data.join("postgres/postmaster.pid");
     eventually(SOON, async || cluster.exists().then_some(())).await;
-    let joined = embedded::open(&data, Role::Surehook).await.unwrap();
+    let joined = postgres::open(&data, Role::Surehook).await.unwrap();
     let is_open = "SELECT (to_regclass('pushes') IS NOT NULL)::text";
     eventually(SOON, async || (one(joined.url(), is_open).await == "true").then_some(())).await;
     joined.stop().await.unwrap();
@@ -140,7 +140,7 @@ async fn after_a_kill_of_the_supervisor_its_server_is_adopted() {
     let url = other.url.clone().unwrap();
     let started = one(&url, question).await;
     other.kill();
-    let next = embedded::open(&data, Role::Surehook).await.unwrap();
+    let next = postgres::open(&data, Role::Surehook).await.unwrap();
     assert_eq!(next.url(), url);
     assert_eq!(one(next.url(), question).await, started);
     next.stop().await.unwrap();
@@ -148,7 +148,7 @@ async fn after_a_kill_of_the_supervisor_its_server_is_adopted() {
 
     // By one who had joined.
     let mut other = Helper::start(&data, None);
-    let joined = embedded::open(&data, Role::Surehook).await.unwrap();
+    let joined = postgres::open(&data, Role::Surehook).await.unwrap();
     other.kill();
     kill_process(postmaster(&data), Signal::KILL).unwrap();
     eventually(SOON, async || try_connect(joined.url()).await.ok()).await;
@@ -165,7 +165,7 @@ async fn orphans_and_stale_traces_are_overcome() {
     kill_process(Pid::from_raw(backend).unwrap(), Signal::STOP).unwrap();
     other.kill();
     kill_process(postmaster(&data), Signal::KILL).unwrap();
-    let next = embedded::open(&data, Role::Surehook).await.unwrap();
+    let next = postgres::open(&data, Role::Surehook).await.unwrap();
     next.stop().await.unwrap();
 
     // After a power cut the process id may belong to anything of the same user.
@@ -174,7 +174,7 @@ async fn orphans_and_stale_traces_are_overcome() {
     let trace = data.join("postgres/postmaster.pid");
     std::fs::write(&trace, format!("{}\n/nowhere\n", foreign.id())).unwrap();
     chown(&trace, Some(owner.uid()), Some(owner.gid())).unwrap();
-    let next = embedded::open(&data, Role::Surehook).await.unwrap();
+    let next = postgres::open(&data, Role::Surehook).await.unwrap();
     assert!(foreign.try_wait().unwrap().is_none(), "a foreign process is left alone");
     next.stop().await.unwrap();
     foreign.kill().unwrap();
@@ -190,17 +190,17 @@ async fn refusals_say_what_to_do() {
     let account = if geteuid().is_root() { NOBODY } else { geteuid().as_raw() };
     chown(&cluster, Some(account), None).unwrap();
     std::fs::write(cluster.join("PG_VERSION"), "9.6\n").unwrap();
-    let error = embedded::open(&data, Role::Surehook).await.unwrap_err();
+    let error = postgres::open(&data, Role::Surehook).await.unwrap_err();
     assert!(matches!(error, EmbeddedError::NoCluster { .. }), "{error}");
     std::fs::write(cluster.join("PG_VERSION"), "99\n").unwrap();
-    let error = embedded::open(&data, Role::Surehook).await.unwrap_err();
+    let error = postgres::open(&data, Role::Surehook).await.unwrap_err();
     assert!(error.to_string().contains("apt-get install postgresql-99"), "{error}");
     if !surehook_testkit::prerequisite::root() {
         return;
     }
     let closed = folder.path().join("closed");
     std::fs::set_permissions(&closed, std::fs::Permissions::from_mode(0o700)).unwrap();
-    let error = embedded::open(&data, Role::Surehook).await.unwrap_err();
+    let error = postgres::open(&data, Role::Surehook).await.unwrap_err();
     let hint = format!("chmod o+x {}", closed.canonicalize().unwrap().display());
     assert!(error.to_string().contains(&hint), "{error}");
     // An ordinary user is not let into root's data directory, and is told so.
@@ -224,12 +224,12 @@ async fn an_ordinary_user_runs_it_as_himself() {
     assert_eq!(std::fs::metadata(&data).unwrap().mode() & 0o777, 0o700);
     assert_eq!(std::fs::metadata(data.join("postgres")).unwrap().uid(), NOBODY);
     // Root may join, and what root does in a user's directory stays the user's.
-    let root = embedded::open(&data, Role::Receive).await.unwrap();
+    let root = postgres::open(&data, Role::Receive).await.unwrap();
     assert_eq!(root.url().replace("surehook_receive", "surehook"), user.url.clone().unwrap());
     user.end();
     eventually(SOON, async || try_connect(root.url()).await.ok()).await;
     root.stop().await.unwrap();
-    let root = embedded::open(&data, Role::Receive).await.unwrap();
+    let root = postgres::open(&data, Role::Receive).await.unwrap();
     root.stop().await.unwrap();
     for entry in std::fs::read_dir(&data).unwrap() {
         assert_eq!(entry.unwrap().metadata().unwrap().uid(), NOBODY);
@@ -258,7 +258,7 @@ impl Helper {
         assert!(copied.success());
         let mut command = Command::new(&program);
         command
-            .args(["--ignored", "--exact", "embedded::another_process", "--nocapture"])
+            .args(["--ignored", "--exact", "postgres::another_process", "--nocapture"])
             .env("SUREHOOK_TEST_DATA", data);
         command.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::piped());
         if let Some(user) = user {
@@ -296,7 +296,7 @@ impl Drop for Helper {
 #[ignore = "the other process of the tests above"]
 async fn another_process() {
     let Some(data) = std::env::var_os("SUREHOOK_TEST_DATA") else { return };
-    match embedded::open(Path::new(&data), Role::Surehook).await {
+    match postgres::open(Path::new(&data), Role::Surehook).await {
         Err(error) => println!("{error} END OF OPEN"),
         Ok(embedded) => {
             println!("URL {} END OF OPEN", embedded.url());

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::receiver_world::{COMMIT, PATIENCE, Request, World, ZEROS, body, push};
-use surehook::receive::{Receiver, ReceiverError};
-use surehook::store::inbox;
+use surehook::receiver::store;
+use surehook::receiver::{Receiver, ReceiverError};
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_webhook::envelope::{WEBHOOK_ID, WEBHOOK_SIGNATURE, WEBHOOK_TIMESTAMP, X_SIGNATURE, X_WEBHOOK_ID};
@@ -73,7 +73,7 @@ async fn a_delivery_that_was_seen_starts_nothing_with_the_same_bytes_or_others()
         assert_eq!(again.json["build"], first.json["build"]);
     }
     world.ended(1).await;
-    assert_eq!(inbox::list(&world.database, 10).await.unwrap().len(), 1);
+    assert_eq!(store::list(&world.database, 10).await.unwrap().len(), 1);
     assert_eq!(world.text("runs"), "\n");
 }
 
@@ -91,7 +91,7 @@ async fn of_many_deliveries_of_one_id_at_once_exactly_one_is_accepted() {
         assert_eq!(statuses.iter().filter(|status| **status == 202).count(), 1, "{statuses:?}");
         assert_eq!(statuses.iter().filter(|status| **status == 409).count(), 15, "{statuses:?}");
     }
-    assert_eq!(inbox::list(&world.database, 100).await.unwrap().len(), 5);
+    assert_eq!(store::list(&world.database, 100).await.unwrap().len(), 5);
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn what_is_not_believed_is_refused_and_leaves_nothing() {
         assert_eq!(answer.json["status"], "refused");
         assert_eq!(answer.header("allow").as_deref(), (status == 405).then_some("POST"));
     }
-    assert!(inbox::list(&world.database, 10).await.unwrap().is_empty());
+    assert!(store::list(&world.database, 10).await.unwrap().is_empty());
     assert_eq!(good().send(receiver.address).status, 202);
 }
 
@@ -218,7 +218,7 @@ async fn while_the_database_is_away_senders_are_asked_to_come_again() {
     .await;
     for build_id in [1, 2] {
         let build = eventually(PATIENCE, async || {
-            inbox::find(&world.database, build_id).await.ok().flatten().filter(|build| build.state == "finished")
+            store::find(&world.database, build_id).await.ok().flatten().filter(|build| build.state == "finished")
         })
         .await;
         assert_eq!((build.exit_code, build.attempt), (Some(0), 1));
@@ -263,7 +263,7 @@ async fn a_build_outlives_its_receiver_and_the_next_one_takes_it_up() {
         }
         let second = world.receiver("echo wrong >>$HERE/runs").await;
         if !ends_while_away {
-            assert_eq!(inbox::find(&world.database, 1).await.unwrap().unwrap().state, "running");
+            assert_eq!(store::find(&world.database, 1).await.unwrap().unwrap().state, "running");
             go();
         }
         let build = world.ended(1).await;

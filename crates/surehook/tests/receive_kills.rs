@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::receiver_world::{PATIENCE, Request, SECRET, World, body, push};
-use surehook::receive::receiver_id;
-use surehook::store::inbox::{self, Changed};
+use surehook::receiver::receiver_id;
+use surehook::receiver::store::{self, Changed};
 use surehook_testkit::eventually;
 use uuid::Uuid;
 
@@ -175,7 +175,7 @@ async fn kills(rounds: usize) {
                     *address.lock().unwrap() = receiver.address;
                     // The queue is kept short, so that kills meet builds and not only a backlog.
                     let backlog_is_short = async || {
-                        let builds = inbox::list(&world.database, 10_000).await.unwrap();
+                        let builds = store::list(&world.database, 10_000).await.unwrap();
                         (builds.iter().filter(|build| build.finished_at.is_none()).count() < 10).then_some(())
                     };
                     eventually(PATIENCE, backlog_is_short).await;
@@ -192,11 +192,11 @@ async fn kills(rounds: usize) {
 
 async fn check(world: &World, ids: &[Uuid], runners_killed_max: usize) {
     let builds = eventually(PATIENCE, async || {
-        let builds = inbox::list(&world.database, 100_000).await.unwrap();
+        let builds = store::list(&world.database, 100_000).await.unwrap();
         (builds.len() >= ids.len() && builds.iter().all(|build| build.finished_at.is_some())).then_some(builds)
     })
     .await;
-    let results: HashMap<&str, &inbox::Build> = builds.iter().map(|build| (build.webhook_id.as_str(), build)).collect();
+    let results: HashMap<&str, &store::Build> = builds.iter().map(|build| (build.webhook_id.as_str(), build)).collect();
     assert_eq!((builds.len(), results.len()), (ids.len(), ids.len()), "one build for each push");
     let book = world.text("book");
     let mut runs: HashMap<&str, Vec<(&str, i32)>> = HashMap::new();
@@ -247,9 +247,9 @@ async fn a_build_of_a_receiver_that_is_gone_for_good_is_run_by_another() {
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(second.address).status, 202);
     let (here, other) = (receiver_id(world.folder.path()), receiver_id(&world.path("other")));
     let (here, other) = (here.unwrap(), other.unwrap());
-    assert_eq!(inbox::elsewhere(&world.database, other).await.unwrap(), [1]);
-    assert_eq!(inbox::requeue(&world.database, 1, here).await.unwrap(), Changed::NotRunning, "it is taken up there");
-    assert_eq!(inbox::requeue(&world.database, 1, other).await.unwrap(), Changed::Done);
+    assert_eq!(store::elsewhere(&world.database, other).await.unwrap(), [1]);
+    assert_eq!(store::requeue(&world.database, 1, here).await.unwrap(), Changed::NotRunning, "it is taken up there");
+    assert_eq!(store::requeue(&world.database, 1, other).await.unwrap(), Changed::Done);
     for build_id in [1, 2] {
         assert_eq!(world.ended(build_id).await.exit_code, Some(0));
     }

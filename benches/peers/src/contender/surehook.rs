@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use secrecy::SecretString;
-use surehook_outbox::endpoint::{EndpointChange, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::store::upkeep;

@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ_NATIVE, SCENE};
 use super::{DatabaseError, Session, Sql, column};
-use crate::clock::milliseconds;
-use crate::retry::{Conflict, Head, Policy};
-use crate::target::{NATIVE, Options, Prepared, Target};
+use crate::model::clock::milliseconds;
+use crate::model::retry::{Conflict, Head, Policy};
+use crate::model::target::{NATIVE, Options, Prepared, Target};
 
 /// What a lease adds to the time that its deliveries may take, for recording them.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! The table `endpoints`: add, find, list, set, pause, resume, remove. Every write is checked by [`crate::endpoint`] first.
+//! The table `endpoints`: add, find, list, set, pause, resume, remove. Every write is checked by [`crate::model::endpoint`] first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 use super::upkeep::{self, Cancelled};
 use super::{Database, DatabaseError, Sql};
-use crate::endpoint::{Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check};
-use crate::send::credentials;
-use crate::target::NATIVE;
+use crate::http::credentials;
+use crate::model::endpoint::{Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check};
+use crate::model::target::NATIVE;
 
 /// An endpoint to be added. Settings that are not chosen take the defaults of the schema.
 #[derive(Clone, Debug)]
@@ -134,7 +134,7 @@ pub async fn subscribe(
     scope: Scope,
     settings: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    let url = format!("{}{name}", crate::subscriber::SCHEME);
+    let url = format!("{}{name}", crate::worker::subscriber::SCHEME);
     match add(database, NewEndpoint { settings, ..NewEndpoint::new(name, &*url, scope) }).await {
         Err(EndpointError::NameTaken(taken)) => {
             let found = find(database, name).await?;

@@ -9,9 +9,9 @@ use uuid::Uuid;
 use super::claim::{ClaimedLane, Delivery, lease};
 use super::session::Params;
 use super::{DatabaseError, Sql, column};
-use crate::clock::milliseconds;
-use crate::retry::Head;
-use crate::target::Target;
+use crate::model::clock::milliseconds;
+use crate::model::retry::Head;
+use crate::model::target::Target;
 
 /// An event to record. What is None takes its default.
 #[derive(Clone, Debug, Default)]

@@ -1,5 +1,6 @@
 //! The error type of all database operations, and its classification.
 
+use crate::error::error_chain;
 use deadpool_postgres::{HookError, PoolError, TimeoutType};
 use tokio_postgres::error::{DbError, Severity, SqlState};
 
@@ -47,7 +48,7 @@ fn connection_failure(error: &PoolError) -> String {
         }
         PoolError::Backend(error) | PoolError::PostCreateHook(HookError::Backend(error)) => match error.as_db_error() {
             Some(error) => format!("{} ({})", error.message(), error.code().code()),
-            None => crate::deliver::chain(error),
+            None => error_chain(error),
         },
         PoolError::Timeout(TimeoutType::Wait) => "all connections of the pool are busy".into(),
         PoolError::Timeout(_) => "the server did not respond in time".into(),

@@ -8,8 +8,8 @@ use uuid::Uuid;
 use super::claim_statements::{timeout_is_adaptive, timeout_ms};
 use super::endpoints::EndpointError;
 use super::{DatabaseError, Session, Sql};
-use crate::clock::milliseconds;
-use crate::endpoint::invalid;
+use crate::model::clock::milliseconds;
+use crate::model::endpoint::invalid;
 use crate::tls;
 
 /// The most PEM text that an endpoint can store, in bytes.

@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{DatabaseError, Session, Sql, Transaction, column};
-use crate::clock::milliseconds;
 use crate::crash::{self, point};
-use crate::retry::{DeathReason, Head, Outcome};
+use crate::model::clock::milliseconds;
+use crate::model::retry::{DeathReason, Head, Outcome};
 
 /// How a lane is given back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

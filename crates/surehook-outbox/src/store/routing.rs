@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::enqueue::{Enqueued, NewEvent, Rendering, fan_out};
 use super::{DatabaseError, Sql, Transaction};
+use crate::model::target::NATIVE;
 use crate::routing::{Decision, Event, Router, Subscription, storable};
-use crate::target::NATIVE;
 
 /// Replaces an endpoint's routing settings, a JSON object. `None` makes it an ordinary endpoint. May be repeated.
 pub async fn set(client: &impl Sql, endpoint_id: Uuid, routing: Option<&str>) -> Result<(), DatabaseError> {

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::{DatabaseError, Session};
-use crate::retry::RETRY_AFTER_MAX;
+use crate::model::retry::RETRY_AFTER_MAX;
 
 /// Makes the missing week partitions; returns how many.
 pub async fn ensure_partitions(session: &Session) -> Result<i32, DatabaseError> {

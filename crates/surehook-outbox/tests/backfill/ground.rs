@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use surehook_outbox::endpoint::{EndpointChange, Scope};
-use surehook_outbox::jobs::{self, JobSettings};
+use surehook_outbox::admin::jobs::{self, JobSettings};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::NewEndpoint;
 use surehook_outbox::store::jobs::{Backfill, Job, Stepped, count_backfill, create_backfill, find, release_lane, step};
 use tokio_util::sync::CancellationToken;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_outbox::retention::{self, RetentionSettings, Turn};
+use surehook_outbox::maintenance::retention::{self, RetentionSettings, Turn};
 use surehook_outbox::store::retention::pins::Pin;
 use surehook_outbox::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;

@@ -2,11 +2,12 @@
 //! database through `store::watch` alone; what it enqueues is sent by the workers.
 
 pub mod runbook;
+pub mod watchdog;
 
 use std::time::Duration;
 
 use serde_json::json;
-use surehook_outbox::pulse::Beat;
+use surehook_outbox::supervision::liveness::Beat;
 use surehook_outbox::{Database, Wake};
 use tokio_util::sync::CancellationToken;
 

@@ -13,7 +13,7 @@ use super::run::{Confirmed, Run, blocking, hash_kind, not_as_owner};
 use super::snapshot;
 use super::turns::Turns;
 use super::unchanged::{self, Unchanged};
-use crate::owner::Owner;
+use crate::git::owner::Owner;
 use crate::payload::facts::Limits;
 use crate::store::alerts::{self, AlertKind};
 use crate::store::announce as store;

@@ -7,7 +7,7 @@ use super::announce::AnnounceError;
 use super::folder;
 use super::reservation::Reservation;
 use super::run::{Run, blocking, not_as_owner};
-use crate::owner::Owner;
+use crate::git::owner::Owner;
 use crate::store::repositories::Origin;
 
 impl Run<'_> {

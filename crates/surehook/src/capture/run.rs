@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use surehook_outbox::crash::point;
+use surehook_outbox::error_chain;
 use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
 use surehook_outbox::store::{Sql, Transaction};
 use uuid::Uuid;
@@ -16,7 +17,7 @@ use super::reflog::Place;
 use super::reservation::Reservation;
 use super::transitions::{Cursor, Evidence, RefTransition};
 use crate::git::backend::NotedPush;
-use crate::owner::Owner;
+use crate::git::owner::Owner;
 use crate::payload::facts::Person;
 use crate::payload::native::{Push, event_id};
 use crate::payload::text::{Encoding, text};
@@ -119,13 +120,13 @@ impl Run<'_> {
         remarks: Remarks,
         announced: &mut Announced,
     ) -> Result<Remarks, AnnounceError> {
-        tracing::error!(repository = %self.repository.name, error = %chain(error), "An announcement was refused; its refs are told one by one");
+        tracing::error!(repository = %self.repository.name, error = %error_chain(error), "An announcement was refused; its refs are told one by one");
         for name in &remarks.names {
             match self.scope(Scope::Only(name), announced).await {
                 Ok(_) => {}
                 Err((error, _)) if is_about_the_content(&error) => {
                     announced.set_aside += 1;
-                    self.set_aside(name, &chain(&error)).await?;
+                    self.set_aside(name, &error_chain(&error)).await?;
                 }
                 Err((error, _)) => return Err(error),
             }
@@ -448,12 +449,6 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 /// The rights of the owner of an imported repository could not be taken on.
 pub(super) fn not_as_owner(error: std::io::Error) -> AnnounceError {
     AnnounceError::Unavailable(format!("it cannot be read as its owner: {error}"))
-}
-
-/// The error with what caused it, in one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
 /// Whether what was in the transaction made it fail, and not the state of the server: full, stopping, damaged, read-only.

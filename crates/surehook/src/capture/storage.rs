@@ -5,7 +5,7 @@ use std::path::Path;
 
 use uuid::Uuid;
 
-use crate::owner::hand_over;
+use crate::git::owner::hand_over;
 
 /// The file with the id.
 pub const STORAGE_ID_FILE: &str = "storage-id";

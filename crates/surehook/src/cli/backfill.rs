@@ -4,7 +4,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::jobs::{
     Backfill, BackfillCount, BackfillError, Job, count_backfill_routed, create_backfill,
 };

@@ -9,19 +9,19 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
+use surehook_outbox::error_chain;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::{ConnectionSettings, migrate};
 use surehook_outbox::{Database, Pooler};
 
 use super::connect::{connect_existing, data_dir, in_schema, pooler};
-use super::failure::chain;
 use super::installation::require_registered_storage;
 use super::output::{Out, count};
 use super::{CliError, Globals};
-use crate::backup::{Copied, copy_storage, coverage};
 use crate::config::file::DatabaseConfig;
-use crate::embedded::{self, EmbeddedError, Role, dump};
-use crate::owner::hand_over;
+use crate::git::owner::hand_over;
+use crate::postgres::{self, EmbeddedError, Role, dump};
+use crate::repository::backup::{Copied, copy_storage, coverage};
 use crate::store::installation;
 
 /// Options of `backup` and `restore`.
@@ -89,7 +89,7 @@ pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
 }
 
 async fn take(database: &Database, from: &Path, to: &Path) -> Result<Manifest, CliError> {
-    let _layout = crate::hosting::freeze_layout(from).await.map_err(|error| unusable(from, &error))?;
+    let _layout = crate::repository::hosted::freeze_layout(from).await.map_err(|error| unusable(from, &error))?;
     let expected = coverage::hosted(database).await?;
     let database_time = database_time(database).await?;
     let server = database.major_version().await?;
@@ -148,7 +148,7 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
     }
     let own = match &globals.database_url {
         Some(_) => None,
-        None => Some(embedded::open(&data_dir(globals), Role::Surehook).await.map_err(not_dumped)?),
+        None => Some(postgres::open(&data_dir(globals), Role::Surehook).await.map_err(not_dumped)?),
     };
     let settings = match &own {
         Some(own) => ConnectionSettings::parse(own.url()),
@@ -266,7 +266,7 @@ fn read_manifest(folder: &Path) -> Result<Manifest, CliError> {
 }
 
 fn not_dumped(error: EmbeddedError) -> CliError {
-    CliError::new(format!("{}.", chain(&error)), "Correct that, and run the command again.")
+    CliError::new(format!("{}.", error_chain(&error)), "Correct that, and run the command again.")
 }
 
 fn unusable(path: &Path, error: &std::io::Error) -> CliError {

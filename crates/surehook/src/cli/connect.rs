@@ -2,16 +2,19 @@
 
 use std::path::PathBuf;
 
+use surehook_outbox::error_chain;
 use surehook_outbox::store::ConnectionSettings;
 use surehook_outbox::store::migrate::{Component, Migrated, migrate_all, was_applied};
-use surehook_outbox::{Database, Pooler, Sessions, news};
+use surehook_outbox::worker::notifications;
+use surehook_outbox::{Database, Pooler, Sessions};
 
-use super::failure::chain;
 use super::installation::{IfMissing, refuse_forgotten_schema};
 use super::{CliError, Globals};
+use crate::app::App;
 use crate::config::file::DatabaseConfig;
-use crate::embedded::{Embedded, Role};
-use crate::store::{self, INBOX};
+use crate::postgres::{Embedded, Role};
+use crate::receiver::store::INBOX;
+use crate::store;
 
 /// A database that was connected to for a command.
 #[derive(Debug)]
@@ -128,13 +131,13 @@ async fn open_embedded(
 ) -> Result<Connected, CliError> {
     let data = data_dir(globals);
     let data = std::path::absolute(&data).unwrap_or(data);
-    let is_new = crate::embedded::is_absent(&data);
+    let is_new = crate::postgres::is_absent(&data);
     if is_new {
         if_missing.report(&data.display())?;
     }
-    let embedded = crate::embedded::open(&data, role).await.map_err(|error| {
+    let embedded = crate::postgres::open(&data, role).await.map_err(|error| {
         CliError::new(
-            format!("surehook's own PostgreSQL cannot be used: {}.", chain(&error)),
+            format!("surehook's own PostgreSQL cannot be used: {}.", error_chain(&error)),
             "`surehook doctor` looks closer; or name another database with --database-url.",
         )
     })?;
@@ -199,9 +202,17 @@ impl Connected {
 
 /// Tells workers that a command has made something due. They would find it by themselves a moment later.
 pub(super) async fn tell_workers(database: &Database) {
-    if let Err(error) = news::tell(database).await {
+    if let Err(error) = notifications::tell(database).await {
         tracing::debug!(error = &error as &dyn std::error::Error, "workers could not be told");
     }
+}
+
+/// Runs use cases against the database that the options name.
+pub(super) async fn with_app<T>(
+    globals: &Globals,
+    work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    with_database(globals, async |database| work(&App::new(database.clone())).await).await
 }
 
 /// Connects, does something, and closes whatever comes of it.

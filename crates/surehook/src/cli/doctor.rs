@@ -7,11 +7,11 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 use surehook_outbox::Database;
+use surehook_outbox::error_chain;
 use surehook_outbox::store::retention::pins::{Pin, Why};
 use surehook_outbox::store::retention::{self, Standing};
 
 use super::connect::connect_existing;
-use super::failure::chain;
 use super::imported;
 use super::installation::require_registered_storage;
 use super::locks::stale_locks;
@@ -250,7 +250,9 @@ fn pin_words(pin: &Pin, endpoint: &str) -> (String, String) {
 async fn look_for_git() -> Finding {
     match Git::new(GitSettings::default()).version().await {
         Ok(version) => Finding::ok("git", version),
-        Err(error) => Finding::fail("git", chain(&error), "Install git (on Debian and Ubuntu: apt-get install git)."),
+        Err(error) => {
+            Finding::fail("git", error_chain(&error), "Install git (on Debian and Ubuntu: apt-get install git).")
+        }
     }
 }
 

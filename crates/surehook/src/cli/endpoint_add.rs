@@ -2,7 +2,7 @@
 
 use clap::Args;
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::{EndpointChange, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::jobs::create_backfill_in;
 use surehook_outbox::store::options;

@@ -201,7 +201,7 @@ fn outcome_table(outcomes: &[Outcome]) -> String {
 }
 
 fn print_schema(out: Out) -> Result<(), CliError> {
-    let schema = crate::payload::event::schema();
+    let schema = crate::model::event::schema();
     out.one(&schema, || pretty(schema.as_value()))
 }
 

@@ -3,7 +3,7 @@
 use comfy_table::Table;
 use jiff::Timestamp;
 use serde::Serialize;
-use surehook_outbox::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{Attempt, Blocker, DeliveryStatus, Explanation, LaneStanding};
 
 use super::output::{cell, count, table, trimmed, when};

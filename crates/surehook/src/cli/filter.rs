@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::filter::{Pattern, RefFilter};
+use crate::model::filter::{Pattern, RefFilter};
 
 /// Which refs to act on.
 #[derive(Clone, Debug, Default, Args)]

@@ -9,13 +9,13 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::CliError;
-use super::failure::chain;
 use super::output::{Out, count};
 use super::repo::warnings;
 use crate::capture::announce::Baseline;
 use crate::git::imported::{Hook, ImportedError};
-use crate::importing::{ImportError, Imported, Importer};
+use crate::repository::imported::{ImportError, Imported, Importer};
 use crate::store::repositories::Repository;
+use surehook_outbox::error_chain;
 
 /// Options of `repo import`.
 #[derive(Clone, Debug, Args)]
@@ -131,7 +131,7 @@ pub(super) async fn detach(importer: &Importer<'_>, repository: &Repository, out
 
 /// Rings, and says by the exit code whether somebody listens; the hook does not ask.
 pub(super) fn ring(args: &RingArgs) -> ExitCode {
-    match crate::doorbell::ring(&args.socket, args.repository_id) {
+    match crate::repository::hook_socket::ring(&args.socket, args.repository_id) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {}: {error}", args.socket.display());
@@ -165,7 +165,7 @@ impl From<ImportError> for CliError {
             ImportError::Refs(_) => "Correct that (git fsck looks closer), and import it again.".into(),
             ImportError::Database(_) => "Is PostgreSQL running? `surehook doctor` looks closer.".into(),
         };
-        Self::new(format!("{}.", chain(&error)), advice)
+        Self::new(format!("{}.", error_chain(&error)), advice)
     }
 }
 

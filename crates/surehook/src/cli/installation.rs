@@ -5,8 +5,8 @@ use surehook_outbox::store::migrate::named_schemas;
 
 use super::connect::data_dir;
 use super::{CliError, Globals};
-use crate::backup::coverage::storages_elsewhere;
-use crate::embedded::Role;
+use crate::postgres::Role;
+use crate::repository::backup::coverage::storages_elsewhere;
 
 const STORAGES_NAMED_MAX: usize = 3;
 

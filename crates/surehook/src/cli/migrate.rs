@@ -9,7 +9,7 @@ use surehook_outbox::store::migrate::{self, Migrated};
 use super::connect::{self, components};
 use super::output::{Out, count};
 use super::{CliError, Globals};
-use crate::embedded::Role;
+use crate::postgres::Role;
 
 /// Options of `migrate`.
 #[derive(Clone, Copy, Debug, Args)]

@@ -51,7 +51,7 @@ pub use values::{SecretArgs, Since, parse_duration_ms};
 use output::Out;
 
 use crate::config::file::PoolerKind;
-use crate::receive::runner::{self, RunnerArgs};
+use crate::receiver::runner::{self, RunnerArgs};
 
 /// git push, and the webhook arrives.
 #[derive(Debug, Parser)]

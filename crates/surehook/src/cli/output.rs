@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::CliError;
-use crate::terminal;
+use crate::telemetry::terminal;
 
 /// A longer line of a log is printed in pieces.
 const LINE_BYTES_MAX: u64 = 1024 * 1024;

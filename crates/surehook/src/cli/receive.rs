@@ -12,23 +12,23 @@ use secrecy::ExposeSecret;
 use serde::Serialize;
 use serde_json::json;
 use surehook_outbox::Database;
+use surehook_outbox::error_chain;
 use surehook_outbox::store::operate::database_time;
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::connect::{connect_with, data_dir, with_receive_database};
-use super::failure::chain;
 use super::filter::RefFilterArgs;
 use super::output::{Out, cell, span_words, table, when};
 use super::services::{Signals, start_logs};
 use super::values::{SecretArgs, parse_duration_ms};
 use super::{CliError, Globals};
 use crate::config::file::DatabaseConfig;
-use crate::embedded::Role;
-use crate::receive::runner::RunnerCommand;
-use crate::receive::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings, receiver_id};
-use crate::store::inbox::{self, Build, Changed};
+use crate::postgres::Role;
+use crate::receiver::runner::RunnerCommand;
+use crate::receiver::store::{self, Build, Changed};
+use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings, receiver_id};
 
 /// Sessions of a receiver with PostgreSQL at most.
 const SESSIONS_MAX: usize = 8;
@@ -52,7 +52,7 @@ pub struct ReceiveArgs {
     #[command(subcommand)]
     pub command: Option<ReceiveCommand>,
     /// Where to listen; port 0 takes a free one
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::input::listen_address, default_value = "127.0.0.1:9000")]
+    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = "127.0.0.1:9000")]
     pub listen: SocketAddr,
     /// The shared secret.
     #[command(flatten)]
@@ -119,7 +119,7 @@ pub(super) async fn run(globals: Globals, args: ReceiveArgs, out: Out) -> Result
                 )
             })?;
             let changed =
-                with_receive_database(&globals, async |database| Ok(inbox::requeue(database, build_id, here).await?))
+                with_receive_database(&globals, async |database| Ok(store::requeue(database, build_id, here).await?))
                     .await?;
             match changed {
                 Changed::Done => {
@@ -185,7 +185,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         Err(error) => {
             connected.close().await;
             return Err(CliError::new(
-                format!("{}.", chain(&error)),
+                format!("{}.", error_chain(&error)),
                 "Choose another data directory with --data, or correct that and try again.",
             ));
         }
@@ -206,13 +206,13 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
     };
     connected.close().await;
     ended.map_err(|error| {
-        CliError::new(format!("{}.", chain(&error)), "Start it again: nothing is lost. Please report this.")
+        CliError::new(format!("{}.", error_chain(&error)), "Start it again: nothing is lost. Please report this.")
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn list(database: &Database, limit: i64, out: Out) -> Result<(), CliError> {
-    let builds = inbox::list(database, limit).await?;
+    let builds = store::list(database, limit).await?;
     let now = database_time(database).await?;
     out.list(&builds, "Nothing was built yet.", || {
         let mut table =
@@ -256,7 +256,7 @@ struct Logged {
 }
 
 async fn log(database: &Database, build_id: i64, out: Out) -> Result<(), CliError> {
-    let Some(build) = inbox::find(database, build_id).await? else {
+    let Some(build) = store::find(database, build_id).await? else {
         return Err(CliError::new(format!("There is no build {build_id}."), "List them with: surehook receive list"));
     };
     let Some(path) = build.log.clone() else {

@@ -10,13 +10,13 @@ use clap::{ArgGroup, Args, Subcommand};
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::Database;
+use surehook_outbox::error_chain;
 use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
 use self::lifecycle::{DeleteFlags, Lifecycle};
 use super::connect::{data_dir, with_database};
 use super::endpoint::unknown_repository;
-use super::failure::chain;
 use super::import::{self, ImportArgs};
 use super::output::{Out, cell, count, properties, table, when, when_or};
 use super::{CliError, Globals};
@@ -24,8 +24,8 @@ use crate::capture::announce::Announcer;
 use crate::config::urls;
 use crate::git::backend::ObjectFormat;
 use crate::git::name::RepoName;
-use crate::hosting::{self, HostingError, Storage};
-use crate::importing::Importer;
+use crate::repository::hosted::{self, HostingError, Storage};
+use crate::repository::imported::Importer;
 use crate::store::identity::{self, Overrides, RepositoryIdentity};
 use crate::store::repositories::{self, Repository, RepositoryState};
 
@@ -276,7 +276,10 @@ async fn confirm(globals: &Globals, database: &Database, name: &str, out: Out) -
     }
     let announcer = Announcer::of_command(database, &storage.root);
     let announced = announcer.confirm_held(repository.repository_id).await.map_err(|error| {
-        CliError::new(format!("{name} could not be announced: {}.", chain(&error)), "Nothing was confirmed; try again.")
+        CliError::new(
+            format!("{name} could not be announced: {}.", error_chain(&error)),
+            "Nothing was confirmed; try again.",
+        )
     })?;
     let result = serde_json::json!({ "name": name, "state": "active", "events": announced.events });
     out.one(&result, || {
@@ -326,7 +329,7 @@ impl From<HostingError> for CliError {
             }
             HostingError::Database(_) => "Is PostgreSQL running? `surehook doctor` looks closer.".into(),
         };
-        Self::new(format!("{}.", chain(&error)), advice)
+        Self::new(format!("{}.", error_chain(&error)), advice)
     }
 }
 
@@ -356,7 +359,7 @@ async fn details(database: &Database, name: &str) -> Result<Details, CliError> {
     let Some(RepositoryIdentity { web_url, clone_url, ssh_url, forge_id, .. }) = identity else {
         return Err(unknown_repository(database, name).await?);
     };
-    let default_branch = hosting::default_branch(database, &repository).await?;
+    let default_branch = hosted::default_branch(database, &repository).await?;
     Ok(Details { shown: repository.into(), default_branch, web_url, clone_url, ssh_url, forge_id })
 }
 

@@ -9,11 +9,11 @@ use futures_util::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connect::{connect_service, data_dir};
-use super::failure::chain;
 use super::{CliError, Connected, Globals, LogFormat};
 use crate::config::file::{self, Config};
-use crate::serve::{ServeError, ServeSettings, Server, WatchdogSettings};
+use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 use crate::telemetry::logs::{self, Style};
+use surehook_outbox::error_chain;
 
 /// Options of `serve`.
 #[derive(Clone, Debug, Args)]
@@ -25,7 +25,7 @@ use crate::telemetry::logs::{self, Style};
     Ctrl-C finishes what is under way; a second one ends it at once.")]
 pub struct ServeArgs {
     /// Where to listen; port 0 takes a free one
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::input::listen_address, default_value = "127.0.0.1:8080")]
+    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = "127.0.0.1:8080")]
     pub listen: SocketAddr,
     /// The base URL at which clients reach this server, for the URLs in payloads [default: the listen address]
     #[arg(long, value_name = "URL", env = "SUREHOOK_PUBLIC_URL", value_parser = crate::config::urls::public_url)]
@@ -46,7 +46,7 @@ pub struct ServeArgs {
     Any number of workers share the work without talking to each other.")]
 pub struct WorkerArgs {
     /// Serve /healthz, /readyz and /metrics there
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::input::listen_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address)]
     pub listen: Option<SocketAddr>,
     /// Remove what was delivered longer ago than this; what is not delivered, or dead, stays [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
@@ -242,11 +242,11 @@ impl From<ServeError> for CliError {
                 "Is another server there? Choose another address with --listen; port 0 takes a free one.",
             ),
             ServeError::Git(_) => Self::new(
-                format!("{}.", chain(&error)),
+                format!("{}.", error_chain(&error)),
                 "Install git (Debian, Ubuntu: apt-get install git), or correct SUREHOOK_GIT or git.program.",
             ),
             ServeError::Watchdog(_) => Self::new(format!("{error}."), "Can this account start another thread?"),
-            ServeError::Metrics(_) => Self::new(format!("{}.", chain(&error)), "Please report this."),
+            ServeError::Metrics(_) => Self::new(format!("{}.", error_chain(&error)), "Please report this."),
         }
     }
 }

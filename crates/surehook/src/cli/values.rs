@@ -11,7 +11,7 @@ use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
 use super::CliError;
-use crate::input;
+use crate::config::input;
 
 /// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
 pub fn parse_duration_ms(text: &str) -> Result<i64, String> {

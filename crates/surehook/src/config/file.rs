@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::Pooler;
-use surehook_outbox::retention::RetentionSettings;
+use surehook_outbox::maintenance::retention::RetentionSettings;
 
 pub use super::watchdog::WatchdogConfig;
 use crate::store::alerts::AlertKind;
@@ -287,7 +287,8 @@ pub enum ConfigError {
 /// Reads a configuration file; without one, the defaults.
 pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
     let Some(path) = path else { return Ok(Config::default()) };
-    let text = crate::input::read_text(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+    let text =
+        crate::config::input::read_text(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     let wrong = |message: String| ConfigError::Wrong { path: path.to_owned(), message };
     let mut config: Config = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     config.public_url =

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "this is the door for the environment")]
 
 pub mod file;
+pub(crate) mod input;
 pub(crate) mod urls;
 mod watchdog;
 

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::send::PAGERDUTY;
-use surehook_outbox::send::direct::Direct;
+use surehook_outbox::http::PAGERDUTY;
+use surehook_outbox::http::direct::Direct;
 use surehook_webhook::Secret;
 
 /// PagerDuty's own address.
@@ -92,7 +92,7 @@ impl WatchdogConfig {
         let text = match (self.secret.0.as_str(), self.secret_file.as_str()) {
             ("", "") => return Err("watchdog needs secret or secret_file".into()),
             ("", file) => std::fs::File::open(Path::new(file))
-                .and_then(crate::input::read_secret)
+                .and_then(crate::config::input::read_secret)
                 .map_err(|error| format!("watchdog.secret_file {file} cannot be read: {error}"))?,
             (text, "") => text.to_owned(),
             _ => return Err("watchdog.secret and watchdog.secret_file exclude each other".into()),

@@ -18,7 +18,7 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use super::process::{Dropped, GitProcess};
-use crate::owner::{Owner, Standing};
+use crate::git::owner::{Owner, Standing};
 
 const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
 /// How long git may take to end when it is asked to.

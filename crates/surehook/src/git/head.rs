@@ -12,7 +12,7 @@ use gix::bstr::{BString, ByteSlice as _};
 use gix::refs::FullName;
 
 use super::backend::Origin;
-use crate::owner::Owner;
+use crate::git::owner::Owner;
 
 /// Present in a hosted repository whose default branch was taken from a push.
 const AUTOMATIC_FILE: &str = "surehook-head-automatic";

@@ -14,7 +14,7 @@ use super::backend::ObjectFormat;
 use super::command::{Git, GitError};
 use super::lock::LOCK_FILE;
 use super::name::RepoName;
-use crate::owner::hand_over;
+use crate::git::owner::hand_over;
 
 /// The config key that carries a repository's id.
 pub const ID_KEY: &str = "surehook.repositoryId";

@@ -15,7 +15,7 @@ use super::backend::ObjectFormat;
 use super::command::{Git, GitError};
 use super::hosted::ID_KEY;
 use super::network_disk;
-use crate::owner::{Owner, Standing};
+use crate::git::owner::{Owner, Standing};
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
 const LOG_ALWAYS: &str = "always";

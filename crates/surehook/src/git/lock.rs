@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
 
-use crate::owner::hand_over;
+use crate::git::owner::hand_over;
 
 /// The name of the lock file inside of a hosted repository.
 pub const LOCK_FILE: &str = "surehook.lock";

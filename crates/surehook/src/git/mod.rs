@@ -10,18 +10,20 @@ pub mod command;
 pub(crate) mod gate;
 pub(crate) mod head;
 pub mod hosted;
-pub mod http;
 pub mod imported;
 pub mod lock;
 pub mod name;
 pub mod network_disk;
+pub mod owner;
 pub mod pktline;
 pub mod presence;
-mod process;
+pub(crate) mod process;
 pub mod push_answer;
 pub mod push_request;
 pub(crate) mod ref_lock;
 pub mod stale;
+
+pub use crate::compat::in_git::*;
 
 /// How gix opens a repository here: the one at the path and none above it, whoever owns it, without the user's and the system's configuration.
 pub(crate) fn open_options() -> gix::open::Options {

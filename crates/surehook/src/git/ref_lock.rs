@@ -21,7 +21,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::owner::hand_over;
+use crate::git::owner::hand_over;
 
 /// Name of the lock file in the storage root. No repository name begins with a dot.
 pub(crate) const FILE: &str = ".refs.lock";

@@ -7,9 +7,9 @@ use base64::Engine;
 use gix::ObjectId;
 use uuid::Uuid;
 
-use super::event::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use super::facts::{Commit, Facts, Limits, Person};
 use super::text::{shortened, text};
+use crate::model::event::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use crate::store::identity::RepositoryIdentity;
 
 /// The event type of all that is rendered here.

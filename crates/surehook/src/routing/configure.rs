@@ -1,7 +1,7 @@
 //! Validates and saves an endpoint's event types, filter and templates.
 
 use jiff::Timestamp;
-use surehook_outbox::endpoint::Endpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::routing::Event;
 use surehook_outbox::store::operate::show_event;
 use surehook_outbox::store::routing;
@@ -12,7 +12,7 @@ use super::Routing;
 use super::rule::Rule;
 use super::source::{Identities, Source};
 use crate::alerting;
-use crate::filter::PushFilter;
+use crate::model::filter::PushFilter;
 use crate::payload::formats::template::{Context, Template};
 use crate::payload::formats::{Forge, ForgeEvent, Format, sample};
 use crate::payload::native::EVENT_TYPE;

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use self::rule::Rule;
 use self::source::{Identities, Source};
-use crate::filter::PushFilter;
+use crate::model::filter::PushFilter;
 use crate::payload::formats::template::Template;
 
 /// surehook's router for the outbox.

@@ -1,7 +1,7 @@
 //! Renders requests for `endpoint test`, without recording anything.
 
 use serde_json::json;
-use surehook_outbox::endpoint::Endpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::routing::{Decision, Event, Webhook};
 use surehook_outbox::store::operate::{database_time, show_event};
 use surehook_outbox::store::routing::subscription;

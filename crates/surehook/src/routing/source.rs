@@ -9,7 +9,7 @@ use surehook_outbox::routing::{Event, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 
-use crate::payload::event::PushEvent;
+use crate::model::event::PushEvent;
 use crate::payload::formats::template::Context;
 use crate::payload::formats::{Forge, ForgeEvent, Push};
 use crate::payload::native::EVENT_TYPE;

@@ -1,13 +1,13 @@
 //! Warns about subscriptions that are valid but probably not what the operator meant.
 
-use surehook_outbox::endpoint::Endpoint;
-use surehook_outbox::target::NATIVE;
+use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::Routing;
 use super::configure::is_push_type;
-use crate::filter::{RefFilter, is_review_ref};
+use crate::model::filter::{RefFilter, is_review_ref};
 use crate::payload::formats::{Forge, ForgeEvent, Format};
 use crate::store::routes;
 use crate::store::watch::ALERT_EVENT;

@@ -20,9 +20,7 @@ pub mod watch;
 use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
 use surehook_outbox::store::{Database, DatabaseError};
 
-pub mod inbox;
-
-pub use inbox::INBOX;
+pub use crate::compat::in_store::*;
 
 /// The schema of repositories, their announced refs, tokens and alerts.
 pub const REPOSITORIES: &[Migration] = &[

@@ -1,6 +1,6 @@
 //! Finds the newest events that an endpoint subscribes to, including those recorded before it was added.
 
-use surehook_outbox::endpoint::Endpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 

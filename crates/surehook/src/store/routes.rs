@@ -7,7 +7,7 @@ use surehook_outbox::store::operate::Event;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 
-use crate::filter::REVIEW_PREFIXES;
+use crate::model::filter::REVIEW_PREFIXES;
 use crate::payload::native::EVENT_TYPE;
 
 /// How an endpoint relates to an event.

@@ -2,7 +2,7 @@
 //! alert of any kind, in one transaction.
 
 use jiff::Timestamp;
-use surehook_outbox::send::PAGERDUTY;
+use surehook_outbox::http::PAGERDUTY;
 use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use surehook_outbox::{NewEvent, Rendering};

@@ -8,14 +8,14 @@ use prometheus::{
     Registry, TextEncoder,
 };
 use surehook_outbox::Pulse;
-use surehook_outbox::deliver::AttemptSeen;
-use surehook_outbox::news::NewsSeen;
 use surehook_outbox::store::jobs::JobKind;
 use surehook_outbox::store::upkeep::{Bloat, Gauges};
+use surehook_outbox::worker::AttemptSeen;
+use surehook_outbox::worker::notifications::NewsSeen;
 
-use crate::serve::loops::NAMES;
-use crate::upkeep::{Ended, Task};
-use crate::watchdog::Counts;
+use crate::alerting::watchdog::Counts;
+use crate::repository::maintenance::{Ended, Task};
+use crate::server::loops::NAMES;
 
 /// Tables whose rows are updated again and again.
 pub const BUSY_TABLES: [&str; 4] = ["outbox_dlq", "outbox_lanes", "outbox_workers", "repository_refs"];

@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 use std::time::Duration;
-use surehook::git::http::Stopped;
 use surehook::git::pktline::{FLUSH, packet};
+use surehook::web::git::Stopped;
 use surehook_testkit::git::Sandbox;
 use tokio::io::AsyncWriteExt as _;
 

@@ -16,8 +16,8 @@ use surehook::git::backend::{
 };
 use surehook::git::command::{Git, GitSettings};
 use surehook::git::hosted::HostedRepositories;
-use surehook::git::http::{GitHttpSettings, GitService};
 use surehook::git::name::RepoName;
+use surehook::web::git::{GitHttpSettings, GitService};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 

@@ -9,7 +9,7 @@ use rustix::process::{Gid, Uid};
 use surehook::cli::CliError;
 use surehook::git::command::{Git, GitSettings};
 use surehook::git::imported::ImportedRepository;
-use surehook::importing::ImportError;
+use surehook::repository::imported::ImportError;
 use surehook_testkit::eventually;
 
 use super::support::{Elsewhere, Steps, everything, zeros};

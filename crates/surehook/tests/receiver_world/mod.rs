@@ -6,10 +6,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use surehook::receive::runner::RunnerCommand;
-use surehook::receive::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverError, ReceiverSettings};
+use surehook::receiver::runner::RunnerCommand;
+use surehook::receiver::store::{self, Build};
+use surehook::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverError, ReceiverSettings};
 use surehook::store::INBOX;
-use surehook::store::inbox::{self, Build};
 use surehook_outbox::store::Database;
 use surehook_outbox::store::migrate::migrate;
 use surehook_testkit::eventually;
@@ -78,7 +78,7 @@ impl World {
     /// Waits for the end of a build.
     pub(crate) async fn ended(&self, build_id: i64) -> Build {
         eventually(PATIENCE, async || {
-            let build = inbox::find(&self.database, build_id).await.unwrap();
+            let build = store::find(&self.database, build_id).await.unwrap();
             build.filter(|build| build.finished_at.is_some())
         })
         .await

@@ -15,7 +15,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::settings::{ConnectionSettings, Server, Target};
 use super::tls::{self, Handshake, TlsMode};
-use crate::deliver::chain;
+use crate::error::error_chain;
 
 /// A client, and the stream that must be polled to perform its I/O.
 type Opened = (Client, BoxStream<'static, Result<AsyncMessage, Error>>);
@@ -188,7 +188,7 @@ impl Connector {
             return ConnectError::Failed(tls::explain(cause));
         }
         // The driver exposes these causes only as text.
-        let cause = error.source().map_or_else(|| error.to_string(), chain);
+        let cause = error.source().map_or_else(|| error.to_string(), error_chain);
         ConnectError::Failed(match cause.as_str() {
             "password missing" => {
                 let reason = self.settings.password(server).err().unwrap_or_default();
@@ -254,7 +254,7 @@ async fn check_target((client, mut messages): Opened, target: Target) -> Result<
     };
     let closed = async { while let Some(Ok(_)) = messages.next().await {} };
     let rows = match futures_util::future::select(Box::pin(client.simple_query(sql)), Box::pin(closed)).await {
-        Either::Left((rows, _)) => rows.map_err(|error| ConnectError::Failed(chain(&error)))?,
+        Either::Left((rows, _)) => rows.map_err(|error| ConnectError::Failed(error_chain(&error)))?,
         Either::Right(_) => return Err(ConnectError::Failed("the server closed the connection".into())),
     };
     if rows.iter().any(|row| matches!(row, SimpleQueryMessage::Row(row) if row.get(0) == Some(wanted))) {

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::scan::Scanner;
 use super::{COLUMNS, Job, from_row, hold, routed, untold};
-use crate::endpoint::{Endpoint, EndpointState};
+use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::routing::Router;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 use crate::store::{Database, DatabaseError, Sql, Transaction};

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::untold;
-use crate::endpoint::Endpoint;
+use crate::model::endpoint::Endpoint;
 use crate::store::{DatabaseError, Transaction, routing};
 
 /// What of an endpoint decides which events go to it, as parameters.

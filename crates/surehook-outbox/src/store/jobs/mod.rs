@@ -30,7 +30,7 @@ pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
 use super::{Database, DatabaseError};
-use crate::text_enum::text_enum;
+use crate::model::text_enum::text_enum;
 
 text_enum! {
     /// What a job does.

@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use super::{COLUMNS, Job, JobKind, JobState, backfill_step, from_row, replay_step};
 use crate::crash::point;
-use crate::jobs::pace;
+use crate::error::error_chain;
+use crate::model::pace;
 use crate::routing::Router;
 use crate::store::operate::SubjectOf;
 use crate::store::{Database, DatabaseError, Transaction};
@@ -124,7 +125,7 @@ pub async fn step_routed(
         }
         Err(error) => {
             transaction.rollback().await?;
-            let error = crate::deliver::chain(&error);
+            let error = error_chain(&error);
             let given_up = note_failure(database, job.job_id, &error).await?;
             Ok(Stepped::Failed { job_id: job.job_id, error, given_up })
         }

@@ -5,8 +5,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::LIMIT_MAX;
+use crate::model::text_enum::text_enum;
 use crate::store::{Database, DatabaseError, Sql};
-use crate::text_enum::text_enum;
 
 text_enum! {
     /// Which limit ended a delivery.

@@ -5,8 +5,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::{LIMIT_MAX, WINDOWS_S};
+use crate::model::text_enum::text_enum;
 use crate::store::{Database, DatabaseError};
-use crate::text_enum::text_enum;
 
 text_enum! {
     /// How a delivery stands, as the view has it.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::deliveries::{Attempt, Delivery, attempts, show_delivery};
-use crate::endpoint::EndpointState;
+use crate::model::endpoint::EndpointState;
 use crate::store::{Database, DatabaseError};
 
 /// What the lane of a delivery is doing.

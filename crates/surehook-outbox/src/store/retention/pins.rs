@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::Week;
+use crate::model::text_enum::text_enum;
 use crate::store::{DatabaseError, Session, Sql, column};
-use crate::text_enum::text_enum;
 
 text_enum! {
     /// Why a week stays.

@@ -15,9 +15,9 @@ pub(crate) use self::connection::{Connection, Role};
 use super::claim::{ClaimedLane, Delivery, lease};
 use super::session::Params;
 use super::{DatabaseError, Session, column};
-use crate::clock::milliseconds;
-use crate::retry::Head;
-use crate::target::Target;
+use crate::model::clock::milliseconds;
+use crate::model::retry::Head;
+use crate::model::target::Target;
 
 const FAN_OUT: &str = "SELECT * FROM outbox_fan_out_staged($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use secrecy::{ExposeSecret, SecretString};
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::{EndpointChange, Scope};
+use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::operate::database_time;
 use surehook_webhook::secret::Secret;
@@ -26,10 +26,10 @@ use super::{CliError, Connected, Globals};
 use crate::config::file::Config;
 use crate::git::backend::ObjectFormat;
 use crate::git::name::RepoName;
-use crate::hosting::{HostingError, Storage};
-use crate::receive::runner::RunnerCommand;
-use crate::receive::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
-use crate::serve::{ServeSettings, Server};
+use crate::receiver::runner::RunnerCommand;
+use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
+use crate::repository::hosted::{HostingError, Storage};
+use crate::server::{ServeSettings, Server};
 use crate::store::tokens::{self, NewToken};
 
 /// Where the server of the demo listens if nobody else does.

@@ -8,7 +8,7 @@ use surehook_outbox::store::operate::{self, DeliveryFilter, EventFilter};
 use uuid::Uuid;
 
 use crate::cli::CliError;
-use crate::store::inbox::{self, Build};
+use crate::receiver::store::{self, Build};
 
 /// Between two looks at the tables.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -53,7 +53,7 @@ async fn look(outbox: &Database, inbox_database: &Database, repository_id: Uuid)
     };
     let key = delivery.as_ref().map(|delivery| delivery.delivery_id.to_string());
     let build =
-        inbox::list(inbox_database, 20).await?.into_iter().find(|build| Some(&build.webhook_id) == key.as_ref());
+        store::list(inbox_database, 20).await?.into_iter().find(|build| Some(&build.webhook_id) == key.as_ref());
     Ok(Story { event: Some(event), delivery, attempts, build })
 }
 

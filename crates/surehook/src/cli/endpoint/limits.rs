@@ -1,7 +1,7 @@
 //! Delivery options shared by `endpoint add` and `endpoint set`.
 
 use clap::Args;
-use surehook_outbox::endpoint::{Conflict, EndpointChange, OnDead};
+use surehook_outbox::model::endpoint::{Conflict, EndpointChange, OnDead};
 
 use crate::cli::values::{header_map, parse_header, parse_ms, parse_s};
 

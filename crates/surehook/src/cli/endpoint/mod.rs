@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use serde::Serialize;
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::{Endpoint, Scope};
+use surehook_outbox::model::endpoint::{Endpoint, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, Removed};
 
 pub(super) use self::limits::LimitArgs;

@@ -2,14 +2,14 @@
 
 use clap::Args;
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::EndpointState;
+use surehook_outbox::model::endpoint::EndpointState;
 use uuid::Uuid;
 
 use super::find;
+use crate::app::probe::{self, Attempt, ProbeError, Subject};
 use crate::cli::CliError;
 use crate::cli::output::Out;
 use crate::cli::values::parse_id;
-use crate::probe::{self, Attempt, ProbeError, Subject};
 
 /// Options of `endpoint test`.
 #[derive(Debug, Args)]

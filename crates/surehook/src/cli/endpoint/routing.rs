@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::cli::CliError;
 use crate::cli::filter::RefFilterArgs;
-use crate::filter::Pattern;
+use crate::model::filter::Pattern;
 use crate::payload::formats::template::{self, SOURCE_BYTES_MAX};
 use crate::routing::Routing;
 use crate::routing::configure::ConfigureError;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use secrecy::SecretString;
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::{Endpoint, EndpointChange};
-use surehook_outbox::send::PAGERDUTY;
+use surehook_outbox::http::PAGERDUTY;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointChange};
 use surehook_outbox::store::{endpoints, options};
 
 use super::{LimitArgs, Made, RoutingArgs, find, scope, show, split_url};
@@ -14,7 +14,7 @@ use crate::cli::CliError;
 use crate::cli::delivery_options::DeliveryOptionArgs;
 use crate::cli::output::{Out, count};
 use crate::cli::values::{header_map, read_secret_file};
-use crate::filter::PushFilter;
+use crate::model::filter::PushFilter;
 use crate::payload::formats::Format;
 use crate::routing::{Routing, configure};
 

@@ -3,7 +3,7 @@
 use secrecy::{ExposeSecret, SecretString};
 use serde::Serialize;
 use surehook_outbox::Database;
-use surehook_outbox::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::jobs::Job;
 use surehook_outbox::store::operate::database_time;

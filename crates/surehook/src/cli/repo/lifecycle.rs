@@ -3,16 +3,16 @@
 use std::io::{BufRead, IsTerminal};
 
 use surehook_outbox::Database;
+use surehook_outbox::error_chain;
 use surehook_outbox::store::operate::database_time;
 
 use super::{details, find, parse_name, warnings};
-use crate::cli::failure::chain;
 use crate::cli::output::{Out, table, when};
 use crate::cli::values::ask;
 use crate::cli::{CliError, import};
 use crate::git::head::SetHeadError;
-use crate::hosting::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
-use crate::importing::{ImportError, Importer};
+use crate::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
+use crate::repository::imported::{ImportError, Importer};
 use crate::store::lifecycle::{self, Deleted};
 use crate::store::repositories::{Origin, Repository};
 
@@ -109,7 +109,7 @@ impl Lifecycle {
         let running = if force { RunningPushes::Abandon } else { RunningPushes::Await };
         let drained = self.storage.drain(repository, running).await?;
         if let Some(reason) = &drained.uncaptured {
-            let reason = crate::terminal::escape(reason);
+            let reason = crate::telemetry::terminal::escape(reason);
             eprintln!("warning: the last pushes to {} may not have been recorded: {reason}", repository.name);
         }
         Ok(drained)
@@ -167,6 +167,6 @@ impl From<LifecycleError> for CliError {
             LifecycleError::Changed(_) => "Check its state with: surehook repo list",
             LifecycleError::FilesMissing(_) => "Recover them from a backup made while the repository was active.",
         };
-        Self::new(format!("{}.", chain(&error)), advice)
+        Self::new(format!("{}.", error_chain(&error)), advice)
     }
 }

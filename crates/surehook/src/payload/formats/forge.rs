@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use surehook_outbox::routing::Webhook;
 
 use super::{gitea, github, gitlab, url_encode};
-use crate::payload::event::{Commit, PushEvent};
+use crate::model::event::{Commit, PushEvent};
 use crate::payload::facts::Limits;
 use crate::store::identity::RepositoryIdentity;
 

@@ -6,7 +6,7 @@ use surehook_outbox::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;
-use crate::payload::event::{Commit, Person};
+use crate::model::event::{Commit, Person};
 
 /// Go's zero time, which Gitea sends for "never".
 const NEVER: &str = "0001-01-01T00:00:00Z";

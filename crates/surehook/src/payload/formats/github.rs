@@ -1,12 +1,12 @@
 //! GitHub's `push`, `create`, `delete` and `ping` webhooks. Octokit's schema forbids unknown fields, so add none.
 
 use serde_json::{Value, json};
-use surehook_outbox::endpoint::Endpoint;
+use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;
-use crate::payload::event::{Commit, Person};
+use crate::model::event::{Commit, Person};
 
 pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
     let mut body = match kind {

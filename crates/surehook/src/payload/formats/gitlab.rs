@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use surehook_outbox::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push};
-use crate::payload::event::Commit;
+use crate::model::event::Commit;
 
 /// GitLab lists only the newest commits of a push.
 pub(super) const COMMITS_MAX: usize = 20;

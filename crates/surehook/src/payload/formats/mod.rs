@@ -36,13 +36,13 @@ impl Format {
     /// The name on the command line and in the database.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Native => surehook_outbox::target::NATIVE,
+            Self::Native => surehook_outbox::model::target::NATIVE,
             Self::Forge(Forge::GitHub) => "github",
             Self::Forge(Forge::Gitea) => "gitea",
             Self::Forge(Forge::GitLab) => "gitlab",
             Self::Slack => "slack",
             Self::Template => "template",
-            Self::PagerDuty => surehook_outbox::send::PAGERDUTY,
+            Self::PagerDuty => surehook_outbox::http::PAGERDUTY,
         }
     }
 

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::Push;
 use super::forge::rfc3339;
-use crate::payload::event::{Commit, Person, PushEvent, Repository};
+use crate::model::event::{Commit, Person, PushEvent, Repository};
 use crate::payload::native::EVENT_TYPE;
 use crate::store::identity::RepositoryIdentity;
 

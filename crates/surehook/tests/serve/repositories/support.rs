@@ -120,7 +120,7 @@ impl Drop for Fixture {
         // A killed server leaves its hook socket, which for root is outside the data directory.
         let root = self.world.data().join("repositories");
         if let Ok(Some(id)) = surehook::capture::storage::read_id(&root) {
-            let _ = std::fs::remove_file(surehook::doorbell::socket_path(&root, id));
+            let _ = std::fs::remove_file(surehook::repository::hook_socket::socket_path(&root, id));
         }
     }
 }

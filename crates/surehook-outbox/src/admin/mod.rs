@@ -1,0 +1,3 @@
+//! Operator actions on the outbox.
+
+pub mod jobs;

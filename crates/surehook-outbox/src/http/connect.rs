@@ -1,0 +1,165 @@
+//! Opening a TCP connection to an endpoint: look the name up, refuse what is not public unless it is wanted, connect.
+//! The guard stands here, at connect time, so that a name cannot show one address to a check and another to the socket.
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use http::Uri;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+
+use crate::model::address;
+
+/// How long one address is tried alone before the next joins the race (RFC 8305).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Why no connection could be had.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// The URL names no host.
+    #[error("the URL names no host")]
+    NoHost,
+    /// The name could not be looked up.
+    #[error("the name {host} could not be looked up: {source}")]
+    Lookup {
+        /// The name.
+        host: String,
+        /// What the resolver said.
+        source: std::io::Error,
+    },
+    /// The name has no address.
+    #[error("the name {0} has no address")]
+    NoAddress(String),
+    /// The address is not public, and the endpoint was not added with `--allow-private`.
+    #[error(
+        "{host} leads to {address}, which is not a public address; allow it with: surehook endpoint set NAME --allow-private true"
+    )]
+    NotPublic {
+        /// The name.
+        host: String,
+        /// Where it leads.
+        address: std::net::IpAddr,
+    },
+    /// Nobody answered there.
+    #[error("no connection to {address}: {source}")]
+    Tcp {
+        /// The last address tried.
+        address: SocketAddr,
+        /// What the system said.
+        source: std::io::Error,
+    },
+}
+
+/// Connects to endpoints; a tower service, as hyper wants it.
+#[derive(Clone, Copy, Debug)]
+pub struct Connector {
+    /// Let private and loopback addresses through.
+    pub allow_private: bool,
+}
+
+impl tower::Service<Uri> for Connector {
+    type Response = TokioIo<TcpStream>;
+    type Error = ConnectError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let allow_private = self.allow_private;
+        Box::pin(async move { connect(&uri, allow_private).await.map(TokioIo::new) })
+    }
+}
+
+async fn connect(uri: &Uri, allow_private: bool) -> Result<TcpStream, ConnectError> {
+    let host = uri.host().ok_or(ConnectError::NoHost)?.trim_start_matches('[').trim_end_matches(']');
+    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    let found = tokio::net::lookup_host((host, port)).await.map(Iterator::collect);
+    connect_to_one(host, found, allow_private).await
+}
+
+/// Connects to the first that answers of the addresses that the look-up found.
+async fn connect_to_one(
+    host: &str,
+    found: std::io::Result<Vec<SocketAddr>>,
+    allow_private: bool,
+) -> Result<TcpStream, ConnectError> {
+    let addresses = found.map_err(|source| ConnectError::Lookup { host: host.to_owned(), source })?;
+    // One address that is not public is enough to refuse: which of several is used must not be a matter of luck.
+    if let Some(private) = addresses.iter().find(|address| !allow_private && !address::is_public(address.ip())) {
+        return Err(ConnectError::NotPublic { host: host.to_owned(), address: private.ip() });
+    }
+    let mut waiting = interleave_families(addresses).into_iter();
+    let mut racing = FuturesUnordered::new();
+    let mut last = ConnectError::NoAddress(host.to_owned());
+    loop {
+        racing.extend(waiting.next().map(|address| async move { (address, TcpStream::connect(address).await) }));
+        let finished = tokio::select! {
+            finished = racing.next() => finished,
+            () = tokio::time::sleep(ATTEMPT_DELAY), if waiting.len() > 0 => continue,
+        };
+        match finished {
+            Some((_, Ok(stream))) => {
+                // Small requests must not wait for the acknowledgement of the one before.
+                let _ = stream.set_nodelay(true);
+                return Ok(stream);
+            }
+            Some((address, Err(source))) => last = ConnectError::Tcp { address, source },
+            None => return Err(last),
+        }
+    }
+}
+
+/// Alternates between IPv6 and IPv4, starting with the resolver's first choice.
+fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
+    let (preferred, other): (Vec<_>, Vec<_>) =
+        addresses.into_iter().partition(|address| address.is_ipv6() == prefers_ipv6);
+    (0..preferred.len().max(other.len())).flat_map(|n| [preferred.get(n), other.get(n)]).flatten().copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Error, ErrorKind};
+
+    use super::*;
+
+    #[test]
+    fn address_families_alternate() {
+        let parse = |list: &str| list.split(' ').map(|address| address.parse().unwrap()).collect::<Vec<SocketAddr>>();
+        let ordered = interleave_families(parse("[::1]:1 [::1]:2 [::1]:3 127.0.0.1:4"));
+        assert_eq!(ordered, parse("[::1]:1 127.0.0.1:4 [::1]:2 [::1]:3"));
+    }
+
+    #[tokio::test]
+    async fn a_look_up_that_brings_nothing_is_not_taken_for_a_private_address() {
+        for allow_private in [false, true] {
+            for (found, words) in [
+                (Err(Error::other("server failure")), "could not be looked up: server failure"),
+                (Err(ErrorKind::TimedOut.into()), "could not be looked up: timed out"),
+                (Ok(Vec::new()), "has no address"),
+            ] {
+                let error = connect_to_one("ci.example.com", found, allow_private).await.unwrap_err().to_string();
+                assert_eq!(error, format!("the name ci.example.com {words}"));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn an_address_that_cannot_be_reached_hides_no_other() {
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let refusing = not_listening.local_addr().unwrap();
+        let error = connect_to_one("ci.example.com", Ok(vec![refusing]), true).await.unwrap_err();
+        assert!(matches!(error, ConnectError::Tcp { address, .. } if address == refusing), "{error}");
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let there = listener.local_addr().unwrap();
+        let stream = connect_to_one("ci.example.com", Ok(vec![refusing, there]), true).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), there);
+    }
+}

@@ -1,0 +1,84 @@
+//! A message that goes out past the outbox: from a watchdog, which must be heard while the database is away. Nothing is
+//! recorded and nothing is retried here; it is signed and sent like a delivery.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use surehook_webhook::secret::Secret;
+use uuid::Uuid;
+
+use super::{Sender, Sent};
+use crate::model::retry::{Answer, Conflict, Policy};
+use crate::model::target::Target;
+use crate::store::claim::Delivery;
+
+/// Where such a message goes.
+#[derive(Clone)]
+pub struct Direct {
+    /// Absolute URL.
+    pub url: String,
+    /// Signs; the routing key where the format is PagerDuty's.
+    pub secret: Secret,
+    /// `native` or `pagerduty`.
+    pub format: String,
+    /// Loopback and private addresses are wanted.
+    pub allow_private: bool,
+    /// Deadline of one attempt.
+    pub timeout: Duration,
+}
+
+impl std::fmt::Debug for Direct {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let url = super::credentials::redact(&self.url);
+        f.debug_struct("Direct").field("url", &url).field("format", &self.format).finish_non_exhaustive()
+    }
+}
+
+impl Sender {
+    /// Makes one attempt within the deadline. `message_id` is sent as `X-Webhook-Id`; `now` is database time.
+    ///
+    /// A 409 that this attempt alone shows to be a duplicate has the `answer` of a success; `status_code` keeps the 409.
+    pub async fn send_direct(&self, to: &Direct, message_id: Uuid, body: Vec<u8>, now: Timestamp) -> Sent {
+        let target = Target {
+            endpoint_id: Uuid::nil(),
+            name: "direct".into(),
+            url: to.url.clone(),
+            secrets: Ok(vec![to.secret.clone()]),
+            headers: Vec::new(),
+            format: to.format.clone(),
+            allow_private: to.allow_private,
+            timeout: to.timeout,
+            in_flight_max: 1,
+            rate_max_per_s: None,
+            block_on_dead: false,
+            policy: Policy {
+                max_attempts: 1,
+                max_unanswered: 1,
+                count_every_silence: true,
+                max_age: to.timeout,
+                retry_max_delay: to.timeout,
+                conflict: Conflict::Success,
+            },
+            route: Default::default(),
+        };
+        let delivery = Delivery {
+            seq: 1,
+            delivery_id: message_id,
+            event_id: message_id,
+            event_type: String::new(),
+            aggregate_id: String::new(),
+            aggregate_name: String::new(),
+            webhook_name: String::new(),
+            replay: false,
+            event_created_at: now,
+            headers: "{}".into(),
+            body: None,
+        };
+        let (mut sent, details) = self.attempt(&target, &delivery, Bytes::from(body), now.as_second()).await;
+        if sent.status_code == Some(409) && (details.is_duplicate || details.was_resent) {
+            sent.answer = Answer::Status(200, None);
+        }
+        sent
+    }
+}

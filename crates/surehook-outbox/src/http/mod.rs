@@ -1,0 +1,237 @@
+//! The only outbound socket: one signed POST, its answer or the lack of one, within a deadline.
+//!
+//! No redirects are followed, no proxy is taken from the environment, nothing is inflated, and at most
+//! [`RESPONSE_BYTES_MAX`] of an answer are read. Connections are reused.
+
+mod connect;
+pub(crate) mod credentials;
+pub mod direct;
+mod event_headers;
+mod inspect;
+mod pool;
+mod route;
+mod traffic;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
+
+use self::pool::{Connection, ExchangeError, Pool};
+use crate::model::retry::{Answer, parse_retry_after};
+use crate::model::target::Target;
+use crate::store::claim::Delivery;
+
+pub use connect::{ConnectError, Connector};
+pub use inspect::{Exchange, SentRequest};
+pub(crate) use route::{Route, rendering_error};
+
+/// How much of an answer is read and kept, in bytes.
+pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;
+
+/// How long the rest of an answer is waited for once its status is known.
+const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The format of endpoints that are PagerDuty's.
+pub const PAGERDUTY: &str = "pagerduty";
+
+/// Sends deliveries. Cloning shares its connections.
+#[derive(Clone, Debug)]
+pub struct Sender {
+    pool: Arc<Pool>,
+}
+
+/// What came of one attempt.
+#[derive(Clone, Debug)]
+pub struct Sent {
+    /// What the retry rule looks at.
+    pub answer: Answer,
+    /// The status, if an answer came.
+    pub status_code: Option<u16>,
+    /// What went wrong, in words for a person; None for 2xx.
+    pub error: Option<String>,
+    /// The first bytes of the answer.
+    pub response_body: Option<Vec<u8>>,
+    /// When it began.
+    pub started: Instant,
+    /// How long it took.
+    pub duration: Duration,
+}
+
+impl Sent {
+    pub(crate) fn failed(answer: Answer, error: String, started: Instant) -> Self {
+        Self {
+            answer,
+            status_code: None,
+            error: Some(error),
+            response_body: None,
+            started,
+            duration: started.elapsed(),
+        }
+    }
+
+    fn answered(status: StatusCode, retry_after: Option<Duration>, body: Vec<u8>, started: Instant) -> Self {
+        let (code, reason) = (status.as_u16(), status.canonical_reason().unwrap_or_default());
+        Self {
+            answer: Answer::Status(code, retry_after),
+            status_code: Some(code),
+            error: (!status.is_success()).then(|| format!("HTTP {code} {reason}").trim_end().to_owned()),
+            response_body: Some(body),
+            started,
+            duration: started.elapsed(),
+        }
+    }
+}
+
+/// What is known about an attempt beyond [`Sent`].
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    /// The response is a 409 that the receiver marked as a duplicate.
+    pub(crate) is_duplicate: bool,
+    /// An earlier copy of the request went out on a connection that then closed.
+    pub(crate) was_resent: bool,
+    /// The deadline passed after the whole request was sent.
+    pub(crate) timed_out_waiting: bool,
+    headers: HeaderMap,
+    is_truncated: bool,
+}
+
+impl Default for Sender {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Sender {
+    /// Makes a sender that trusts the certificates of the system and those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+    pub fn new() -> Self {
+        Self { pool: Arc::new(Pool::new()) }
+    }
+
+    /// Makes one attempt, which ends within the target's deadline. `now_s` is database time in seconds since 1970. Dropping
+    /// the future abandons the attempt; it may have arrived all the same.
+    pub async fn send(&self, target: &Target, delivery: &Delivery, body: Bytes, now_s: i64) -> Sent {
+        self.attempt(target, delivery, body, now_s).await.0
+    }
+
+    /// Closes connections that were not needed for a while. To be called now and then.
+    pub fn close_idle(&self) {
+        self.pool.close_idle();
+    }
+
+    pub(crate) async fn attempt(
+        &self,
+        target: &Target,
+        delivery: &Delivery,
+        body: Bytes,
+        now_s: i64,
+    ) -> (Sent, Details) {
+        let (started, mut details) = (Instant::now(), Details::default());
+        let (route, request) = match target.route().and_then(|route| Ok((route, route.request(delivery, body, now_s)?)))
+        {
+            Ok(built) => built,
+            Err(reason) => return (Sent::failed(Answer::Unsendable, reason, started), details),
+        };
+        let exchange = self.pool.exchange(&route.origin, request, started + target.timeout, &mut details.was_resent);
+        let (response, mut connection) = match exchange.await {
+            Ok(answered) => answered,
+            Err(error) => return (failure(error, target.timeout, started, &mut details), details),
+        };
+        let (head, body) = response.into_parts();
+        let retry_after =
+            head.headers.get(http::header::RETRY_AFTER).and_then(|v| parse_retry_after(v.as_bytes(), now_s));
+        // The status is the verdict. What is left of the deadline, and no more than a moment, goes to its words.
+        let wait = target.timeout.saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
+        let (body, is_whole) = read_capped(body, &mut connection, wait).await;
+        if is_whole {
+            self.pool.give_back(&route.origin, connection).await;
+        }
+        let is_duplicate = head.status == StatusCode::CONFLICT && is_marked_duplicate(&head.headers, &body);
+        let details = Details { is_duplicate, headers: head.headers, is_truncated: !is_whole, ..details };
+        (Sent::answered(head.status, retry_after, body, started), details)
+    }
+}
+
+fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &mut Details) -> Sent {
+    let (sent, message) = match error {
+        ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(explain(&*error))),
+        ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
+        ExchangeError::Broken(error) => (true, explain(&*error)),
+        ExchangeError::Timeout { is_written: false } => (true, format!("the request was not read within {timeout:?}")),
+        ExchangeError::Timeout { is_written: true } => {
+            details.timed_out_waiting = true;
+            (true, format!("no answer within {timeout:?}"))
+        }
+        ExchangeError::Malformed(status) => {
+            details.is_truncated = true;
+            return Sent::answered(status, None, Vec::new(), started);
+        }
+    };
+    Sent::failed(Answer::Silence { sent }, message, started)
+}
+
+fn with_tls_advice(message: String) -> String {
+    if ["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"].iter().any(|cause| message.contains(cause)) {
+        format!("the certificate is not trusted; add it or its CA with --ca-file ({message})")
+    } else {
+        message
+    }
+}
+
+/// Version 0.1.0 of `surehook receive` marks a duplicate only in its body.
+fn is_marked_duplicate(headers: &HeaderMap, body: &[u8]) -> bool {
+    headers.get(X_WEBHOOK_DUPLICATE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
+        || serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|body| body["status"] == "seen")
+}
+
+/// PagerDuty knows its customers by a key in the body. It is a secret, so it is put in when the body is sent and not stored with it.
+fn with_routing_key(body: &Bytes, key: &str) -> Result<Bytes, String> {
+    let mut fields: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_slice(body).map_err(|error| format!("the body is no JSON object: {error}"))?;
+    fields.insert("routing_key".into(), key.into());
+    serde_json::to_vec(&fields).map(Bytes::from).map_err(|error| format!("the body cannot be written: {error}"))
+}
+
+/// Reads until the end, the cap, the wait or a fault, whichever comes first, and says whether it was the end. A connection
+/// whose answer was not read to its end is closed by dropping it, never reused.
+async fn read_capped(mut body: Incoming, connection: &mut Connection, wait: Duration) -> (Vec<u8>, bool) {
+    let mut kept = Vec::new();
+    if body.is_end_stream() {
+        return (kept, true);
+    }
+    let reading = async {
+        while let Some(frame) = body.frame().await {
+            let Ok(frame) = frame else { return false };
+            if let Some(data) = frame.data_ref() {
+                let room = RESPONSE_BYTES_MAX - kept.len();
+                kept.extend_from_slice(&data[..data.len().min(room)]);
+                if data.len() > room || (kept.len() == RESPONSE_BYTES_MAX && !body.is_end_stream()) {
+                    return false;
+                }
+            }
+        }
+        true
+    };
+    // Running into the wait is no error: what came so far is kept.
+    let is_whole = tokio::time::timeout(wait, connection.drive(reading)).await.unwrap_or(false);
+    (kept, is_whole)
+}
+
+/// The innermost causes say most: "connection refused", "certificate expired".
+fn explain(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut words: Vec<String> = Vec::new();
+    let mut cause: Option<&dyn std::error::Error> = Some(error);
+    while let Some(current) = cause {
+        let text = current.to_string();
+        if !words.iter().any(|word| word.contains(&text)) {
+            words.retain(|word| !text.contains(word.as_str()));
+            words.push(text);
+        }
+        cause = current.source();
+    }
+    words.join(": ")
+}

@@ -1,0 +1,182 @@
+//! How an endpoint is reached: what of its requests is the same each time, made once from its settings. Pure.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header};
+use http_body_util::Full;
+use surehook_webhook::secret::Secrets;
+use surehook_webhook::{Forge, envelope};
+
+use super::{PAGERDUTY, credentials, event_headers, with_routing_key};
+use crate::model::target::Target;
+use crate::store::claim::{Delivery, parse_headers};
+
+/// Sent with every delivery.
+const USER_AGENT: &str = concat!("surehook/", env!("CARGO_PKG_VERSION"));
+
+/// Some receivers recognize a forge by the start of its user agent.
+const GITHUB_USER_AGENT: &str = concat!("GitHub-Hookshot/surehook-", env!("CARGO_PKG_VERSION"));
+const GITLAB_USER_AGENT: &str = concat!("GitLab/surehook-", env!("CARGO_PKG_VERSION"));
+
+/// A stored pseudo-header that replaces the path and query of the URL.
+const PATH: &str = ":path";
+/// A stored pseudo-header that says why the event could not be rendered.
+const ERROR: &str = ":error";
+
+/// Why the delivery's event could not be rendered, if it could not.
+pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {
+    if !delivery.headers.contains(ERROR) {
+        return None;
+    }
+    parse_headers(&delivery.headers).into_iter().find(|(name, _)| name == ERROR).map(|(_, message)| message)
+}
+
+/// Where connections lead, and who may share one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    /// Scheme and authority.
+    pub(super) uri: Uri,
+    /// Loopback and private addresses are wanted.
+    pub(super) allow_private: bool,
+    /// PEM certificates trusted in addition to the system's. Endpoints that differ here never share a connection.
+    pub(super) ca_certificates: Option<Arc<str>>,
+}
+
+impl std::hash::Hash for Origin {
+    /// The certificates are too long to hash on every request.
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.uri.hash(state);
+    }
+}
+
+/// An endpoint, ready to be sent to.
+#[derive(Clone, Debug)]
+pub(crate) struct Route {
+    pub(super) origin: Origin,
+    path: Uri,
+    headers: HeaderMap,
+    secrets: Secrets,
+    is_pagerduty: bool,
+    forge: Option<Forge>,
+    signature_prefix: Option<String>,
+}
+
+impl Route {
+    /// Err: what is wrong with the settings, in words for a person.
+    pub(crate) fn new(target: &Target) -> Result<Self, String> {
+        let (options, forge) = (target.options(), Forge::from_format(&target.format));
+        let (url, url_credentials) = credentials::split(&target.url);
+        let uri: Uri = url.parse().map_err(|error| format!("the URL cannot be used: {error}"))?;
+        let parts = uri.into_parts();
+        let (Some(scheme), Some(authority)) = (parts.scheme, parts.authority) else {
+            return Err("the URL names no host".into());
+        };
+        let host = host_header(scheme.as_str(), &authority)?;
+        let path = parts.path_and_query.unwrap_or_else(|| http::uri::PathAndQuery::from_static("/"));
+        let origin = Uri::builder().scheme(scheme).authority(authority).path_and_query("/").build();
+        let mut headers = HeaderMap::new();
+        headers.insert(header::HOST, host);
+        let user_agent = match forge {
+            Some(Forge::Github) => GITHUB_USER_AGENT,
+            Some(Forge::Gitlab) => GITLAB_USER_AGENT,
+            _ => USER_AGENT,
+        };
+        headers.insert(header::USER_AGENT, HeaderValue::from_static(user_agent));
+        if let Some(credentials) = url_credentials.as_ref().or(options.credentials.as_ref()) {
+            let mut value = HeaderValue::try_from(credentials::basic_auth(credentials))
+                .map_err(|error| format!("the credentials in the URL cannot be used: {error}"))?;
+            value.set_sensitive(true);
+            headers.insert(header::AUTHORIZATION, value);
+        }
+        for (name, value) in &target.headers {
+            insert(&mut headers, name, value)?;
+        }
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(envelope::APPLICATION_JSON));
+        Ok(Self {
+            origin: Origin {
+                uri: origin.map_err(|error| format!("the URL cannot be used: {error}"))?,
+                allow_private: target.allow_private,
+                ca_certificates: options.ca_certificates.clone(),
+            },
+            path: Uri::from(path),
+            headers,
+            secrets: secrets(target)?,
+            is_pagerduty: target.format == PAGERDUTY,
+            forge,
+            signature_prefix: options.signature_prefix.clone(),
+        })
+    }
+
+    /// One request. Later headers replace earlier ones of the same name: the administrator's, then the format's, then the
+    /// webhook's own. `now_s` is database time in seconds since 1970.
+    pub(super) fn request(&self, delivery: &Delivery, body: Bytes, now_s: i64) -> Result<Request<Full<Bytes>>, String> {
+        let secret = &self.secrets.primary;
+        let body = if self.is_pagerduty { with_routing_key(&body, secret.expose_text())? } else { body };
+        let (mut path, mut headers) = (self.path.clone(), self.headers.clone());
+        if delivery.headers != "{}" {
+            for (name, value) in parse_headers(&delivery.headers) {
+                match name.as_str() {
+                    ERROR => return Err(value),
+                    PATH => path = rendered_path(&value)?,
+                    _ => insert(&mut headers, &name, &value)?,
+                }
+            }
+        }
+        event_headers::add(&mut headers, delivery).map_err(|error| format!("event headers: {error}"))?;
+        let own = envelope::headers(delivery.delivery_id, now_s, &body, &self.secrets);
+        let forge = self.forge.map(|forge| forge.headers(delivery.delivery_id, delivery.event_id, &body, secret));
+        for (name, mut value) in own.into_iter().chain(forge.unwrap_or_default()) {
+            match (name, &self.signature_prefix) {
+                // Already set, to the default or by the rendering.
+                (envelope::CONTENT_TYPE, _) => continue,
+                (envelope::X_SIGNATURE, Some(prefix)) => value.insert_str(0, prefix),
+                _ => {}
+            }
+            let value = HeaderValue::try_from(value).map_err(|error| format!("header {name}: {error}"))?;
+            headers.insert(HeaderName::from_static(name), value);
+        }
+        // hyper omits the length of an empty body, which some servers answer with 411.
+        headers.insert(header::CONTENT_LENGTH, body.len().into());
+        let mut request = Request::new(Full::new(body));
+        *request.method_mut() = http::Method::POST;
+        *request.uri_mut() = path;
+        *request.headers_mut() = headers;
+        Ok(request)
+    }
+}
+
+/// The error omits the path, which may hold a token.
+fn rendered_path(path: &str) -> Result<Uri, String> {
+    let parsed = path.parse::<http::uri::PathAndQuery>().ok().filter(|_| path.starts_with('/'));
+    parsed.map(Uri::from).ok_or_else(|| "the rendered URL path must start with / and be percent-encoded".into())
+}
+
+/// The port is left out where it goes without saying.
+fn host_header(scheme: &str, authority: &http::uri::Authority) -> Result<HeaderValue, String> {
+    let usual = matches!((scheme, authority.port_u16()), ("http", Some(80)) | ("https", Some(443)) | (_, None));
+    let host = if usual {
+        authority.host().to_owned()
+    } else {
+        format!("{}:{}", authority.host(), authority.port_u16().unwrap_or_default())
+    };
+    host.parse().map_err(|error| format!("the URL cannot be used: {error}"))
+}
+
+fn secrets(target: &Target) -> Result<Secrets, String> {
+    match &target.secrets {
+        Err(error) => Err(format!("the secret of the endpoint cannot be used: {error}")),
+        Ok(secrets) => {
+            let mut secrets = secrets.iter().cloned();
+            let primary = secrets.next().ok_or("the endpoint has no secret")?;
+            Ok(Secrets { primary, next: secrets.next() })
+        }
+    }
+}
+
+fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), String> {
+    let header: HeaderName = name.parse().map_err(|_| format!("the header name {name:?} is not allowed by HTTP"))?;
+    let value: HeaderValue = value.parse().map_err(|_| format!("the value of header {name} is not allowed by HTTP"))?;
+    headers.insert(header, value);
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! Types and rules that several layers share. Nothing here performs I/O.
+
+pub mod address;
+pub mod clock;
+pub mod endpoint;
+pub mod pace;
+pub mod retry;
+pub mod target;
+pub(crate) mod text_enum;

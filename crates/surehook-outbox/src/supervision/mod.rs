@@ -1,0 +1,4 @@
+//! Restarts background loops that fail, and reports those that stall.
+
+pub mod liveness;
+pub mod loops;

@@ -1,0 +1,151 @@
+//! Turns an attempt into a verdict, adding what the pure retry policy cannot know: whether a 409 answers a duplicate,
+//! whether the endpoint was healthy a moment ago, and whether its timeout should change.
+
+use std::time::Duration;
+
+use super::Shared;
+use super::gate::CircuitChange;
+use super::window::Heard;
+use crate::error::error_chain;
+use crate::http::{Details, Sent};
+use crate::model::retry::{self, Answer, Conflict, Head, Next, Outcome, Verdict};
+use crate::model::target::Target;
+use crate::store::claim::Delivery;
+use crate::store::options::{self, TimeoutChange};
+use crate::store::repeats::{self, Evidence};
+use crate::store::{DatabaseError, Session};
+
+/// An adaptive timeout starts at the default of `endpoints.timeout_ms`.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// The wait for one query. Two of them fit in the margin of a lease.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The circumstances of an attempt.
+pub(super) struct Assessment<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) target: &'a Target,
+    pub(super) lane_id: i64,
+    pub(super) delivery: &'a Delivery,
+    /// Under this claim, the receiver accepted the previous delivery as new.
+    pub(super) previous_was_new: bool,
+}
+
+impl Assessment<'_> {
+    /// Judges the attempt and adds the consequences to its error message.
+    pub(super) async fn judge(
+        &self,
+        mut head: Head,
+        sent: &mut Sent,
+        details: &Details,
+        jitter: fn() -> f64,
+    ) -> Verdict {
+        let target = self.target;
+        head.may_have_arrived |= details.was_resent || details.is_duplicate;
+        let mut verdict = retry::judge_for(target, head, sent.answer, jitter);
+        let is_unexplained_conflict = sent.status_code == Some(409)
+            && verdict.outcome == Outcome::Strike
+            && target.policy.conflict == Conflict::SuccessIfMayHaveArrived;
+        if is_unexplained_conflict {
+            // Boxed so that rare queries do not enlarge the task of every lane.
+            if Box::pin(self.is_duplicate(verdict.next)).await {
+                verdict = retry::judge_for(target, Head { may_have_arrived: true, ..head }, sent.answer, jitter);
+            } else {
+                annotate(sent, "no earlier arrival of this delivery is known");
+            }
+        }
+        // A server can fail after it has recorded the delivery.
+        verdict.head.may_have_arrived |= matches!(sent.status_code, Some(500..=599));
+        if let Some(delay) = retry::quick_delay(&target.policy, &verdict, sent.answer, jitter)
+            && self.shared.gate.was_healthy(target.endpoint_id, sent.started)
+        {
+            verdict.next = Next::Retry(delay);
+        }
+        if let Some(change) = self.timeout_change(&verdict, sent, details) {
+            Box::pin(self.adapt_timeout(change, sent)).await;
+        } else if details.timed_out_waiting {
+            annotate(sent, "if the receiver needs longer, raise --timeout");
+        }
+        verdict
+    }
+
+    /// Reports the attempt to the endpoint's concurrency limiter and circuit breaker.
+    pub(super) fn update_window(&self, verdict: &Verdict, sent: &Sent) {
+        let heard = match verdict.outcome {
+            Outcome::Success | Outcome::Conflict => Heard::Success(sent.duration),
+            Outcome::Unanswered => Heard::Silence(sent.duration),
+            Outcome::Busy => Heard::Busy(sent.duration),
+            Outcome::Strike | Outcome::Gone if matches!(sent.answer, Answer::Status(..)) => Heard::Answer,
+            // Nothing was sent.
+            Outcome::Strike | Outcome::Gone | Outcome::NotSent => return,
+        };
+        let endpoint = &self.target.name;
+        match self.shared.gate.heard(self.target, heard) {
+            None => {}
+            Some(CircuitChange::Opened) => {
+                let error = sent.error.as_deref().unwrap_or("");
+                tracing::warn!(%endpoint, error, "the endpoint is silent: its circuit is open, and only probes go out until it answers");
+            }
+            Some(CircuitChange::Closed(open_for)) => {
+                let open_s = open_for.as_secs();
+                tracing::info!(%endpoint, open_s, "the endpoint answers again: its circuit is closed, and deliveries ramp up");
+            }
+        }
+    }
+
+    /// `otherwise` is what happens if the 409 counts as a rejection.
+    async fn is_duplicate(&self, otherwise: Next) -> bool {
+        let query = async {
+            repeats::evidence(&self.session().await?, self.lane_id, self.delivery, self.previous_was_new).await
+        };
+        match self.bounded("check whether a 409 response is a duplicate", query).await {
+            Some(Evidence::MayHaveArrived) => true,
+            // A busy receiver gets every retry first.
+            Some(Evidence::RecentRestore) => matches!(otherwise, Next::Dead(_)),
+            Some(Evidence::None) | None => false,
+        }
+    }
+
+    fn timeout_change(&self, verdict: &Verdict, sent: &Sent, details: &Details) -> Option<TimeoutChange> {
+        let timeout = self.target.timeout;
+        if !self.target.options().adaptive_timeout {
+            None
+        } else if details.timed_out_waiting {
+            (timeout < TIMEOUT_MAX).then(|| TimeoutChange::Extend((timeout * 2).min(TIMEOUT_MAX)))
+        } else if timeout <= TIMEOUT_DEFAULT || !matches!(sent.answer, Answer::Status(..)) {
+            None
+        } else if sent.duration > TIMEOUT_DEFAULT {
+            Some(TimeoutChange::Confirm)
+        } else {
+            // Only a retry shows that a request was lost rather than slow; other deliveries may be cheaper to handle.
+            (verdict.outcome == Outcome::Success && verdict.head.attempts > 1).then_some(TimeoutChange::Reset)
+        }
+    }
+
+    async fn adapt_timeout(&self, change: TimeoutChange, sent: &mut Sent) {
+        let query = async { options::adapt_timeout(&self.session().await?, self.target.endpoint_id, change).await };
+        if let (Some(()), TimeoutChange::Extend(timeout)) = (self.bounded("adapt the timeout", query).await, change) {
+            annotate(sent, &format!("timeout raised to {timeout:?}"));
+        }
+        self.shared.scout.ask();
+    }
+
+    async fn session(&self) -> Result<Session, DatabaseError> {
+        self.shared.database.worker_session().await
+    }
+
+    /// A failure is only logged: the attempt must still be reported, and the next one queries again.
+    async fn bounded<T>(&self, purpose: &str, query: impl Future<Output = Result<T, DatabaseError>>) -> Option<T> {
+        let error = match tokio::time::timeout(QUERY_TIMEOUT, query).await {
+            Ok(Ok(value)) => return Some(value),
+            Ok(Err(error)) => error_chain(&error),
+            Err(elapsed) => elapsed.to_string(),
+        };
+        tracing::warn!(endpoint = %self.target.name, error, "cannot {purpose}");
+        None
+    }
+}
+
+fn annotate(sent: &mut Sent, note: &str) {
+    sent.error = sent.error.take().map(|error| format!("{error}; {note}"));
+}

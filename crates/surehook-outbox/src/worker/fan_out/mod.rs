@@ -1,0 +1,220 @@
+//! The fan-out loop: turns published events into deliveries, in batches.
+//!
+//! While it keeps up it waits for notifications. Under load it polls, so that producers do not pay for NOTIFY.
+
+mod deferred;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use self::deferred::{Deferred, may_concern_one_event};
+use super::Shared;
+use super::handover::{Clerk, Open};
+use crate::crash::point;
+use crate::error::error_chain;
+use crate::store::staged::{self, Batch, Connection, Outcome, Role, Selection, Via};
+use crate::store::{DatabaseError, Pooler, upkeep};
+
+/// How long a batch waits for one lock. Claims and the recorder hold theirs for much less.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+/// The bounds of the polling interval, which grows with the time since the last event.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(100);
+/// The longest pause of a standby, after a failure, and between attempts to connect.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// A wait shorter than this means that the notification arrived during the previous batch.
+const NO_WAIT: Duration = Duration::from_micros(50);
+/// Polling starts after this many consecutive batches that had several events or followed no wait.
+const BUSY_BATCHES: u32 = 4;
+
+pub(super) async fn run(shared: Arc<Shared>, clerk: Clerk) {
+    let (deferred, now) = (Deferred::default(), Instant::now());
+    let fan_out = FanOut {
+        shared: &shared,
+        deferred: &deferred,
+        clerk,
+        connection: None,
+        connect_at: now,
+        last_event_at: now,
+        waited: Duration::MAX,
+        busy_batches: 0,
+    };
+    // A soft stop lets the current batch finish, because it may claim lanes.
+    tokio::select! {
+        () = fan_out.run() => {}
+        () = deferred.retry_forever(&shared) => {}
+        () = shared.stops.hard.cancelled() => {}
+    }
+}
+
+struct FanOut<'a> {
+    shared: &'a Shared,
+    deferred: &'a Deferred,
+    clerk: Clerk,
+    /// Without it, batches use the worker's pool and the loop always polls.
+    connection: Option<Connection>,
+    connect_at: Instant,
+    last_event_at: Instant,
+    /// The length of the last wait.
+    waited: Duration,
+    busy_batches: u32,
+}
+
+impl FanOut<'_> {
+    async fn run(mut self) {
+        let shared = self.shared;
+        let mut tracker = shared.settings.pulse.track_failures("fan_out");
+        let mut failures = 0u32;
+        while shared.stops.soft.run_until_cancelled(self.connect()).await.is_some() {
+            let result = tracker.record(self.turn().await);
+            failures = if result.is_ok() { 0 } else { failures + 1 };
+            let pause = result.unwrap_or_else(|error| {
+                if failures % 60 == 1 {
+                    tracing::warn!(error = %error_chain(&error), failures, "cannot fan out published events; retrying");
+                }
+                // Lets another worker lead.
+                self.connection = None;
+                shared.settings.poll.min(RETRY_AFTER)
+            });
+            let began = Instant::now();
+            if !pause.is_zero() {
+                shared.stops.soft.run_until_cancelled(self.wait(pause)).await;
+            }
+            self.waited = began.elapsed();
+        }
+    }
+
+    async fn connect(&mut self) {
+        let Shared { database, wake, .. } = self.shared;
+        let may_listen = database.pooler() == Pooler::None && !wake.is_polling_only();
+        if self.connection.is_none() && may_listen && Instant::now() >= self.connect_at {
+            match Connection::open(database).await {
+                Ok(connection) => self.connection = Some(connection),
+                Err(error) => {
+                    tracing::debug!(error = %error_chain(&error), "cannot listen for published events; polling");
+                }
+            }
+            self.connect_at = Instant::now() + RETRY_AFTER;
+        }
+    }
+
+    async fn wait(&self, pause: Duration) {
+        let Some(connection) = &self.connection else { return tokio::time::sleep(pause).await };
+        tokio::select! {
+            () = connection.wait(pause) => {}
+            () = self.deferred.released() => {}
+        }
+    }
+
+    fn role(&self) -> Role {
+        self.connection.as_ref().map_or(Role::Polling, Connection::role)
+    }
+
+    /// Runs one batch. Returns the longest pause before the next.
+    async fn turn(&mut self) -> Result<Duration, DatabaseError> {
+        let began = Instant::now();
+        let (outcome, events) = match self.batch().await {
+            Ok(batch) => (batch.outcome, batch.events),
+            Err(error) => return self.recover(error).await.map(|()| POLL_MIN),
+        };
+        let took = began.elapsed();
+        let pause = match outcome {
+            Outcome::Locked => self.deferred.isolate(self.shared).await.map(|()| Duration::ZERO)?,
+            Outcome::Busy => self.poll_interval(took).max(10 * POLL_MIN),
+            Outcome::Done if events == 0 => self.after_empty_batch(took).await?,
+            Outcome::Done | Outcome::More => self.after_batch(outcome, events, took).await?,
+        };
+        if let Some(connection) = &mut self.connection {
+            connection.maintain().await?;
+        }
+        Ok(pause)
+    }
+
+    async fn batch(&self) -> Result<Batch, DatabaseError> {
+        let shared = self.shared;
+        let session;
+        let via = if let Some(connection) = &self.connection {
+            Via::Dedicated(connection)
+        } else {
+            session = shared.database.worker_session().await?;
+            Via::Pool(&session)
+        };
+        let (open, skipped) = (self.clerk.open(), self.deferred.keys());
+        let offer = open.as_ref().map(Open::offer).unwrap_or_default();
+        let _claiming = shared.doubts.claiming.lock().await;
+        let claimed_at = Instant::now();
+        let result = staged::fan_out(via, Selection::Except(&skipped), LOCK_TIMEOUT, offer).await;
+        if result.is_err() && open.is_some() {
+            shared.doubts.everywhere();
+        }
+        let mut batch = result?;
+        if batch.events > 0 {
+            point("fan_out.committed");
+        }
+        if let Some(open) = open {
+            open.hold(std::mem::take(&mut batch.claimed), claimed_at).committed();
+        }
+        self.deferred.reach(batch.last_id);
+        wake_for(shared, &batch);
+        Ok(batch)
+    }
+
+    /// Removes the cause of a failed batch, or returns the error.
+    async fn recover(&self, error: DatabaseError) -> Result<(), DatabaseError> {
+        if may_concern_one_event(&error) {
+            return self.deferred.isolate(self.shared).await;
+        }
+        // A check violation without a constraint is a missing partition: no sweep has run for weeks.
+        if error.sqlstate() == Some("23514")
+            && upkeep::ensure_partitions(&self.shared.database.session().await?).await? > 0
+        {
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    async fn after_batch(&mut self, outcome: Outcome, events: i32, took: Duration) -> Result<Duration, DatabaseError> {
+        self.last_event_at = Instant::now();
+        let is_busy = events > 1 || self.waited < NO_WAIT;
+        self.busy_batches = if is_busy { self.busy_batches.saturating_add(1) } else { 0 };
+        if self.role() == Role::Listening && outcome == Outcome::Done && self.busy_batches < BUSY_BATCHES {
+            return Ok(self.shared.settings.poll);
+        }
+        if let Some(connection) = &mut self.connection {
+            connection.stop_listening().await?;
+        }
+        // A batch locks its lanes. The pause lets claims and the recorder have them, and lets the next batch fill.
+        Ok(if outcome == Outcome::More { took / 4 } else { took }.clamp(POLL_MIN, POLL_MAX))
+    }
+
+    async fn after_empty_batch(&mut self, took: Duration) -> Result<Duration, DatabaseError> {
+        if self.role() == Role::Listening {
+            return Ok(self.shared.settings.poll);
+        }
+        if let Some(connection) = &mut self.connection {
+            connection.try_listen().await?;
+        }
+        self.busy_batches = 0;
+        Ok(if self.role() == Role::Listening { Duration::ZERO } else { self.poll_interval(took) })
+    }
+
+    fn poll_interval(&self, took: Duration) -> Duration {
+        let interval = match self.role() {
+            Role::Standby => RETRY_AFTER,
+            Role::Polling | Role::Listening => (self.last_event_at.elapsed() / 4).clamp(POLL_MIN, POLL_MAX),
+        };
+        interval.max(took * 4).min(RETRY_AFTER).min(self.shared.settings.poll)
+    }
+}
+
+/// Wakes the loops that have work after a committed batch.
+fn wake_for(shared: &Shared, batch: &Batch) {
+    if batch.has_unclaimed {
+        shared.wake.wake();
+        // The claim loop asks only if it finds nothing, which would delay a quiet endpoint beside a busy one.
+        shared.scout.ask();
+    }
+    if batch.needs_router {
+        shared.wake.jobs().notify_one();
+    }
+}

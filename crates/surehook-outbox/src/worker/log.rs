@@ -1,0 +1,28 @@
+//! What the log is told of each attempt.
+
+use crate::http::Sent;
+use crate::model::retry::{Next, Verdict};
+use crate::store::claim::Delivery;
+
+/// One line: quiet for what arrived, louder the more somebody must do.
+pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: &Sent) {
+    let (event_id, delivery_id) = (delivery.event_id, delivery.delivery_id);
+    let (attempt, status, duration_ms) = (verdict.head.attempts, sent.status_code, sent.duration.as_millis());
+    let error = sent.error.as_deref().unwrap_or("");
+    match verdict.next {
+        Next::Published => {
+            tracing::debug!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, "delivered");
+        }
+        Next::Retry(delay) => {
+            let retry_in_ms = delay.as_millis();
+            tracing::warn!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, retry_in_ms, error, "not delivered yet");
+        }
+        Next::PauseEndpoint => {
+            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, "the endpoint answered 410 and is paused now");
+        }
+        Next::Dead(reason) => {
+            let reason = reason.as_str();
+            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, status, reason, error, "delivery is dead: see `surehook dlq list`");
+        }
+    }
+}

@@ -1,0 +1,474 @@
+//! The recorder: gathers what the lanes report and writes it in groups, at once when idle. What cannot be written (the
+//! database is away, a lane is locked by another) waits for the next flush; nothing is dropped.
+
+use std::cmp::Ordering;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Mutex, Notify, mpsc};
+use uuid::Uuid;
+
+use super::lock_wait::in_time;
+use super::{Shared, doubt};
+use crate::error::error_chain;
+use crate::store::claim::ClaimedLane;
+use crate::store::record::{self, Attempt, Batch, DeadLetter, LaneState, Release, Written};
+use crate::store::workers::{self, Freed};
+use crate::store::{DatabaseError, Transaction};
+
+/// How long a group gathers while reports keep coming.
+const GATHER: Duration = Duration::from_millis(5);
+/// Lanes written in one transaction at most.
+const GROUP_MAX: usize = 1000;
+/// How often it is noted of an endpoint at most that something got through to it.
+const NOTE_SUCCESS_EVERY: Duration = Duration::from_secs(1);
+/// Pause before a database that is away is tried again.
+const AGAIN: Duration = Duration::from_millis(50);
+/// Retries that wait longer than this are found by polling.
+const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// A locked lane is retried after half the time that it has been locked, but at least this often.
+const LOCKED_RETRY_MAX: Duration = Duration::from_secs(1);
+/// The recorder queues for a lane that has been locked for this long.
+const QUEUE_AFTER: Duration = Duration::from_millis(25);
+
+/// What a lane says after one of its deliveries.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) endpoint_id: Uuid,
+    pub(super) lane: Option<LaneState>,
+    pub(super) attempts: Vec<Attempt>,
+    pub(super) dead: Vec<DeadLetter>,
+    pub(super) replays_delivered: Vec<(i64, Uuid)>,
+    pub(super) pauses: Vec<(i64, Uuid, String)>,
+    pub(super) succeeded: bool,
+}
+
+impl Report {
+    /// Gives a lane back as it was claimed.
+    pub(super) fn give_back(lane: &ClaimedLane) -> Self {
+        let lane = LaneState {
+            lane_id: lane.lane_id,
+            epoch: lane.epoch,
+            done_seq: lane.done_seq,
+            head: lane.head,
+            first_tried_at: None,
+            last_error: None,
+            release: Some(Release::Now),
+            lease: Duration::ZERO,
+        };
+        Self { lane: Some(lane), ..Self::default() }
+    }
+}
+
+/// The lanes' end of the channel.
+#[derive(Clone)]
+pub(super) struct Reports(mpsc::UnboundedSender<Report>);
+
+/// The same for somebody who may be there longer than the worker: the recorder does not wait for him.
+#[derive(Clone, Debug)]
+pub(super) struct WeakReports(mpsc::WeakUnboundedSender<Report>);
+
+impl WeakReports {
+    /// None: the recorder takes no more.
+    pub(super) fn upgrade(&self) -> Option<Reports> {
+        self.0.upgrade().map(Reports)
+    }
+}
+
+impl Reports {
+    pub(super) fn downgrade(&self) -> WeakReports {
+        WeakReports(self.0.downgrade())
+    }
+
+    pub(super) fn send(&self, report: Report) {
+        // The recorder outlives the lanes; only a hard end of the whole worker closes it before them.
+        if self.0.send(report).is_err() {
+            tracing::warn!("a report came after the recorder had ended; the delivery will be repeated");
+        }
+    }
+}
+
+/// The channel is unbounded: its size is bounded by the lanes in hand times the deliveries of one read.
+pub(super) fn channel() -> (Reports, mpsc::UnboundedReceiver<Report>) {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    (Reports(sender), receiver)
+}
+
+/// Reports waiting to be written, merged per lane.
+struct Waiting {
+    lanes: HashMap<i64, Report>,
+    /// So many lanes are written in one transaction at most.
+    group_max: usize,
+    /// Lanes that another had locked when they were last to be written: the others go first.
+    locked: HashMap<i64, Locked>,
+    /// When it was last noted of an endpoint that something got through to it.
+    successes_noted: HashMap<Uuid, Instant>,
+}
+
+#[derive(Clone, Copy)]
+struct Locked {
+    since: Instant,
+    retry_at: Instant,
+}
+
+impl Default for Waiting {
+    fn default() -> Self {
+        let (lanes, locked, successes_noted) = Default::default();
+        Self { lanes, group_max: GROUP_MAX, locked, successes_noted }
+    }
+}
+
+impl Waiting {
+    fn add(&mut self, report: Report) {
+        let Some(state) = &report.lane else { return };
+        match self.lanes.entry(state.lane_id) {
+            std::collections::hash_map::Entry::Vacant(entry) => {
+                entry.insert(report);
+            }
+            std::collections::hash_map::Entry::Occupied(mut entry) => {
+                let old = entry.get_mut();
+                match old.lane.as_ref().map_or(Ordering::Less, |old| old.epoch.cmp(&state.epoch)) {
+                    Ordering::Equal => merge(old, report),
+                    // The lane was claimed anew meanwhile: what was said under the old claim counts no more.
+                    Ordering::Less => {
+                        entry.insert(report);
+                    }
+                    // Claimed anew by this very worker, and the task of the earlier claim says its last word only now.
+                    Ordering::Greater => {}
+                }
+            }
+        }
+    }
+
+    /// When the next lane can be written; `None` if none waits.
+    fn due_at(&self, now: Instant) -> Option<Instant> {
+        self.lanes.keys().map(|id| self.locked.get(id).map_or(now, |locked| locked.retry_at)).min()
+    }
+
+    /// Puts back the reports of lanes that were locked, and forgets the locks of lanes that were written.
+    fn back_off(&mut self, reports: HashMap<i64, Report>, now: Instant) {
+        for (lane_id, report) in reports {
+            let since = self.locked.get(&lane_id).map_or(now, |locked| locked.since);
+            self.locked.insert(lane_id, Locked { since, retry_at: now + ((now - since) / 2).min(LOCKED_RETRY_MAX) });
+            self.add(report);
+        }
+        self.locked.retain(|id, _| self.lanes.contains_key(id));
+    }
+
+    /// Takes up to `group_max` lanes that are due by then out as one batch.
+    fn take(&mut self, due_by: Instant, first: Option<i64>) -> (Batch, HashMap<i64, Report>) {
+        let is_due = |id: &i64| self.locked.get(id).is_none_or(|locked| locked.retry_at <= due_by);
+        let mut ids: Vec<i64> = self.lanes.keys().copied().filter(is_due).collect();
+        ids.sort_by_key(|id| (Some(*id) != first, self.locked.contains_key(id)));
+        ids.truncate(self.group_max);
+        let taken: HashMap<i64, Report> =
+            ids.into_iter().filter_map(|id| Some((id, self.lanes.remove(&id)?))).collect();
+        let mut batch = Batch::default();
+        for report in taken.values() {
+            batch.lanes.extend(report.lane.clone());
+            batch.attempts.extend(report.attempts.iter().cloned());
+            batch.dead.extend(report.dead.iter().cloned());
+            batch.replays_delivered.extend(report.replays_delivered.iter().copied());
+            batch.pauses.extend(report.pauses.iter().cloned());
+        }
+        (batch, taken)
+    }
+}
+
+fn merge(old: &mut Report, new: Report) {
+    let before = std::mem::replace(&mut old.lane, new.lane);
+    if let (Some(before), Some(now)) = (before, old.lane.as_mut())
+        && before.done_seq == now.done_seq
+    {
+        now.first_tried_at = now.first_tried_at.or(before.first_tried_at);
+        now.last_error = now.last_error.take().or(before.last_error);
+    }
+    old.attempts.extend(new.attempts);
+    old.dead.extend(new.dead);
+    old.replays_delivered.extend(new.replays_delivered);
+    old.pauses.extend(new.pauses);
+    old.succeeded |= new.succeeded;
+}
+
+pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Report>) {
+    let (waiting, found_locked) = (Mutex::new(Waiting::default()), Notify::new());
+    tokio::select! {
+        () = gather(&shared, inbox, &waiting, &found_locked) => {}
+        () = Box::pin(queue_for_locks(&shared, &waiting, &found_locked)) => {}
+    }
+    shared.pulses.recorder.rest();
+    let lanes = waiting.into_inner().lanes.len();
+    if lanes > 0 {
+        tracing::warn!(
+            lanes,
+            "stopping without the database: these lanes are free again when their lease ends, and may be delivered twice"
+        );
+    }
+    leave(&shared).await;
+}
+
+/// Writes reports, skipping locked lanes, until all are written and no more can come.
+async fn gather(
+    shared: &Shared,
+    mut inbox: mpsc::UnboundedReceiver<Report>,
+    waiting: &Mutex<Waiting>,
+    found_locked: &Notify,
+) {
+    let mut failures = 0u32;
+    let mut tracker = shared.settings.pulse.track_failures("recorder");
+    loop {
+        shared.pulses.recorder.rest();
+        shared.watched.recorder.rests();
+        let due_at = waiting.lock().await.due_at(Instant::now());
+        let next = async {
+            tokio::select! {
+                Some(report) = inbox.recv() => Some(report),
+                () = tokio::time::sleep_until(due_at.unwrap_or_else(Instant::now).into()), if due_at.is_some() => None,
+                else => None,
+            }
+        };
+        let Some(first) = shared.stops.give_up.run_until_cancelled(next).await else { return };
+        if first.is_none() && due_at.is_none() {
+            return;
+        }
+        shared.pulses.recorder.beat();
+        shared.watched.recorder.works();
+        let mut waiting = waiting.lock().await;
+        first.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())).for_each(|report| waiting.add(report));
+        let result = tracker.record(flush(shared, &mut waiting, None).await);
+        let lanes = waiting.lanes.len();
+        if !waiting.locked.is_empty() {
+            found_locked.notify_one();
+        }
+        drop(waiting);
+        failures = if result.is_ok() { 0 } else { failures + 1 };
+        if let Err(error) = result
+            && (failures == 1 || failures.is_multiple_of(200))
+        {
+            tracing::warn!(error = %error_chain(&error), lanes, failures, "cannot record; keeping it and trying again");
+        }
+        // While reports keep coming they gather for a moment; an idle recorder writes the next one at once.
+        if lanes > 0 || !inbox.is_empty() {
+            tokio::time::sleep(if failures == 0 { GATHER } else { AGAIN }).await;
+        }
+    }
+}
+
+/// Queues for a lane that stays locked, and flushes in the transaction that gets it. Between overlapping producers a lane is
+/// never free. Does not return.
+async fn queue_for_locks(shared: &Shared, waiting: &Mutex<Waiting>, found_locked: &Notify) {
+    loop {
+        tokio::time::sleep(QUEUE_AFTER).await;
+        let mut locked = waiting.lock().await.locked.clone();
+        if locked.is_empty() {
+            found_locked.notified().await;
+        }
+        locked.retain(|_, locked| locked.since.elapsed() >= QUEUE_AFTER);
+        let lanes: Vec<i64> = locked.into_keys().collect();
+        let queue = async {
+            let mut turn = shared.lock_wait.turn(&shared.database).await?;
+            let Some((transaction, lane)) = turn.lock_one(&lanes).await? else { return Ok(()) };
+            flush(shared, &mut *waiting.lock().await, Some((transaction, lane.lane_id))).await
+        };
+        if !lanes.is_empty()
+            && let Err(error) = queue.await
+        {
+            tracing::debug!(error = %error_chain(&error), "cannot record a locked lane");
+            tokio::time::sleep(LOCKED_RETRY_MAX).await;
+        }
+    }
+}
+
+/// `granted` is a transaction that has locked the given lane. Its previous holder may have released others too, so all are tried.
+async fn flush(
+    shared: &Shared,
+    waiting: &mut Waiting,
+    granted: Option<(Transaction<'_>, i64)>,
+) -> Result<(), DatabaseError> {
+    let began = Instant::now();
+    let (transaction, lane_id) = granted.unzip();
+    let (batch, mut taken) = waiting.take(lane_id.map_or(began, |_| began + LOCKED_RETRY_MAX), lane_id);
+    let written = match transaction {
+        _ if taken.is_empty() => Ok(record::Recorded::default()),
+        Some(transaction) => in_time(record::record_in(transaction, shared.id, &batch)).await,
+        None => write(shared, &batch).await,
+    };
+    match written {
+        Ok(recorded) => {
+            let mut successes: Vec<Uuid> = Vec::new();
+            for written in &recorded.done {
+                let Some(report) = taken.remove(&written.lane_id) else { continue };
+                if report.succeeded {
+                    successes.push(report.endpoint_id);
+                }
+                note(shared, &report, written, began);
+            }
+            for report in recorded.ended.iter().filter_map(|lane_id| taken.remove(lane_id)) {
+                with_lane(&report, |lane| shared.held.remove(lane.lane_id, lane.epoch));
+            }
+            for report in recorded.lost.iter().filter_map(|lane_id| taken.remove(lane_id)) {
+                with_lane(&report, |lane| {
+                    let lane_id = lane.lane_id;
+                    shared.held.lose(lane_id, lane.epoch);
+                    tracing::warn!(
+                        lane_id,
+                        "this lane was taken over meanwhile; what this worker says of it is discarded"
+                    );
+                });
+            }
+            // What is left was locked by another: it waits for the next flush.
+            waiting.group_max = (waiting.group_max * 2).min(GROUP_MAX);
+            waiting.back_off(taken, Instant::now());
+            if recorded.more_is_due() {
+                shared.wake.wake_here();
+            }
+            note_success(shared, &mut waiting.successes_noted, successes).await
+        }
+        Err(error) if error.is_about_values() => refused(shared, waiting, taken, &error).await,
+        Err(error) => {
+            taken.into_values().for_each(|report| waiting.add(report));
+            Err(error)
+        }
+    }
+}
+
+/// PostgreSQL will never take what one of these lanes says. Halves are tried, so that it is found and the others are recorded. Its claim
+/// ends then, and with it what was said after that: its delivery is tried again, and after the third time it is a dead letter.
+async fn refused(
+    shared: &Shared,
+    waiting: &mut Waiting,
+    taken: HashMap<i64, Report>,
+    error: &DatabaseError,
+) -> Result<(), DatabaseError> {
+    waiting.group_max = (taken.len() / 2).max(1);
+    if taken.len() > 1 {
+        taken.into_values().for_each(|report| waiting.add(report));
+        return Ok(());
+    }
+    for report in taken.into_values() {
+        let Some((lane_id, epoch)) = report.lane.as_ref().map(|lane| (lane.lane_id, lane.epoch)) else { continue };
+        let freed = shared.end_claim(lane_id, epoch).await;
+        if !matches!(freed, Ok(Freed::Yes)) {
+            waiting.add(report);
+            return freed.map(drop);
+        }
+        tracing::error!(error = %error_chain(error), lane_id, "what came of a delivery cannot be recorded; it will be repeated (a defect: please report it)");
+    }
+    Ok(())
+}
+
+/// Tells the lane's task how far it may go; a lane that was given back is held no longer. `began` lies before the write, so
+/// that the lease is rather too short than too long.
+fn note(shared: &Shared, report: &Report, written: &Written, began: Instant) {
+    with_lane(report, |lane| match (lane.release, written.lease_left) {
+        (None, Some(left)) => {
+            if let Some(grip) = shared.held.get(lane.lane_id, lane.epoch) {
+                grip.learn(written.last_seq, began + left);
+            }
+        }
+        // The lane gave itself up because nothing is left in it; its task learns that nobody listens any more.
+        (None, None) => shared.held.lose(lane.lane_id, lane.epoch),
+        (Some(release), _) => {
+            shared.held.remove(lane.lane_id, lane.epoch);
+            if let Release::After(delay) = release {
+                wake_after(shared, delay);
+            }
+        }
+    });
+}
+
+/// Wakes the claim loop for a quick retry, which would otherwise wait for the next poll.
+fn wake_after(shared: &Shared, delay: Duration) {
+    if delay < shared.settings.poll.min(TIMER_DELAY_MAX) {
+        let wake = shared.wake.clone();
+        shared.handed.spawn(shared.stops.soft.clone().run_until_cancelled_owned(async move {
+            tokio::time::sleep(delay).await;
+            wake.wake_here();
+        }));
+    }
+}
+
+fn with_lane(report: &Report, act: impl FnOnce(&LaneState)) {
+    if let Some(lane) = &report.lane {
+        act(lane);
+    }
+}
+
+async fn write(shared: &Shared, batch: &Batch) -> Result<record::Recorded, DatabaseError> {
+    let mut session = shared.database.worker_session().await?;
+    record::record(&mut session, shared.id, batch).await
+}
+
+async fn note_success(
+    shared: &Shared,
+    noted: &mut HashMap<Uuid, Instant>,
+    mut endpoints: Vec<Uuid>,
+) -> Result<(), DatabaseError> {
+    let now = Instant::now();
+    noted.retain(|_, at| now.duration_since(*at) < NOTE_SUCCESS_EVERY);
+    endpoints.retain(|endpoint_id| !noted.contains_key(endpoint_id));
+    endpoints.sort_unstable();
+    endpoints.dedup();
+    if endpoints.is_empty() {
+        return Ok(());
+    }
+    let session = shared.database.worker_session().await?;
+    record::note_success(&session, &endpoints).await?;
+    noted.extend(endpoints.into_iter().map(|endpoint_id| (endpoint_id, now)));
+    Ok(())
+}
+
+async fn leave(shared: &Shared) {
+    let left = async {
+        let session = shared.database.worker_session().await?;
+        // Of a claim whose answer was lost lanes may bear our name that nobody here knows of.
+        doubt::give_back_unknown(shared, &session, None).await?;
+        // A heartbeat in flight would insert the row again, and the worker would be reported as lost.
+        shared.stops.heartbeat_ended.cancelled().await;
+        workers::leave(&session, shared.id).await
+    };
+    match tokio::time::timeout(Duration::from_secs(2), left).await {
+        Ok(Ok(())) => {}
+        // The others find out by the heartbeat.
+        Ok(Err(error)) => tracing::debug!(error = %error_chain(&error), "could not sign off"),
+        Err(_) => tracing::debug!("could not sign off in time"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(epoch: i64, done_seq: i64, release: Option<Release>) -> Report {
+        let lane = LaneState {
+            lane_id: 1,
+            epoch,
+            done_seq,
+            head: crate::model::retry::Head::default(),
+            first_tried_at: None,
+            last_error: None,
+            release,
+            lease: Duration::ZERO,
+        };
+        Report { lane: Some(lane), succeeded: release.is_none(), ..Report::default() }
+    }
+
+    fn waits(waiting: &Waiting) -> Option<(i64, i64, bool)> {
+        let report = waiting.lanes.get(&1)?;
+        report.lane.as_ref().map(|lane| (lane.epoch, lane.done_seq, report.succeeded))
+    }
+
+    #[test]
+    fn the_newest_claim_has_the_word_whoever_speaks_last() {
+        let mut waiting = Waiting::default();
+        waiting.add(report(1, 1, None));
+        waiting.add(report(1, 2, Some(Release::Now)));
+        assert_eq!(waits(&waiting), Some((1, 2, true)));
+        waiting.add(report(3, 1, None));
+        assert_eq!(waits(&waiting), Some((3, 1, true)));
+        waiting.add(report(1, 2, Some(Release::Now)));
+        assert_eq!(waits(&waiting), Some((3, 1, true)));
+    }
+}

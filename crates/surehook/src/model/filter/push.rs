@@ -1,0 +1,78 @@
+//! An endpoint's complete filter: refs, changed paths and requests to skip CI.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Pattern, RefFilter};
+use crate::model::event::PushEvent;
+
+const SKIP_OPTION: &str = "ci.skip";
+const SKIP_MARKERS: [&str; 3] = ["[skip ci]", "[ci skip]", "[no ci]"];
+
+/// Which pushes pass. The default passes all.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PushFilter {
+    #[serde(flatten)]
+    pub(crate) refs: RefFilter,
+    pub(crate) paths: Vec<Pattern>,
+    pub(crate) skip_ci: bool,
+}
+
+impl PushFilter {
+    /// Checks everything but the ref. The error says why the push does not pass.
+    pub(crate) fn check_changes(&self, push: &PushEvent) -> Result<(), String> {
+        if self.skip_ci {
+            check_skip_request(push)?;
+        }
+        if self.paths.is_empty() || !lists_every_change(push) {
+            return Ok(());
+        }
+        let mut paths =
+            push.commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]).flatten();
+        if paths.any(|path| self.selects(path)) {
+            return Ok(());
+        }
+        Err(format!("no changed file matches the filter {}", self.path_options().join(" ")))
+    }
+
+    /// The filter as command-line options; empty if it passes everything.
+    pub(crate) fn options(&self) -> Vec<String> {
+        let mut options = [self.refs.options(), self.path_options()].concat();
+        options.extend(self.skip_ci.then(|| "--skip-ci".to_owned()));
+        options
+    }
+
+    fn path_options(&self) -> Vec<String> {
+        self.paths.iter().map(|pattern| format!("--path '{pattern}'")).collect()
+    }
+
+    fn selects(&self, path: &str) -> bool {
+        let mut matching = self.paths.iter().filter(|pattern| pattern.covers(path)).peekable();
+        let is_included = matching.peek().is_some() || self.paths.iter().all(Pattern::is_exclusion);
+        is_included && !matching.any(Pattern::is_exclusion)
+    }
+}
+
+fn check_skip_request(push: &PushEvent) -> Result<(), String> {
+    if push.push_options.iter().any(|option| option == SKIP_OPTION) {
+        return Err(format!("pushed with -o {SKIP_OPTION}"));
+    }
+    let message = push.head_commit.as_ref().map(|head| head.message.to_ascii_lowercase()).unwrap_or_default();
+    match SKIP_MARKERS.into_iter().find(|marker| message.contains(marker)) {
+        Some(marker) => Err(format!("the message of the head commit contains {marker}")),
+        None => Ok(()),
+    }
+}
+
+/// Whether the listed files include every difference that the update made to the ref.
+fn lists_every_change(push: &PushEvent) -> bool {
+    if !push.lists_all_files() || push.forced || push.commits.is_empty() {
+        return false;
+    }
+    // Files are listed against the first parent, so they add up only if first parents lead back to the old value.
+    let first_parent = |id: &&String| push.commits.iter().find(|commit| commit.id == **id)?.parents.first();
+    push.created
+        || std::iter::successors(Some(&push.after), first_parent)
+            .take(push.commits.len() + 1)
+            .any(|id| *id == push.before)
+}

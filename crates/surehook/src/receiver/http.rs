@@ -1,0 +1,231 @@
+//! The receiver's HTTP server: reads a delivery, checks it, records it, answers. Nothing is built here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use serde_json::json;
+use surehook_outbox::crash::point;
+use surehook_webhook::body_hash;
+use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
+use tokio::net::TcpListener;
+
+use super::Shared;
+use super::push::Push;
+use crate::listener;
+use crate::model::filter::is_review_ref;
+use crate::receiver::store::{self, NewBuild, Recorded};
+use crate::routing::preview::PING_EVENT;
+
+/// The whole body must be there within.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The database must answer within; shorter than the deadline of a sender, so that he learns why.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+/// What of a body over the limit is read and thrown away: a sender hears the answer only if he may finish.
+const DRAIN_BYTES_MAX: usize = 64 * 1024 * 1024;
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// What is in flight at shutdown must end within.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
+const RETRY_AFTER_S: &str = "2";
+
+/// Serves until shutdown, then answers what is in flight.
+pub(super) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
+    let shutdown = shared.shutdown.clone();
+    let router = Router::new().fallback(deliver).with_state(shared);
+    listener::serve(listener, router, shutdown, SHUTDOWN_GRACE).await;
+}
+
+async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    if head.method != Method::POST {
+        let mut answer = refuse(StatusCode::METHOD_NOT_ALLOWED, "deliveries are POSTed");
+        answer.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+        return answer;
+    }
+    // Bounds the bodies in memory.
+    let Ok(_permit) = shared.requests.acquire().await else {
+        return away("the receiver stops");
+    };
+    let body = match tokio::time::timeout(BODY_TIMEOUT, read(body, shared.body_bytes_max)).await {
+        Ok(Read::Whole(body)) => body,
+        Ok(Read::TooLong) => {
+            let reason = format!("the body is longer than {} bytes", shared.body_bytes_max);
+            return refuse(StatusCode::PAYLOAD_TOO_LARGE, &reason);
+        }
+        Ok(Read::Broken) => return refuse(StatusCode::BAD_REQUEST, "the body broke off"),
+        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"),
+    };
+    if !is_json(&head.headers) {
+        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "deliveries are application/json");
+    }
+    let headers = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let verified = match shared.verifier.verify(headers, &body, now_s()) {
+        Ok(verified) => verified,
+        Err(reason) => {
+            tracing::warn!(%reason, "a delivery was refused");
+            return refuse(StatusCode::UNAUTHORIZED, &reason.to_string());
+        }
+    };
+    match Push::parse(&body) {
+        Ok(push) => match shared.filter.check(&push.ref_name) {
+            Ok(()) => record(&shared, &verified.webhook_id, &push, &body).await,
+            Err(reason) => {
+                tracing::info!(
+                    webhook_id = verified.webhook_id,
+                    ref_name = &*push.ref_column(),
+                    reason,
+                    "delivery skipped"
+                );
+                // A success, so that the sender neither retries it nor holds back later pushes.
+                answer(StatusCode::OK, json!({ "status": "skipped", "reason": reason }))
+            }
+        },
+        Err(_) if is_ping(&head.headers, &body) => answer(StatusCode::OK, json!({ "status": "pong" })),
+        Err(error) => {
+            tracing::warn!(webhook_id = verified.webhook_id, %error, "a delivery cannot start a build");
+            refuse(StatusCode::BAD_REQUEST, &error.to_string())
+        }
+    }
+}
+
+/// Recognises the native and GitHub pings that `endpoint test` sends.
+fn is_ping(headers: &HeaderMap, body: &[u8]) -> bool {
+    headers.get("x-github-event").is_some_and(|event| event == "ping")
+        || serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|body| body["event_type"] == PING_EVENT)
+}
+
+async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> Response {
+    let repository = push.repository();
+    let build = NewBuild {
+        webhook_id,
+        body_hash: &body_hash(body),
+        payload: body,
+        event_id: push.event_id(),
+        repository_key: &push.repository_key(),
+        repository: repository.as_deref(),
+        ref_name: &push.ref_column(),
+        before: &push.before,
+        after: &push.after,
+        commit: push.commit(),
+    };
+    point("receive.believed");
+    match tokio::time::timeout(RECORD_TIMEOUT, store::record(&shared.database, &build)).await {
+        Ok(Ok(Recorded::New { build_id })) => {
+            point("receive.recorded");
+            shared.queued.notify_one();
+            tracing::info!(webhook_id, build_id, ref_name = build.ref_name, "delivery accepted");
+            if is_review_ref(&push.ref_name) && !shared.filter.has_inclusions() {
+                tracing::warn!(
+                    build_id,
+                    ref_name = build.ref_name,
+                    "building a pull or merge request, which may contain code from people without write access; \
+                     use --branch '*' --tag '*' to build only branches and tags"
+                );
+            }
+            point("receive.answering");
+            answer(StatusCode::ACCEPTED, json!({ "status": "accepted", "build": build_id }))
+        }
+        Ok(Ok(Recorded::Seen { build_id, same_body })) => {
+            let message = if same_body {
+                "this delivery was accepted before; nothing was started"
+            } else {
+                "this id came before with another body; nothing was started"
+            };
+            tracing::info!(webhook_id, build_id, same_body, "delivery seen before");
+            let body = json!({ "status": "seen", "build": build_id, "same_body": same_body, "message": message });
+            ([(X_WEBHOOK_DUPLICATE, "true")], answer(StatusCode::CONFLICT, body)).into_response()
+        }
+        // Read-only, full, locked: that passes. Only what is wrong with the delivery itself is refused.
+        Ok(Err(error)) if !error.is_about_values() => {
+            tracing::warn!(
+                webhook_id,
+                error = &error as &dyn std::error::Error,
+                "the database does not take deliveries now"
+            );
+            away("the receiver cannot record deliveries now")
+        }
+        Ok(Err(error)) => {
+            tracing::error!(webhook_id, error = &error as &dyn std::error::Error, "a delivery cannot be recorded");
+            refuse(StatusCode::INTERNAL_SERVER_ERROR, "the delivery cannot be recorded")
+        }
+        Err(_) => {
+            tracing::warn!(webhook_id, "the database does not answer");
+            away("the receiver cannot record deliveries now")
+        }
+    }
+}
+
+enum Read {
+    Whole(Bytes),
+    TooLong,
+    Broken,
+}
+
+/// Reads a body up to the limit; what is over is thrown away.
+async fn read(mut body: Body, bytes_max: usize) -> Read {
+    let too_long = |length: u64| usize::try_from(length).map_or(true, |length| length > bytes_max);
+    if too_long(http_body::Body::size_hint(&body).lower()) {
+        drain(body).await;
+        return Read::TooLong;
+    }
+    let mut whole = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        let Ok(frame) = frame else { return Read::Broken };
+        let Ok(data) = frame.into_data() else { continue };
+        if whole.len() + data.len() > bytes_max {
+            drain(body).await;
+            return Read::TooLong;
+        }
+        whole.extend_from_slice(&data);
+    }
+    Read::Whole(whole.freeze())
+}
+
+async fn drain(mut body: Body) {
+    let reading = async {
+        let mut bytes = 0;
+        while let Some(Ok(frame)) = body.frame().await {
+            bytes += frame.data_ref().map_or(0, Bytes::len);
+            if bytes > DRAIN_BYTES_MAX {
+                return;
+            }
+        }
+    };
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, reading).await;
+}
+
+/// Parameters such as a charset do not matter: the body is checked for UTF-8 anyway.
+fn is_json(headers: &HeaderMap) -> bool {
+    let mut values = headers.get_all(header::CONTENT_TYPE).iter();
+    let (Some(value), None) = (values.next(), values.next()) else { return false };
+    let media_type = value.as_bytes().split(|byte| *byte == b';').next().unwrap_or_default();
+    media_type.trim_ascii().eq_ignore_ascii_case(b"application/json")
+}
+
+/// The age of a delivery is judged by this machine's clock: the database may be elsewhere, or away.
+#[expect(clippy::disallowed_methods, reason = "the window of a signature is about the receiver's own clock")]
+fn now_s() -> i64 {
+    let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX)
+}
+
+fn answer(status: StatusCode, body: serde_json::Value) -> Response {
+    (status, Json(body)).into_response()
+}
+
+fn refuse(status: StatusCode, reason: &str) -> Response {
+    answer(status, json!({ "status": "refused", "error": reason }))
+}
+
+fn away(reason: &str) -> Response {
+    let mut answer = refuse(StatusCode::SERVICE_UNAVAILABLE, reason);
+    answer.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+    answer
+}

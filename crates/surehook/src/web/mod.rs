@@ -1,0 +1,3 @@
+//! HTTP routes. Handlers translate between HTTP and the layers below, and contain no SQL.
+
+pub mod git;
