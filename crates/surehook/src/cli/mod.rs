@@ -1,5 +1,5 @@
-//! The command line: what a person types, one file per noun. Parses, runs, prints, and gives the exit code: 0 done,
-//! 1 failed, 2 wrong usage, 130 interrupted. The names are a contract; add to them, do not rename them.
+//! The command line, one module per noun. A command parses its arguments, calls a use case and prints the result. Exit
+//! codes: 0 success, 1 failure, 2 usage error, 130 interrupted. Command and option names are stable.
 
 pub mod alert;
 pub mod backfill;
@@ -59,61 +59,62 @@ use crate::receiver::runner::{self, RunnerArgs};
     name = "surehook",
     version,
     about = "git push, and the webhook arrives.",
-    long_about = "surehook hosts Git repositories and tells other systems of every push: once a push is accepted, its webhook \
-                  reaches every subscribed endpoint, whatever fails in between. It needs PostgreSQL and git, and nothing else.",
+    long_about = "surehook hosts Git repositories and sends a webhook for every push. Once a push is accepted, its \
+                  webhook reaches every subscribed endpoint, even after crashes and outages. It requires only \
+                  PostgreSQL and git.",
     after_help = "Examples:\n  \
-                  surehook demo                                          see it work\n  \
+                  surehook demo                                          run an end-to-end demo\n  \
                   surehook serve                                         host repositories and deliver webhooks\n  \
-                  surehook repo create team/app                          make a repository\n  \
-                  surehook endpoint add ci --repo team/app --url URL     tell a CI of its pushes\n  \
-                  surehook delivery list --state pending                 what has not arrived yet\n  \
-                  surehook doctor                                        what is wrong, and what to do\n\n\
-                  Exit codes: 0 done, 1 failed, 2 wrong usage.",
+                  surehook repo create team/app                          create a repository\n  \
+                  surehook endpoint add ci --repo team/app --url URL     send its pushes to a CI server\n  \
+                  surehook delivery list --state pending                 list undelivered webhooks\n  \
+                  surehook doctor                                        diagnose problems\n\n\
+                  Exit codes: 0 success, 1 failure, 2 usage error, 130 interrupted.",
     propagate_version = true,
     max_term_width = 110
 )]
 pub struct Cli {
-    /// What every command understands.
+    /// Options shared by all commands.
     #[command(flatten)]
     pub globals: Globals,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What every command understands, before or after its name.
+/// Options that every command accepts, before or after its name.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Globals {
-    /// The data directory: repositories, builds, and surehook's own PostgreSQL. Default: /var/lib/surehook for root, else
-    /// $XDG_DATA_HOME/surehook or ~/.local/share/surehook
+    /// Directory for repositories, builds and the embedded PostgreSQL server [default: /var/lib/surehook for root,
+    /// otherwise $XDG_DATA_HOME/surehook or ~/.local/share/surehook]
     #[arg(long, global = true, value_name = "DIR", env = "SUREHOOK_DATA")]
     pub data: Option<PathBuf>,
-    /// Use this PostgreSQL (postgres://user:password@host/name, or host=/socket/folder user=… dbname=…) instead of an own
-    /// one in the data directory; wins over --data where both say where the database is
+    /// Use this PostgreSQL database instead of the embedded server: postgres://USER:PASSWORD@HOST/NAME, or
+    /// "host=… user=… dbname=…"
     #[arg(long, global = true, value_name = "URL", env = "SUREHOOK_DATABASE_URL", hide_env_values = true)]
     pub database_url: Option<String>,
-    /// What stands between this program and the PostgreSQL of --database-url: nothing that it must know of, or a pooler that
-    /// gives each transaction to another session (pgbouncer in transaction mode, pgcat, Supavisor)
+    /// Connection pooler in front of --database-url; use "transaction" for PgBouncer, PgCat or Supavisor in
+    /// transaction mode
     #[arg(long, global = true, value_enum, value_name = "KIND", env = "SUREHOOK_POOLER")]
     pub pooler: Option<PoolerKind>,
-    /// The PostgreSQL schema that holds surehook's tables and functions; created if missing. Default: the search path
+    /// PostgreSQL schema for surehook's tables and functions, created if missing [default: the search path]
     #[arg(long, global = true, value_name = "NAME", env = "SUREHOOK_SCHEMA")]
     pub schema: Option<Schema>,
-    /// Print JSON: a list as one array, anything else as one object; field names are those of the database
+    /// Print JSON: an array for a list, otherwise one object
     #[arg(long, global = true)]
     pub json: bool,
-    /// How log lines on standard error look
+    /// Format of the log on standard error
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
     pub log: LogFormat,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -122,57 +123,57 @@ pub enum LogFormat {
 pub enum Command {
     /// Host repositories over HTTP and deliver their webhooks
     Serve(ServeArgs),
-    /// Deliver webhooks only, on any machine that reaches the database
+    /// Deliver webhooks without hosting repositories
     Worker(WorkerArgs),
-    /// Receive webhooks and start one build for each: the idempotent receiver
+    /// Receive webhooks and run a build command for each, ignoring duplicates
     Receive(Box<ReceiveArgs>),
-    /// Show a push on its way to a finished build, on a fresh repository
+    /// Follow a sample push from a new repository to a finished build
     Demo(DemoArgs),
-    /// Look for what is wrong, and say what to do
+    /// Check the installation and suggest fixes
     #[command(
         after_help = "Examples:\n  surehook doctor\n  surehook doctor --json --database-url postgres://surehook@db/surehook\n\n\
-        Exit code 1 if something fails; warnings alone leave it at 0."
+        Exits with 1 if a check fails. Warnings do not affect the exit code."
     )]
     Doctor,
-    /// Push while everything fails, and compare the books: starts the program surehook-drill
+    /// Inject faults during pushes and verify that no webhook is lost (runs surehook-drill)
     Drill(drill::DrillArgs),
-    /// Copy the database and the repositories to a new folder, while everything goes on
+    /// Back up the database and hosted repositories without stopping the server
     #[command(after_help = "Example:\n  surehook backup /srv/backups/monday\n\n\
-        The database is dumped first: what is pushed meanwhile is told again after a restore, under the same ids.\n\
-        Needs pg_dump, which comes with PostgreSQL. Imported repositories and the receiver's builds are not in it.")]
+        DIR must not exist yet. Requires pg_dump. Imported repositories and the receiver's builds are not included.\n\
+        After a restore, webhooks for pushes made during the backup are sent again with their original ids.")]
     Backup(backup::BackupArgs),
-    /// Fill an empty data directory and an empty database from a backup
+    /// Restore a backup into an empty data directory and database
     #[command(after_help = "Example:\n  surehook restore /srv/backups/monday --data /var/lib/surehook\n\n\
-        `surehook serve` must not run there yet.")]
+        Requires pg_restore. Start `surehook serve` only after the restore has finished.")]
     Restore(backup::BackupArgs),
-    /// Repositories: create, import, detach, list, show, set, rename, confirm, delete, undelete
+    /// Manage repositories
     #[command(subcommand)]
     Repo(repo::RepoCommand),
-    /// Access tokens: create, list, revoke
+    /// Manage access tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Endpoints that are told: add, list, show, set, pause, resume, remove
+    /// Manage webhook endpoints
     #[command(subcommand)]
     Endpoint(Box<endpoint::EndpointCommand>),
-    /// Events that happened: list, show
+    /// Inspect recorded events
     #[command(subcommand)]
     Event(event::EventCommand),
-    /// Alerts: list, show
+    /// Inspect alerts
     #[command(subcommand)]
     Alert(alert::AlertCommand),
-    /// Deliveries of events to endpoints: list, show, explain, retry, skip
+    /// Inspect, retry or skip webhook deliveries
     #[command(subcommand)]
     Delivery(delivery::DeliveryCommand),
-    /// Dead letters: list, show, replay, dismiss
+    /// Manage dead letters: deliveries that failed and are no longer retried
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
-    /// Jobs over many rows, replays of dead letters: list, show, cancel, resume
+    /// Manage background jobs: replays and backfills
     #[command(subcommand)]
     Job(job::JobCommand),
-    /// Runs one build of the receiver; started by it.
+    /// Run one build (started by the receiver)
     #[command(hide = true)]
     ReceiveRunner(RunnerArgs),
-    /// Tells the server that refs of an imported repository have moved; run by its hook.
+    /// Notify the server of a push to an imported repository (run by its post-receive hook)
     #[command(hide = true)]
     Ring(import::RingArgs),
     /// Create or upgrade the database tables, or print the SQL that does
@@ -192,10 +193,10 @@ pub fn run(cli: Cli) -> ExitCode {
 
 fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     #[cfg(feature = "crash-points")]
-    if let Some(folder) = crate::config::crash_points() {
-        surehook_outbox::crash::watch(folder);
+    if let Some(directory) = crate::config::crash_points() {
+        surehook_outbox::crash::watch(directory);
     }
-    // The runner of a build and the ring of a hook are small processes without threads of their own.
+    // These two stay small by not starting the async runtime.
     let cli = match cli.command {
         Command::ReceiveRunner(args) => return runner::main(args),
         Command::Ring(args) => return import::ring(&args),
@@ -206,22 +207,22 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => {
             let failure = CliError::new(
-                format!("no threads could be started: {error}"),
-                "Look at the limits of this account (ulimit -u).",
+                format!("Cannot start threads: {error}."),
+                "Check this user's process limit (ulimit -u).",
             );
             return failure.report();
         }
     };
-    let ended = runtime.block_on(dispatch(cli, abbreviated));
-    // What was dropped ends its tasks now. A thread may still wait for the keyboard: not for that.
+    let result = runtime.block_on(dispatch(cli, abbreviated));
+    // The timeout keeps a thread that is blocked on terminal input from delaying the exit.
     runtime.shutdown_timeout(Duration::from_secs(1));
-    ended.unwrap_or_else(|failure| failure.report())
+    result.unwrap_or_else(|failure| failure.report())
 }
 
-/// A connection takes one file, a repository that is read takes several, and 1,024 are the usual limit.
+/// The usual limit of 1,024 is too low: each connection needs one descriptor, and each open repository several.
 const OPEN_FILES: u64 = 65_536;
 
-/// As far as this account may. Whatever comes of it, the program runs.
+/// Raises the soft limit as far as the hard limit allows. A failure is ignored.
 fn raise_open_files() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
@@ -231,21 +232,21 @@ fn raise_open_files() {
     }
 }
 
-/// What shells say of a command that was ended by Ctrl-C.
+/// The conventional exit code after Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// A command that is interrupted is dropped where it stands, so that what it started ends with it: surehook's own PostgreSQL above all. A second
-/// signal ends the process, whatever it is at.
+/// A signal drops the running command, which stops whatever it started, such as the embedded PostgreSQL server. A
+/// second signal exits immediately.
 async fn dispatch(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<ExitCode, CliError> {
     match &cli.command {
-        // They have an end of their own.
-        Command::Serve(_) | Command::Worker(_) | Command::Demo(_) | Command::Drill(_) => return carry_out(cli).await,
-        Command::Receive(args) if args.command.is_none() => return carry_out(cli).await,
+        // These handle signals themselves.
+        Command::Serve(_) | Command::Worker(_) | Command::Demo(_) | Command::Drill(_) => return execute(cli).await,
+        Command::Receive(args) if args.command.is_none() => return execute(cli).await,
         _ => {}
     }
     let (mut signals, mut again) = (services::Signals::listen()?, services::Signals::listen()?);
-    let mut at_once = JoinSet::new();
-    at_once.spawn(async move {
+    let mut force_exit = JoinSet::new();
+    force_exit.spawn(async move {
         again.next().await;
         again.next().await;
         std::process::exit(INTERRUPTED.into());
@@ -255,15 +256,15 @@ async fn dispatch(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<Exi
             Some(id) => id.expand(&cli.globals).await?,
             None => cli,
         };
-        carry_out(cli).await
+        execute(cli).await
     };
     tokio::select! {
-        ended = command => ended,
+        result = command => result,
         () = signals.next() => Ok(ExitCode::from(INTERRUPTED)),
     }
 }
 
-async fn carry_out(cli: Cli) -> Result<ExitCode, CliError> {
+async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
     let Cli { globals, command } = cli;
     let out = Out::new(globals.json);
     match command {
