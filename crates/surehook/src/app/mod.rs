@@ -4,6 +4,7 @@
 //! validates its input, and neither prints nor depends on how it was called.
 
 mod error;
+pub(crate) mod mask;
 mod paging;
 pub(crate) mod probe;
 

@@ -50,6 +50,7 @@ pub use values::{SecretArgs, Since, parse_duration_ms};
 
 use output::Out;
 
+use crate::app::mask::Mask;
 use crate::config::file::PoolerKind;
 use crate::receiver::runner::{self, RunnerArgs};
 
@@ -104,9 +105,18 @@ pub struct Globals {
     /// Print JSON: an array for a list, otherwise one object
     #[arg(long, global = true)]
     pub json: bool,
+    /// Show header values and the secret parts of URLs in text output. JSON output is never masked
+    #[arg(long, global = true)]
+    pub reveal: bool,
     /// Format of the log on standard error
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
     pub log: LogFormat,
+}
+
+impl Globals {
+    fn mask(&self) -> Mask {
+        if self.reveal { Mask::Reveal } else { Mask::Hide }
+    }
 }
 
 /// The format of log lines.
