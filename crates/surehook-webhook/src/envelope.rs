@@ -1,4 +1,4 @@
-//! The headers of a delivery, and which headers a person may add to them. Pure.
+//! The headers of a delivery, and the validation of custom headers.
 
 use uuid::Uuid;
 
@@ -6,9 +6,9 @@ use crate::forge::Forge;
 use crate::secret::Secrets;
 use crate::signature::{standard_signatures, x_signature};
 
-/// Names in lower case, as HTTP/2 writes them; HTTP/1 does not tell cases apart.
+/// The media type header. All names here are lowercase, as HTTP/2 requires.
 pub const CONTENT_TYPE: &str = "content-type";
-/// Lower-case hex of HMAC-SHA256 over the body, by the primary secret.
+/// The HMAC-SHA256 of the body with the primary secret, in lowercase hex.
 pub const X_SIGNATURE: &str = "x-signature";
 /// The idempotency key: the same at each retry and replay of a delivery.
 pub const X_WEBHOOK_ID: &str = "x-webhook-id";
@@ -31,7 +31,7 @@ pub const HEADER_VALUE_BYTES_MAX: usize = 4096;
 /// Sent only in the GitLab format.
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Headers that belong to HTTP itself or to the delivery, and so cannot be set by a person.
+/// Headers that HTTP or the delivery controls, which custom headers cannot override.
 const RESERVED: &[&str] = &[
     CONTENT_TYPE,
     X_SIGNATURE,
@@ -55,12 +55,12 @@ const RESERVED: &[&str] = &[
     "upgrade",
 ];
 
-/// Families whose headers follow from the format of an endpoint.
+/// Prefixes of the headers that an endpoint's format determines.
 const RESERVED_PREFIXES: &[&str] =
     &["webhook-", "x-gitea-", "x-github-", "x-gitlab-", "x-gogs-", "x-hub-", "x-surehook-"];
 
-/// All headers that every delivery carries. `timestamp_s` is the time of this attempt, so the last two change from
-/// attempt to attempt, and the others never.
+/// The headers that every delivery carries. `timestamp_s` is the Unix time of this attempt, so `webhook-timestamp` and
+/// `webhook-signature` change on each retry.
 pub fn headers(id: Uuid, timestamp_s: i64, body: &[u8], secrets: &Secrets) -> [(&'static str, String); 6] {
     let id = id.to_string();
     let signatures = standard_signatures(secrets.iter(), &id, timestamp_s, body);
@@ -78,9 +78,7 @@ pub fn headers(id: Uuid, timestamp_s: i64, body: &[u8], secrets: &Secrets) -> [(
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// Not a name that HTTP allows, or longer than [`HEADER_NAME_BYTES_MAX`].
-    #[error(
-        "the name of a header has 1 to {HEADER_NAME_BYTES_MAX} characters out of letters, digits and !#$%&'*+-.^_`|~"
-    )]
+    #[error("a header name must have 1 to {HEADER_NAME_BYTES_MAX} characters from letters, digits and !#$%&'*+-.^_`|~")]
     Name,
     /// The delivery sets this header itself.
     #[error("the header {0} is set by the delivery itself and cannot be overridden")]
@@ -96,14 +94,13 @@ pub enum HeaderError {
     ValueOuterSpace(String),
 }
 
-/// Whether a header of this name (in any case) cannot be set by a person.
+/// Whether this name is unavailable for custom headers. Ignores case.
 pub fn is_reserved_header(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     RESERVED.contains(&name.as_str()) || RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Checks a header that a person wants to add to each delivery of an endpoint. Ok: it can be sent as it stands.
-/// Err: it should be refused when it is saved; sending it would fail each time.
+/// Validates a custom header. Call this when saving an endpoint, because an invalid header would fail every delivery.
 ///
 /// ```
 /// use surehook_webhook::envelope::check_custom_header;
@@ -157,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_break_or_override_a_delivery_is_refused() {
+    fn rejects_invalid_and_reserved_headers() {
         let name = || "X-Team".to_owned();
         for value in ["a\rb", "a\nb", "a\r\nX-Evil: 1", "nul\0", "del\x7f", "caf\u{e9}", "tab\t"] {
             assert_eq!(check_custom_header("X-Team", value), Err(HeaderError::ValueCharacters(name())), "{value:?}");

@@ -1,4 +1,4 @@
-//! The headers with which GitHub, Gitea and GitLab identify and authenticate a webhook. Pure.
+//! The headers with which GitHub, Gitea and GitLab identify and authenticate a webhook.
 
 use uuid::Uuid;
 

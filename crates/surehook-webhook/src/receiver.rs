@@ -1,4 +1,4 @@
-//! Checks what arrives: signatures, age, one value per header. Pure: the clock's reading is passed in.
+//! Verifies the headers, signatures and timestamp of an incoming webhook.
 
 use crate::envelope::{WEBHOOK_ID, WEBHOOK_SIGNATURE, WEBHOOK_TIMESTAMP, X_SIGNATURE, X_WEBHOOK_ID};
 use crate::secret::Secrets;
@@ -9,36 +9,36 @@ pub const TOLERANCE_S: u32 = 300;
 /// The longest id of a delivery.
 pub const ID_BYTES_MAX: usize = 200;
 
-/// What is known of a delivery that was believed.
+/// The identity of a verified delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Verified {
-    /// The idempotency key: visible ASCII without a full stop, at most [`ID_BYTES_MAX`] bytes. surehook sends a UUID.
+    /// The idempotency key: up to [`ID_BYTES_MAX`] visible ASCII characters other than `.`. surehook sends a UUID.
     pub webhook_id: String,
-    /// When the attempt was made by the sender's clock, in seconds since 1970; `None` if it came untimed.
+    /// The Unix time of the attempt by the sender's clock, or `None` if it had no timestamp.
     pub timestamp_s: Option<i64>,
 }
 
-/// Why a delivery is not believed. Answer it with 401.
+/// Why verification failed. Respond with 401.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refused {
-    /// A header that is demanded is missing.
+    /// A required header is missing.
     #[error("the header {0} is missing")]
     MissingHeader(&'static str),
-    /// Two values leave open which one was meant.
-    #[error("the header {0} came twice")]
+    /// A header appears more than once.
+    #[error("the header {0} appears more than once")]
     DuplicatedHeader(&'static str),
-    /// The id or the timestamp is not of the form that it must have.
+    /// The id or the timestamp is malformed.
     #[error("the header {0} is malformed")]
     MalformedHeader(&'static str),
-    /// `X-Webhook-Id` and `webhook-id` name two deliveries.
-    #[error("the two ids differ")]
+    /// `X-Webhook-Id` and `webhook-id` differ.
+    #[error("the headers x-webhook-id and webhook-id differ")]
     IdsDiffer,
-    /// A signature is malformed, made with another secret, or over other bytes.
-    #[error("the signature in {0} is wrong")]
+    /// A signature is malformed, or does not match the secret and the body.
+    #[error("the signature in {0} is invalid")]
     BadSignature(&'static str),
-    /// Older than the tolerance: perhaps somebody repeats what he overheard.
+    /// The timestamp is older than the tolerance, which may indicate a replay attack.
     #[error("the delivery is {age_s} s old")]
     TooOld {
         /// How old, in seconds.
@@ -52,10 +52,10 @@ pub enum Refused {
     },
 }
 
-/// Checks deliveries with the secrets of one endpoint.
+/// Verifies deliveries with the secrets of one endpoint.
 ///
-/// `X-Signature` does not cover the id, so it alone would let an eavesdropper repeat a body under a new id. Therefore
-/// `X-Signature` *and* the three headers of Standard Webhooks are demanded, which cover id and time too.
+/// `X-Signature` covers only the body, so an eavesdropper could replay it under a new id. The verifier therefore also
+/// requires the three Standard Webhooks headers, whose signature covers the id and the timestamp.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     secrets: Secrets,
@@ -64,7 +64,7 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// With a tolerance of [`TOLERANCE_S`], and all signatures demanded.
+    /// Creates a verifier that requires both signatures, with a tolerance of [`TOLERANCE_S`].
     pub fn new(secrets: Secrets) -> Self {
         Self { secrets, tolerance_s: TOLERANCE_S, accept_untimed: false }
     }
@@ -76,18 +76,18 @@ impl Verifier {
         self
     }
 
-    /// Whether `X-Signature` with `X-Webhook-Id` suffices if none of the three headers of Standard Webhooks came, for
-    /// senders that know only these. If one of the three came, all three must be right all the same.
+    /// Accepts deliveries that have only `X-Signature` and `X-Webhook-Id`, for senders without Standard Webhooks
+    /// support. If any Standard Webhooks header is present, all three must still be valid.
     #[must_use]
     pub fn accept_untimed(mut self, accept_untimed: bool) -> Self {
         self.accept_untimed = accept_untimed;
         self
     }
 
-    /// Checks a delivery over the raw bytes of its body, before they are parsed. Names may be in any case.
+    /// Verifies a delivery against its raw, unparsed body. Header names are case-insensitive.
     ///
-    /// Ok: the sender knew a secret, and the time is within the tolerance of `now_s`. Whether the id was seen before is
-    /// the business of a [`SeenStore`](crate::SeenStore).
+    /// Success means that the sender knows a secret and that the timestamp is within the tolerance of `now_s`, the
+    /// current Unix time. Use a [`SeenStore`](crate::SeenStore) to detect duplicates.
     pub fn verify<'h>(
         &self,
         headers: impl IntoIterator<Item = (&'h str, &'h [u8])>,
@@ -118,8 +118,8 @@ impl Verifier {
             return Err(Refused::BadSignature(X_SIGNATURE));
         }
         if let Some((timestamp_s, signature)) = standard {
-            let believed = |secret| verify_standard_signature(secret, x_id, timestamp_s, body, signature).is_ok();
-            if !self.secrets.iter().any(believed) {
+            let is_valid = |secret| verify_standard_signature(secret, x_id, timestamp_s, body, signature).is_ok();
+            if !self.secrets.iter().any(is_valid) {
                 return Err(Refused::BadSignature(WEBHOOK_SIGNATURE));
             }
             self.check_age(timestamp_s, now_s)?;
@@ -153,14 +153,14 @@ impl<'h> Found<'h> {
     fn collect(headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> Result<Self, Refused> {
         let mut found = Self::default();
         for (name, value) in headers {
-            for (known, place) in [
+            for (known, slot) in [
                 (X_SIGNATURE, &mut found.x_signature),
                 (X_WEBHOOK_ID, &mut found.x_webhook_id),
                 (WEBHOOK_ID, &mut found.webhook_id),
                 (WEBHOOK_TIMESTAMP, &mut found.webhook_timestamp),
                 (WEBHOOK_SIGNATURE, &mut found.webhook_signature),
             ] {
-                if name.eq_ignore_ascii_case(known) && place.replace(value).is_some() {
+                if name.eq_ignore_ascii_case(known) && slot.replace(value).is_some() {
                     return Err(Refused::DuplicatedHeader(known));
                 }
             }
@@ -169,7 +169,7 @@ impl<'h> Found<'h> {
     }
 }
 
-/// A full stop in an id would let `id.timestamp.body` be cut in more than one way.
+/// A `.` in an id would make the signed text `id.timestamp.body` ambiguous.
 fn parse_id<'h>(name: &'static str, value: Option<&'h [u8]>) -> Result<&'h str, Refused> {
     let value = value.ok_or(Refused::MissingHeader(name))?;
     let plain = value.iter().all(|byte| byte.is_ascii_graphic() && *byte != b'.');
@@ -179,7 +179,7 @@ fn parse_id<'h>(name: &'static str, value: Option<&'h [u8]>) -> Result<&'h str, 
     std::str::from_utf8(value).map_err(|_| Refused::MalformedHeader(name))
 }
 
-/// Decimal digits in the one way that the sender signed them: no sign, no leading zero.
+/// Accepts only the canonical decimal form that the sender signed: no sign and no leading zeros.
 fn parse_timestamp(value: Option<&[u8]>) -> Result<i64, Refused> {
     let value = value.ok_or(Refused::MissingHeader(WEBHOOK_TIMESTAMP))?;
     let malformed = Refused::MalformedHeader(WEBHOOK_TIMESTAMP);

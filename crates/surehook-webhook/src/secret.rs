@@ -1,4 +1,4 @@
-//! The shared secret of a sender and a receiver. Pure; never shows a secret in `Debug`.
+//! The secret that a sender and a receiver share. `Debug` output never reveals it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,21 +6,21 @@ use secrecy::{ExposeSecret as _, SecretSlice, SecretString};
 
 /// The longest accepted secret text.
 pub const TEXT_BYTES_MAX: usize = 512;
-/// What a secret in the form of the Standard Webhooks specification begins with.
+/// The prefix of a Standard Webhooks secret.
 pub const STANDARD_PREFIX: &str = "whsec_";
-/// How many bytes such a secret must stand for, by that specification.
+/// The decoded key lengths that Standard Webhooks allows.
 pub const STANDARD_KEY_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 
 /// A shared secret, parsed. It yields two keys, one for each kind of signature:
 ///
 /// | configured text | key of `X-Signature` | key of `webhook-signature` |
 /// |---|---|---|
-/// | `whsec_<base64>` | the whole text as it stands, `whsec_` included | the decoded bytes |
+/// | `whsec_<base64>` | the whole text, including `whsec_` | the decoded bytes |
 /// | anything else | the text | the text |
 ///
-/// So `X-Signature` can always be checked with nothing but the text and an HMAC (`openssl dgst -sha256 -hmac TEXT`), and
-/// a `whsec_` secret works as it stands in every library for Standard Webhooks. Such a library demands that form; a
-/// receiver that was given another text configures it with [`Secret::standard_form`]: `whsec_` + base64 of the text.
+/// `X-Signature` can therefore be checked with any HMAC tool (`openssl dgst -sha256 -hmac TEXT`), and a `whsec_` secret
+/// works unchanged in Standard Webhooks libraries. To use any other secret with them, convert it with
+/// [`Secret::standard_form`].
 ///
 /// ```
 /// use surehook_webhook::Secret;
@@ -34,26 +34,26 @@ pub struct Secret {
     standard_key: SecretSlice<u8>,
 }
 
-/// Why a text is no secret. No variant repeats the text.
+/// Why a secret is invalid. The error never contains the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
-    /// An empty secret would sign nothing.
+    /// It is empty.
     #[error("a secret must not be empty")]
     Empty,
     /// Longer than [`TEXT_BYTES_MAX`].
-    #[error("a secret has at most {TEXT_BYTES_MAX} bytes")]
+    #[error("a secret must have at most {TEXT_BYTES_MAX} bytes")]
     TooLong,
-    /// A control character or a character outside ASCII: two ends would hardly agree on its bytes.
-    #[error("a secret consists of printable ASCII characters (no line breaks, no letters with accents)")]
+    /// It has a control or non-ASCII character, which the sender and the receiver might encode differently.
+    #[error("a secret must consist of printable ASCII characters (no line breaks, no letters with accents)")]
     NotPrintableAscii,
-    /// A space at an end is lost in files, shells and forms.
+    /// It has a leading or trailing space, which files, shells and forms tend to drop.
     #[error("a secret must not begin or end with a space")]
     OuterSpace,
-    /// It begins with `whsec_`, but no strict base64 follows.
-    #[error("a secret that begins with whsec_ goes on in base64")]
+    /// The text after `whsec_` is not valid base64.
+    #[error("a secret that begins with whsec_ must continue in base64")]
     NotBase64,
-    /// It begins with `whsec_`, but stands for too few or too many bytes.
-    #[error("a secret that begins with whsec_ stands for 24 to 64 bytes, this one for {bytes}")]
+    /// The text after `whsec_` decodes to too few or too many bytes.
+    #[error("a secret that begins with whsec_ must decode to 24 to 64 bytes, not {bytes}")]
     StandardLength {
         /// How many bytes it decodes to.
         bytes: usize,
@@ -61,7 +61,7 @@ pub enum SecretError {
 }
 
 impl Secret {
-    /// Parses a configured text. Ok: both signatures can be made with it. Err: it should be refused when it is saved.
+    /// Parses and validates a secret.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         if text.is_empty() {
             return Err(SecretError::Empty);
@@ -99,8 +99,8 @@ impl Secret {
         self.text.expose_secret()
     }
 
-    /// The form that libraries for Standard Webhooks take: the text itself if it begins with `whsec_`, else `whsec_` and
-    /// the base64 of the text. (Some of them refuse fewer than 24 bytes.)
+    /// The form that Standard Webhooks libraries accept: the text itself if it starts with `whsec_`, and otherwise
+    /// `whsec_` followed by the text in base64. Some libraries reject keys shorter than 24 bytes.
     pub fn standard_form(&self) -> String {
         format!("{STANDARD_PREFIX}{}", STANDARD.encode(self.standard_key.expose_secret()))
     }
@@ -130,10 +130,10 @@ impl std::str::FromStr for Secret {
 
 /// The secrets of one endpoint: the primary one and, during a rotation, the one that comes next.
 ///
-/// A sender signs `X-Signature` with the primary and `webhook-signature` with both; a receiver believes either.
+/// A sender signs `X-Signature` with the primary secret and `webhook-signature` with both. A receiver accepts either.
 #[derive(Clone, Debug)]
 pub struct Secrets {
-    /// The one in force.
+    /// The current secret.
     pub primary: Secret,
     /// The one that will replace it.
     pub next: Option<Secret>,
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refuses_what_two_ends_would_read_differently() {
+    fn rejects_invalid_secrets() {
         let long = "x".repeat(TEXT_BYTES_MAX + 1);
         let short_standard = format!("whsec_{}", STANDARD.encode([1; 23]));
         let long_standard = format!("whsec_{}", STANDARD.encode([1; 65]));

@@ -1,4 +1,4 @@
-//! The two signatures of a delivery: made and checked. Pure; checks take the same time wherever the bytes differ.
+//! Creates and verifies the two signatures of a delivery. Digests are compared in constant time.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,28 +7,28 @@ use sha2::Sha256;
 
 use crate::secret::Secret;
 
-/// The longest `webhook-signature` that is looked at; room for some forty signatures.
+/// The maximum length of `webhook-signature`, enough for about 40 signatures.
 pub const STANDARD_HEADER_BYTES_MAX: usize = 2048;
 
-/// Why a signature is not believed.
+/// Why a signature is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
-    /// Not the form that the sender writes.
+    /// It does not have the expected format.
     #[error("the signature is malformed")]
     Malformed,
-    /// Well formed, but made with another secret or over other bytes.
+    /// It does not match the secret and the body.
     #[error("the signature does not match")]
     Mismatch,
 }
 
 /// `X-Signature`: lower-case hex of HMAC-SHA256(text of the secret, body).
 pub fn x_signature(secret: &Secret, body: &[u8]) -> String {
-    to_hex(&mac(secret.text_key(), &[body]).finalize().into_bytes())
+    hex::encode(mac(secret.text_key(), &[body]).finalize().into_bytes())
 }
 
-/// Checks an `X-Signature`: exactly 64 lower-case hex digits. Ok: whoever sent `body` knows the secret.
+/// Verifies an `X-Signature`, which must be exactly 64 lowercase hex digits.
 pub fn verify_x_signature(secret: &Secret, body: &[u8], header: &[u8]) -> Result<(), SignatureError> {
-    let claimed = from_hex(header).ok_or(SignatureError::Malformed)?;
+    let claimed = parse_digest(header).ok_or(SignatureError::Malformed)?;
     mac(secret.text_key(), &[body]).verify_slice(&claimed).map_err(|_| SignatureError::Mismatch)
 }
 
@@ -50,8 +50,8 @@ pub fn standard_signatures<'s>(
     entries.join(" ")
 }
 
-/// Checks a `webhook-signature`: one of its `v1` entries must be right for this secret. Entries of other versions are
-/// passed over, as the specification wants it.
+/// Verifies that a `v1` entry of `webhook-signature` matches this secret. Ignores other versions, as the specification
+/// requires.
 pub fn verify_standard_signature(
     secret: &Secret,
     id: &str,
@@ -81,7 +81,7 @@ pub fn verify_standard_signature(
 /// The digest of `X-Hub-Signature`, which older receivers of GitHub webhooks still require.
 pub(crate) fn sha1_signature(secret: &Secret, body: &[u8]) -> String {
     let mac = Hmac::<sha1::Sha1>::new_from_slice(secret.text_key()).expect("HMAC takes a key of any length");
-    to_hex(&mac.chain_update(body).finalize().into_bytes())
+    hex::encode(mac.chain_update(body).finalize().into_bytes())
 }
 
 fn mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
@@ -92,37 +92,20 @@ fn mac(key: &[u8], parts: &[&[u8]]) -> Hmac<Sha256> {
     mac
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| char::from(DIGITS[usize::from(digit)])).collect()
-}
-
-fn from_hex(text: &[u8]) -> Option<[u8; 32]> {
-    if text.len() != 64 {
+/// Rejects uppercase digits, so that each digest has only one valid encoding.
+fn parse_digest(text: &[u8]) -> Option<[u8; 32]> {
+    if text.iter().any(u8::is_ascii_uppercase) {
         return None;
     }
-    let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
-    }
-    Some(bytes)
-}
-
-/// One way to write a digest, so upper-case digits are refused.
-fn digit(character: u8) -> Option<u8> {
-    match character {
-        b'0'..=b'9' => Some(character - b'0'),
-        b'a'..=b'f' => Some(character - b'a' + 10),
-        _ => None,
-    }
+    hex::FromHex::from_hex(text).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// RFC 4231, test cases 1 to 4, 6 and 7: (key, data, HMAC-SHA-256). Some of the keys are no printable text, so the
-    /// function below the secret is tested.
+    /// RFC 4231, test cases 1 to 4, 6 and 7: (key, data, HMAC-SHA-256). Calls `mac` directly, because some keys are not
+    /// valid secrets.
     #[test]
     fn hmac_is_that_of_rfc_4231() {
         let cases: [(Vec<u8>, &[u8], &str); 6] = [
@@ -146,7 +129,7 @@ mod tests {
             ),
         ];
         for (key, data, expected) in cases {
-            assert_eq!(to_hex(&mac(&key, &[data]).finalize().into_bytes()), expected);
+            assert_eq!(hex::encode(mac(&key, &[data]).finalize().into_bytes()), expected);
         }
     }
 

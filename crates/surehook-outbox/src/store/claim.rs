@@ -1,4 +1,4 @@
-//! Claiming lanes and reading what they have to deliver.
+//! Claims lanes and reads their pending deliveries.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::model::clock::milliseconds;
 use crate::model::retry::{Conflict, Head, Policy};
 use crate::model::target::{NATIVE, Options, Prepared, Target};
 
-/// What a lease adds to the time that its deliveries may take, for recording them.
+/// The time that a lease allows for recording results, in addition to the request timeouts.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(10);
 
-/// One read of one lane ends with the delivery that brings it to this many bytes, so that large bodies do not pile up.
+/// A read of one lane stops after the delivery that reaches this many bytes, which bounds memory for large bodies.
 pub const READ_BYTES_MAX: i64 = 256 * 1024;
 
-/// How long a lane is held from a claim or a renewal on, if it may make `deliveries` requests meanwhile.
+/// The duration of a lease that covers `deliveries` requests, counted from the claim or renewal.
 pub fn lease(timeout: Duration, deliveries: usize) -> Duration {
     timeout * u32::try_from(deliveries).unwrap_or(u32::MAX) + LEASE_MARGIN
 }
@@ -33,26 +33,26 @@ pub struct ClaimedLane {
     pub lane_id: i64,
     /// The endpoint.
     pub endpoint_id: Uuid,
-    /// Guards every later word about the lane.
+    /// The fencing token. Every later update of the lane must present it.
     pub epoch: i64,
     /// Every delivery up to this number has ended.
     pub done_seq: i64,
     /// The newest delivery at the time of the claim.
     pub last_seq: i64,
-    /// What the head went through.
+    /// The retry state of the first pending delivery.
     pub head: Head,
-    /// Workers that vanished with this head.
+    /// How many workers were lost while holding this head.
     pub crashes: i32,
-    /// How long the lane is held, from the claim on.
+    /// The lease duration, counted from the claim.
     pub lease: Duration,
-    /// The first deliveries, in order, as far as the claim saw them.
+    /// The first pending deliveries that were visible to the claim, in order.
     pub deliveries: Vec<Delivery>,
 }
 
-/// One thing to send.
+/// A webhook to send.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// Place in the lane.
+    /// The position in the lane.
     pub seq: i64,
     /// The idempotency key.
     pub delivery_id: Uuid,
@@ -66,17 +66,17 @@ pub struct Delivery {
     pub aggregate_name: String,
     /// Which webhook of the event.
     pub webhook_name: String,
-    /// A dead letter sent again.
+    /// Whether it is a replay or a redelivery.
     pub replay: bool,
     /// When the event was created.
     pub event_created_at: Timestamp,
     /// Headers of the format, a JSON object.
     pub headers: String,
-    /// The exact bytes; None if they are gone.
+    /// The exact bytes, or `None` if they are no longer stored.
     pub body: Option<Bytes>,
 }
 
-/// What there is to do.
+/// The result of polling for work.
 #[derive(Debug)]
 pub struct Scene {
     /// The database's time; None if there is no endpoint.
@@ -90,15 +90,15 @@ pub struct Scene {
 pub struct EndpointSeen {
     /// Where to send.
     pub target: Target,
-    /// When its settings last changed: claims name it.
+    /// When its settings last changed. Claims must present this version.
     pub version: Timestamp,
-    /// Since when its oldest due lane is due; None: nothing is.
+    /// When its oldest due lane became due, or `None` if no lane is due.
     pub due_since: Option<Timestamp>,
-    /// It has a due lane under suspicion.
+    /// Whether it has a due lane that is suspected of crashing workers.
     pub has_suspect: bool,
 }
 
-/// The endpoints that have work or are among `known`, those that are paused or removed left out.
+/// Returns the active endpoints that have work or are listed in `known`.
 pub async fn scene(session: &Session, known: &[Uuid]) -> Result<Scene, DatabaseError> {
     let rows = session.query(SCENE, &[&known]).await?;
     let endpoints = rows.iter().map(|row| EndpointSeen {
@@ -128,28 +128,29 @@ pub struct Quota {
     pub after: Timestamp,
 }
 
-/// How a claim reads.
+/// Limits on the deliveries that a claim reads.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
-    /// Deliveries of one lane at most.
+    /// The maximum number of deliveries per lane.
     pub deliveries_max: usize,
-    /// Rows created before this are not looked for.
+    /// Rows created before this time are not searched.
     pub not_before: Timestamp,
     /// All endpoints have the native format.
     pub only_native: bool,
 }
 
-/// What a claim brought.
+/// The result of a claim.
 #[derive(Debug, Default)]
 pub struct Claimed {
-    /// These are held now.
+    /// The lanes that the worker now holds.
     pub lanes: Vec<ClaimedLane>,
-    /// Further ones were due and changed at this very moment: claim again.
+    /// Other due lanes were updated concurrently, so the caller should claim again.
     pub some_changed: bool,
 }
 
-/// Claims due lanes for `worker`, but for those under suspicion. Ok: committed; the lanes are this worker's until their lease
-/// ends. Err: perhaps committed all the same; [`named`](super::workers::named) finds them then.
+/// Claims due lanes for `worker` until their leases expire, except lanes suspected of crashing workers.
+///
+/// After an error the claim may still have committed. [`named`](super::workers::named) finds such lanes.
 pub async fn claim(
     session: &Session,
     worker: Uuid,
@@ -159,7 +160,8 @@ pub async fn claim(
     claim_of(session, worker, quotas, reading, false).await
 }
 
-/// Claims one lane under suspicion. Whoever calls this holds no other, so that none is charged for what this one may do.
+/// Claims one lane that is suspected of crashing workers. The caller must hold no other lane, so that a crash counts
+/// only against this one.
 pub async fn claim_suspect(
     session: &Session,
     worker: Uuid,
@@ -174,7 +176,7 @@ pub async fn claim_suspect(
         .pop())
 }
 
-/// Claims either lanes under suspicion or the others.
+/// Claims either suspect lanes or all others.
 pub(crate) async fn claim_of(
     session: &impl Sql,
     worker: Uuid,
@@ -200,14 +202,14 @@ pub(crate) async fn claim_of(
         )
         .await?;
     let mut lanes: Vec<ClaimedLane> = Vec::new();
-    let mut places: HashMap<i64, usize> = HashMap::new();
+    let mut indexes: HashMap<i64, usize> = HashMap::new();
     for row in &rows {
         let Some(lane_id) = row.get::<_, Option<i64>>(0) else { continue };
-        let place = *places.entry(lane_id).or_insert_with(|| {
+        let index = *indexes.entry(lane_id).or_insert_with(|| {
             lanes.push(claimed(lane_id, row));
             lanes.len() - 1
         });
-        lanes[place].deliveries.extend(delivery(row));
+        lanes[index].deliveries.extend(delivery(row));
     }
     for lane in &mut lanes {
         in_order(&mut lane.deliveries);
@@ -217,14 +219,14 @@ pub(crate) async fn claim_of(
     Ok(Claimed { lanes, some_changed })
 }
 
-/// They come in order, save where PostgreSQL chose to join in another way: sorting what bears the bodies would cost it more.
+/// Row order depends on the query plan. Sorting here is cheaper than sorting rows with bodies in PostgreSQL.
 fn in_order(deliveries: &mut [Delivery]) {
     deliveries.sort_by_key(|delivery| delivery.seq);
 }
 
-/// The columns that stand behind those of a delivery, by their places.
+/// Reads the lane's columns, which follow the delivery's, by index.
 fn claimed(lane_id: i64, row: &Row) -> ClaimedLane {
-    let count = |place: usize| u32::try_from(row.get::<_, i32>(place)).unwrap_or(0);
+    let count = |index: usize| u32::try_from(row.get::<_, i32>(index)).unwrap_or(0);
     ClaimedLane {
         lane_id,
         endpoint_id: row.get(13),
@@ -250,16 +252,16 @@ fn claimed(lane_id: i64, row: &Row) -> ClaimedLane {
 pub struct Range {
     /// The lane.
     pub lane_id: i64,
-    /// The deliveries after this one, …
+    /// The exclusive start.
     pub after_seq: i64,
-    /// … up to this one.
+    /// The inclusive end.
     pub until_seq: i64,
     /// The endpoint's format.
     pub format: String,
 }
 
-/// What lanes have to deliver, in order, and of each range as much as [`READ_BYTES_MAX`] allows, but one at least. Rows
-/// created before `not_before` are not looked for, nor events that are no longer where they were written.
+/// Reads deliveries in order: for each range at least one, and as many as [`READ_BYTES_MAX`] allows. Omits rows created
+/// before `not_before`, and deliveries whose event has moved to another ctid.
 pub async fn read(
     session: &Session,
     ranges: &[Range],
@@ -269,7 +271,7 @@ pub async fn read(
     read_by(statement, session, ranges, not_before).await
 }
 
-/// The same among all rows. A delivery whose event is gone comes without a body.
+/// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
 pub async fn read_anywhere(session: &Session, ranges: &[Range]) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
     read_by(READ_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH).await
 }
@@ -301,8 +303,8 @@ async fn read_by(
     Ok(lanes)
 }
 
-/// Columns 1 to 11 as `deliveries!` names them; looking them up by name costs more than reading them. None: the lane
-/// has no delivery that the claim could see.
+/// Reads columns 1 to 11 of `deliveries!` by index, because a lookup by name costs more than decoding. Returns `None`
+/// if no delivery was visible to the claim.
 fn delivery(row: &Row) -> Option<Delivery> {
     Some(Delivery {
         seq: row.get::<_, Option<i64>>(1)?,
@@ -359,7 +361,7 @@ fn target(row: &Row) -> Target {
     }
 }
 
-/// Reads a JSON object of names and values; what is no text value is passed over (CHECK and the commands keep it out).
+/// Parses a JSON object of header names and values. Skips non-string values, which validation already rejects.
 pub fn parse_headers(json: &str) -> Vec<(String, String)> {
     let map: std::collections::BTreeMap<String, serde_json::Value> = serde_json::from_str(json).unwrap_or_default();
     map.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()

@@ -1,4 +1,4 @@
-//! The statements of claiming and reading. Text alone: [`super::claim`] says them.
+//! The SQL statements that [`super::claim`] runs.
 
 /// Whether the timeout of endpoint `e` adapts. A value other than the default is explicit, however it was stored.
 macro_rules! timeout_is_adaptive {
@@ -47,8 +47,8 @@ pub(super) const TARGET: &str = concat!(
     " FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'"
 );
 
-/// The active endpoints that have work, and those that are known (`$1`), with what is due at each. A loose index scan: its
-/// cost is the number of endpoints with work.
+/// Selects the active endpoints that have work or are listed in `$1`, with their due times. It uses a loose index scan,
+/// so its cost grows with the number of endpoints that have work.
 pub const SCENE: &str = concat!("
     WITH RECURSIVE busy AS (
         (SELECT endpoint_id FROM outbox_lanes WHERE ready_at IS NOT NULL ORDER BY endpoint_id LIMIT 1)
@@ -67,39 +67,40 @@ pub const SCENE: &str = concat!("
       JOIN endpoints AS e ON e.endpoint_id = b.endpoint_id
      WHERE e.state = 'active'");
 
-/// What a delivery brings along, by the place of each column; `c` has lane_id and format. Renderings and dead letters are
-/// sub-selects, which are run for those deliveries alone that need them; as joins they would be looked for at each one. Where
-/// all formats are native there are no renderings to look for, and their partitions, one per week, need not be made ready. The limit
-/// of one event has each looked for by itself: a week of few events would be read whole for each lane.
+/// Selects the columns of a delivery, which are read by index. `c` provides `lane_id` and `format`.
 ///
-/// `$recent` bounds the time of all rows from below, so that of the weeks only those are made ready that may have them. And
-/// `at_place` looks for an event only where it was written, which is one page instead of a search. A delivery that is older, or
-/// whose event is older or elsewhere, is not seen: who finds the gap asks again, `anywhere`.
+/// Renderings and dead letters are subqueries rather than joins, so they run only for deliveries that need them. The
+/// `native` variant avoids initializing the partitions of `outbox_bodies`. `LIMIT 1` forces one lookup per event;
+/// otherwise a small partition would be scanned once per lane.
+///
+/// `$recent` is a lower time bound for partition pruning. `by_ctid` fetches an event from its original location, which
+/// costs one page and no index search. Older or moved rows are missed: the caller sees the gap and retries with
+/// `anywhere`.
 macro_rules! deliveries {
-    (native, $looked_for:ident, $recent:literal) => {
-        deliveries!("'{}'", "e.payload", $looked_for, $recent)
+    (native, $lookup:ident, $recent:literal) => {
+        deliveries!("'{}'", "e.payload", $lookup, $recent)
     };
-    (any_format, $looked_for:ident, $recent:literal) => {
+    (any_format, $lookup:ident, $recent:literal) => {
         deliveries!(
             concat!(
                 "CASE WHEN c.format <> 'native' THEN
                   (SELECT b.headers::text FROM outbox_bodies AS b WHERE b.event_id = d.event_id AND b.created_at = d.event_created_at
                       AND b.format = c.format AND b.webhook_name = d.webhook_name AND ",
-                recent!($looked_for, "b", $recent),
+                recent!($lookup, "b", $recent),
                 ") END"
             ),
             concat!(
                 "CASE WHEN c.format = 'native' THEN e.payload ELSE
                   (SELECT b.body FROM outbox_bodies AS b WHERE b.event_id = d.event_id AND b.created_at = d.event_created_at
                       AND b.format = c.format AND b.webhook_name = d.webhook_name AND ",
-                recent!($looked_for, "b", $recent),
+                recent!($lookup, "b", $recent),
                 ") END"
             ),
-            $looked_for,
+            $lookup,
             $recent
         )
     };
-    ($headers:expr, $body:expr, $looked_for:ident, $recent:literal) => {
+    ($headers:expr, $body:expr, $lookup:ident, $recent:literal) => {
         concat!(
             "SELECT d.seq, d.delivery_id, d.event_id,
                     coalesce(e.event_type, CASE WHEN d.replay THEN (SELECT q.event_type FROM outbox_dlq AS q WHERE q.delivery_id = d.delivery_id) END, '') AS event_type,
@@ -114,21 +115,21 @@ macro_rules! deliveries {
             ") AS body
                FROM outbox_deliveries AS d
                LEFT JOIN LATERAL (SELECT * FROM outbox_events AS e WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at AND ",
-            event!($looked_for),
-            recent!($looked_for, "e", $recent),
+            event!($lookup),
+            recent!($lookup, "e", $recent),
             " LIMIT 1) AS e ON true
               WHERE ",
-            found!($looked_for),
+            found!($lookup),
             "d.event_created_at >= ",
             $recent,
             " AND ",
-            recent!($looked_for, "d", $recent)
+            recent!($lookup, "d", $recent)
         )
     };
 }
 
 macro_rules! event {
-    (at_place) => {
+    (by_ctid) => {
         "e.ctid = d.event_place AND "
     };
     (anywhere) => {
@@ -136,9 +137,9 @@ macro_rules! event {
     };
 }
 
-/// A replay brings what it sends along with its dead letter. A redelivery has none and needs its event.
+/// A replay takes its body from its dead letter. A redelivery has none and needs its event.
 macro_rules! found {
-    (at_place) => {
+    (by_ctid) => {
         "(e.event_id IS NOT NULL OR (d.replay AND d.event_place IS NULL)) AND "
     };
     (anywhere) => {
@@ -146,10 +147,9 @@ macro_rules! found {
     };
 }
 
-/// The time of a row's partition lies within these bounds. Who looks anywhere also finds what is from the future: the clock may have been
-/// set back since.
+/// Time bounds for partition pruning. `anywhere` has no upper bound, because the clock may have been set back.
 macro_rules! recent {
-    (at_place, $row:literal, $recent:literal) => {
+    (by_ctid, $row:literal, $recent:literal) => {
         concat!(
             recent!(anywhere, $row, $recent),
             " AND ",
@@ -202,7 +202,7 @@ macro_rules! claim {
           SELECT * FROM (
               SELECT s.*, coalesce(sum(octet_length(s.body)) OVER (ORDER BY s.seq ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
                 FROM (",
-            deliveries!($formats, at_place, "$8"),
+            deliveries!($formats, by_ctid, "$8"),
             " AND d.lane_id = c.lane_id AND d.seq > c.done_seq AND d.seq <= c.done_seq + CASE WHEN c.crashes > 0 THEN 1 ELSE $6 END) AS s) AS t
            WHERE t.before < $10) AS r ON true"
         )
@@ -210,7 +210,7 @@ macro_rules! claim {
 }
 
 macro_rules! read {
-    ($formats:ident, $looked_for:ident) => {
+    ($formats:ident, $lookup:ident) => {
         concat!(
             "
     SELECT c.lane_id, r.* FROM unnest($1::bigint[], $2::bigint[], $3::bigint[], $5::text[]) AS c (lane_id, after_seq, until_seq, format)
@@ -218,33 +218,33 @@ macro_rules! read {
           SELECT * FROM (
               SELECT s.*, coalesce(sum(octet_length(s.body)) OVER (ORDER BY s.seq ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
                 FROM (",
-            deliveries!($formats, $looked_for, "$4"),
+            deliveries!($formats, $lookup, "$4"),
             " AND d.lane_id = c.lane_id AND d.seq > c.after_seq AND d.seq <= c.until_seq) AS s) AS t
            WHERE t.before < $6) AS r"
         )
     };
 }
 
-/// Claims up to a quota of due lanes per endpoint, oldest first, and reads their first deliveries. Only endpoints whose
-/// settings are those that the caller knows are claimed from. `after` bounds the search from below: what is behind it was
-/// seen to be claimed, and dead entries of the index pile up there while an old snapshot is held.
+/// Claims up to a quota of due lanes per endpoint, oldest first, and reads their first deliveries. Skips endpoints
+/// whose settings differ from the caller's version. `after` excludes the range already claimed, where dead index
+/// entries accumulate while an old snapshot is open.
 ///
-/// Those under suspicion, or the others (`$9`): under suspicion is a lane that two workers vanished with, the one counted
-/// that its next claim will charge. A lane that still has an owner was left by one that vanished: that counts as a crash,
-/// and its head may have arrived. The age of a head is that of healthy time: while nothing got through to its endpoint, or nobody
-/// took the lane although it was due, it does not grow. A materialized CTE is run once; a sub-select in a nested loop may run again per row and take
-/// more than the limit.
+/// `$9` selects either suspect lanes or all others. A lane is suspect after two crashes, including the one that this
+/// claim would count. A due lane that still has an owner was abandoned: that counts as a crash, and its head may have
+/// arrived. A head does not age while nothing succeeds at its endpoint, or while its lane is due but unclaimed.
 ///
-/// A lane is written where it was locked, without another search for it. One that changed between the statement's snapshot
-/// and the lock is not seen there: it is counted among the `chosen`, and is to be claimed again. If nothing was claimed there
-/// is one row, with this count alone.
+/// The CTEs are materialized because a subquery in a nested loop could run once per row and exceed the limit.
+///
+/// Lanes are updated by ctid to save a second lookup. The update misses a lane that changed between the snapshot and
+/// the lock, but `chosen` counts it, so the caller knows to claim again. An empty claim returns one row with only that
+/// count.
 pub const CLAIM: &str = claim!(any_format);
-/// The same where all endpoints have the native format.
+/// [`CLAIM`] for endpoints that all use the native format.
 pub const CLAIM_NATIVE: &str = claim!(native);
 
-/// The deliveries of claimed lanes by exact ranges; `$4` is the bound of time.
-pub const READ: &str = read!(any_format, at_place);
-/// The same where all endpoints have the native format.
-pub const READ_NATIVE: &str = read!(native, at_place);
-/// The same for all formats, and wherever an event lies.
+/// Reads exact ranges of deliveries from claimed lanes. `$4` is the lower time bound.
+pub const READ: &str = read!(any_format, by_ctid);
+/// [`READ`] for endpoints that all use the native format.
+pub const READ_NATIVE: &str = read!(native, by_ctid);
+/// [`READ`] that also finds events which have moved to another ctid.
 pub const READ_ANYWHERE: &str = read!(any_format, anywhere);

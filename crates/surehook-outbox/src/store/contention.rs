@@ -25,8 +25,8 @@ pub(crate) struct LockedLane {
     pub(crate) endpoint_id: Uuid,
 }
 
-/// Lanes that `SKIP LOCKED` has probably skipped, either under suspicion or not. Each endpoint comes with the number of its
-/// due lanes to examine.
+/// Lanes that `SKIP LOCKED` has probably skipped: either suspect lanes or all others. Each endpoint comes with the
+/// number of its due lanes to examine.
 pub(crate) async fn skipped_lanes(
     session: &Session,
     endpoints: &[(Uuid, i64)],

@@ -15,20 +15,20 @@ use crate::http::credentials;
 use crate::model::endpoint::{Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check};
 use crate::model::target::NATIVE;
 
-/// An endpoint to be added. Settings that are not chosen take the defaults of the schema.
+/// An endpoint to add. Unset settings take their defaults.
 #[derive(Clone, Debug)]
 pub struct NewEndpoint {
-    /// What people call it.
+    /// A unique name.
     pub name: String,
     /// Where webhooks are POSTed.
     pub url: String,
-    /// Whose events it receives.
+    /// The aggregates whose events it receives.
     pub scope: Scope,
-    /// The rendering it is sent.
+    /// The payload format.
     pub format: String,
-    /// The primary secret; None: 256 random bits.
+    /// The primary secret. `None` generates one from 256 random bits.
     pub secret: Option<SecretString>,
-    /// Further settings. Its `url`, `scope` and `secret` are those above.
+    /// Other settings. The fields above override its `url`, `scope` and `secret`.
     pub settings: EndpointChange,
 }
 
@@ -46,19 +46,19 @@ impl NewEndpoint {
     }
 }
 
-/// Why an endpoint could not be added or changed. Nothing was.
+/// Why an endpoint could not be found, added or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
-    /// A setting cannot be saved as it is.
+    /// A setting is invalid.
     #[error(transparent)]
     Invalid(#[from] InvalidSetting),
     /// Another endpoint that is not removed has the name.
-    #[error("there is an endpoint named {0} already")]
+    #[error("endpoint {0} already exists")]
     NameTaken(String),
     /// No endpoint that is not removed has this name or id.
-    #[error("there is no endpoint {0}")]
+    #[error("endpoint {0} not found")]
     NotFound(String),
-    /// The database refused or was away.
+    /// The database failed or was unavailable.
     #[error(transparent)]
     Database(#[from] DatabaseError),
 }
@@ -69,12 +69,12 @@ impl From<tokio_postgres::Error> for EndpointError {
     }
 }
 
-/// What a removal did.
+/// The result of [`remove`].
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Removed {
     /// The endpoint, now `removed`.
     pub endpoint: Endpoint,
-    /// How many deliveries had not ended and now show as `cancelled`.
+    /// How many pending deliveries were cancelled.
     pub cancelled: i64,
 }
 
@@ -83,13 +83,13 @@ const COLUMNS: &str = "endpoint_id, name, url, aggregate_id, aggregate_group, ev
      max_attempts, max_unanswered, count_every_silence, max_age_s, in_flight_max, rate_max_per_s, created_at, updated_at, \
      (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = endpoints.endpoint_id) AS last_success_at";
 
-/// Adds an endpoint. Ok: it is stored and receives events from now on; the returned row holds its secret, which may have
-/// been generated. Err: nothing was stored. Repeating it after an unclear end gives `NameTaken` if it had been stored.
+/// Adds an endpoint, which receives events from now on. The result includes its secret, which may have been generated.
+/// If a call committed but its response was lost, repeating it returns `NameTaken`.
 pub async fn add(database: &Database, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
     add_in(&database.session().await?, new).await
 }
 
-/// The same within a transaction, which the caller commits.
+/// Like [`add`], within a transaction that the caller commits.
 pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
     let secret = new.secret.map_or_else(generate_secret, Ok)?;
     let now = client.query_one("SELECT clock_timestamp()", &[]).await?.get(0);
@@ -126,8 +126,8 @@ pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, End
     save(client, endpoint, change).await
 }
 
-/// Makes the endpoint of a subscriber within the process, unless it is there. Ok: events go to it from now on, and are kept until a
-/// worker with that handler runs; the settings of one that was there are left as they are. May be repeated, as at every start.
+/// Creates the endpoint of an in-process subscriber if it is missing. Its events are queued until a worker with that
+/// handler runs. An existing endpoint keeps its settings, so this can be called at every start.
 pub async fn subscribe(
     database: &Database,
     name: &str,
@@ -149,7 +149,7 @@ pub async fn find(database: &Database, name_or_id: &str) -> Result<Endpoint, End
     find_in(&database.session().await?, name_or_id, false).await
 }
 
-/// Endpoints by name; removed ones only if asked for, at the end.
+/// Lists endpoints by name. With `with_removed`, removed endpoints follow the others.
 pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<Endpoint>, DatabaseError> {
     let session = database.session().await?;
     let rows = session
@@ -163,10 +163,10 @@ pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<Endpoin
     rows.iter().map(from_row).collect()
 }
 
-/// Changes settings. Ok: the row as it is now; workers take it over at their next claim, deliveries that are under way end
-/// under the old settings. Err: nothing was changed. May be repeated.
+/// Changes settings and returns the updated endpoint. Workers apply them from their next claim; deliveries in flight
+/// finish with the old settings. May be repeated.
 ///
-/// Changing `ordered` sends further events through other lanes than those that wait now: between the two there is no order.
+/// Changing `ordered` puts new events in different lanes, so they are not ordered relative to pending ones.
 pub async fn set(database: &Database, name_or_id: &str, change: EndpointChange) -> Result<Endpoint, EndpointError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -184,12 +184,12 @@ pub async fn set_in(
     save(transaction, find_in(transaction, name_or_id, true).await?, change).await
 }
 
-/// Holds every delivery to an endpoint. One row is written, however much waits. May be repeated.
+/// Pauses deliveries to an endpoint. Updates one row, whatever the size of the backlog. May be repeated.
 pub async fn pause(database: &Database, name_or_id: &str, reason: &str) -> Result<Endpoint, EndpointError> {
     set_state(database, name_or_id, EndpointState::Paused, Some(reason)).await
 }
 
-/// Lets deliveries go out again. One row is written. May be repeated.
+/// Resumes deliveries to an endpoint. Updates one row. May be repeated.
 pub async fn resume(database: &Database, name_or_id: &str) -> Result<Endpoint, EndpointError> {
     set_state(database, name_or_id, EndpointState::Active, None).await
 }
@@ -214,10 +214,11 @@ async fn set_state(
     Ok(from_row(&row)?)
 }
 
-/// Removes an endpoint. Ok: no more is taken up for it; what had not ended shows as `cancelled`, also what a worker is just
-/// sending, whose answer will be discarded. Only where somebody records an event at this moment, in a transaction that lasts, a worker that
-/// is at it sends what it has read, and the sweep ends the rest. Its row, deliveries and dead letters stay readable. Err: nothing was
-/// changed, except that `Database` may hide a commit; it may be repeated by the id.
+/// Removes an endpoint and cancels its pending deliveries. Responses to requests in flight are discarded. The endpoint,
+/// its deliveries and its dead letters remain readable.
+///
+/// If a producer's long transaction has a lane locked, a worker may still send the deliveries that it has already read,
+/// and the sweep cancels the rest. After a `Database` error the removal may have committed; repeat it by id.
 pub async fn remove(database: &Database, name_or_id: &str) -> Result<Removed, EndpointError> {
     let session = database.session().await?;
     let found = find_in(&session, name_or_id, false).await?;
@@ -225,9 +226,9 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<Removed, En
         "UPDATE endpoints SET state = 'removed', state_reason = NULL, updated_at = clock_timestamp() WHERE endpoint_id = $1 RETURNING {COLUMNS}"
     );
     let row = session.query_one(&sql, &[&found.endpoint_id]).await?;
-    // Should this fail, the sweep does it.
+    // If this fails, the sweep cancels them later.
     let mut cancelled = 0;
-    for _ in 0..LOOKS_AGAIN.0 {
+    for _ in 0..CANCEL_RETRIES.0 {
         match upkeep::cancel_removed(&session, Some(found.endpoint_id)).await {
             Ok(Cancelled { deliveries, all }) => {
                 cancelled += deliveries;
@@ -235,15 +236,15 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<Removed, En
                     break;
                 }
             }
-            Err(error) => tracing::debug!(%error, "what waits for a removed endpoint could not be cancelled yet"),
+            Err(error) => tracing::debug!(%error, "cannot cancel the deliveries of a removed endpoint; will retry"),
         }
-        tokio::time::sleep(LOOKS_AGAIN.1).await;
+        tokio::time::sleep(CANCEL_RETRIES.1).await;
     }
     Ok(Removed { endpoint: from_row(&row)?, cancelled })
 }
 
-/// How often is looked at lanes that others had locked when their endpoint was removed, and the pause between.
-const LOOKS_AGAIN: (u32, Duration) = (20, Duration::from_millis(50));
+/// The number of attempts to cancel lanes that other transactions have locked, and the delay between attempts.
+const CANCEL_RETRIES: (u32, Duration) = (20, Duration::from_millis(50));
 
 pub(super) async fn find_in(client: &impl Sql, name_or_id: &str, for_update: bool) -> Result<Endpoint, EndpointError> {
     let id = Uuid::parse_str(name_or_id).ok();
@@ -332,7 +333,7 @@ fn from_row(row: &Row) -> Result<Endpoint, DatabaseError> {
         event_types: row.try_get("event_types")?,
         format: row.try_get("format")?,
         headers: serde_json::from_str(row.try_get("headers")?).map_err(|error| {
-            DatabaseError::Unsuitable(format!("the headers of an endpoint cannot be read: {error}"))
+            DatabaseError::Unsuitable(format!("cannot parse the endpoint's stored headers: {error}"))
         })?,
         secret: secret("secret")?.unwrap_or_default(),
         secret_next: secret("secret_next")?,
@@ -359,6 +360,6 @@ fn from_row(row: &Row) -> Result<Endpoint, DatabaseError> {
 fn generate_secret() -> Result<SecretString, DatabaseError> {
     let mut bytes = [0_u8; 32];
     getrandom::fill(&mut bytes)
-        .map_err(|error| DatabaseError::Unsuitable(format!("the system gives no random numbers: {error}")))?;
+        .map_err(|error| DatabaseError::Unsuitable(format!("cannot generate a random secret: {error}")))?;
     Ok(Secret::generate(bytes).expose_text().into())
 }

@@ -13,16 +13,16 @@ use crate::model::clock::milliseconds;
 use crate::model::retry::Head;
 use crate::model::target::Target;
 
-/// An event to record. What is None takes its default.
+/// An event to record. Fields that are `None` take their defaults.
 #[derive(Clone, Debug, Default)]
 pub struct NewEvent<'a> {
-    /// What kind of thing happened.
+    /// The event type, such as `order.paid`.
     pub event_type: &'a str,
-    /// To which aggregate; order is kept within it.
+    /// The entity that the event is about. Its events are delivered in order.
     pub aggregate_id: &'a str,
     /// The exact bytes of the native body: JSON.
     pub payload: &'a [u8],
-    /// Default: a new one, which begins with the time.
+    /// Default: a new time-ordered UUID.
     pub event_id: Option<Uuid>,
     /// The aggregate's name, which endpoints of a group match; default: the aggregate id.
     pub aggregate_name: Option<&'a str>,
@@ -32,10 +32,10 @@ pub struct NewEvent<'a> {
     pub idempotency_key: Option<&'a str>,
 }
 
-/// An event's body in a further format.
+/// An event's body in a format other than native.
 #[derive(Clone, Debug)]
 pub struct Rendering<'a> {
-    /// To which of the events it belongs, counted from 0.
+    /// The zero-based index of its event.
     pub event: usize,
     /// The format.
     pub format: &'a str,
@@ -47,12 +47,12 @@ pub struct Rendering<'a> {
     pub body: &'a [u8],
 }
 
-/// What became of an event.
+/// The result of enqueuing an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Enqueued {
     /// Recorded; it takes effect when the transaction commits.
     New(Uuid),
-    /// The idempotency key was used before: this is the event it stands for, and nothing was recorded.
+    /// Nothing was recorded, because the idempotency key already belongs to this event.
     Already(Uuid),
 }
 
@@ -65,24 +65,24 @@ impl Enqueued {
     }
 }
 
-/// SQLSTATE of "an endpoint wants a format that was not rendered".
+/// The SQLSTATE raised when an endpoint needs a format that was not rendered.
 pub const FORMAT_NOT_RENDERED: &str = "SH001";
 
-/// Records one event in the caller's transaction. Ok: it is delivered if and only if the transaction commits. Err: the
-/// transaction is aborted by PostgreSQL. [Routed](crate::routing) endpoints get it through the job service; other
-/// endpoints get it only if their format is native.
+/// Records one event in the caller's transaction. It is delivered if and only if the transaction commits. An error
+/// aborts the transaction. [Routed](crate::routing) endpoints get it through the job service; other endpoints get it
+/// only if their format is native.
 ///
-/// Until the transaction ends nobody else records events under the same ordering keys. So call this late in it. Two transactions that call
-/// it more than once, for keys in another order, may wait for each other: PostgreSQL aborts one of them then (SQLSTATE 40P01), which may be
-/// repeated; [`enqueue_many`] takes all keys in one order. Above READ COMMITTED expect 40001 (repeat it, too) where a lane is busy.
+/// Other producers of the same ordering key block until the transaction ends, so call this late in it. Transactions
+/// that enqueue several keys in different orders can deadlock (SQLSTATE 40P01); [`enqueue_many`] avoids that by locking
+/// in a fixed order. Above READ COMMITTED, a busy lane causes SQLSTATE 40001. Retry the transaction in both cases.
 /// [`publish`](crate::publish) has none of these restrictions.
 pub async fn enqueue(transaction: &impl Sql, event: &NewEvent<'_>) -> Result<Enqueued, DatabaseError> {
     let mut enqueued = enqueue_many(transaction, std::slice::from_ref(event), None, &[]).await?;
     enqueued.pop().ok_or_else(|| DatabaseError::Unsuitable("outbox_enqueue_many returned no row".into()))
 }
 
-/// Records several events in one call, in order, with their renderings. `rendered_formats` names the formats that were
-/// rendered; Err with SQLSTATE [`FORMAT_NOT_RENDERED`] if an endpoint wants another one. None: such endpoints are passed over.
+/// Records several events in order, with their renderings. Fails with SQLSTATE [`FORMAT_NOT_RENDERED`] if an endpoint
+/// needs a format that is not in `rendered_formats`. If that is `None`, such endpoints are skipped.
 pub async fn enqueue_many(
     transaction: &impl Sql,
     events: &[NewEvent<'_>],
@@ -131,18 +131,18 @@ pub(super) async fn fan_out(
         .collect())
 }
 
-/// An event that was recorded, and what was claimed of it.
+/// A recorded event and the lanes claimed with it.
 #[derive(Debug)]
 pub(crate) struct Claimed {
     pub(crate) enqueued: Enqueued,
-    /// The lanes that were idle, each with this delivery; they are the worker's from the commit on.
+    /// The lanes that were idle, each with the new delivery. The worker holds them once the transaction commits.
     pub(crate) lanes: Vec<ClaimedLane>,
     /// Some of its deliveries were not claimed.
     pub(crate) more_is_due: bool,
 }
 
-/// As [`enqueue`]; claims for `worker`, which runs in this process, the lanes that were idle, if they lead to one of `targets` and
-/// its settings are still those that the worker knows.
+/// Like [`enqueue`], and claims idle lanes for `worker`, which runs in this process. Claims only for `targets` whose
+/// settings have not changed.
 pub(crate) async fn enqueue_and_claim(
     transaction: &impl Sql,
     event: &NewEvent<'_>,
@@ -211,12 +211,12 @@ pub(crate) async fn enqueue_and_claim(
     Ok(claimed)
 }
 
-/// Recording an event in a transaction of sqlx.
+/// Records an event in a sqlx transaction.
 #[cfg(feature = "sqlx")]
 pub mod sqlx_adapter {
     use super::{Enqueued, NewEvent};
 
-    /// As [`super::enqueue`], in a transaction of sqlx (`&mut *transaction`). Err: the transaction is aborted by PostgreSQL.
+    /// Like [`super::enqueue`], in a sqlx transaction (`&mut *transaction`). An error aborts the transaction.
     pub async fn enqueue(connection: &mut sqlx::PgConnection, event: &NewEvent<'_>) -> Result<Enqueued, sqlx::Error> {
         let (event_id, already): (uuid::Uuid, bool) = sqlx::query_as(
             "SELECT event_id, already FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], ARRAY[$5], ARRAY[$6], ARRAY[$7])",

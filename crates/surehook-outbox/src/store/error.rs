@@ -4,30 +4,30 @@ use crate::error::error_chain;
 use deadpool_postgres::{HookError, PoolError, TimeoutType};
 use tokio_postgres::error::{DbError, Severity, SqlState};
 
-/// What can go wrong between us and PostgreSQL.
+/// A failed database operation.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseError {
-    /// The connection URL cannot be read.
-    #[error("the database URL cannot be read; it looks like postgres://user:password@host:5432/name")]
+    /// The connection URL is invalid.
+    #[error("invalid database URL; expected postgres://user:password@host:5432/name")]
     Url(#[source] tokio_postgres::Error),
     /// No connection is available: PostgreSQL is unreachable or rejected the login, or the pool stayed exhausted.
     #[error("{}", connection_failure(.0))]
     Session(PoolError),
     /// A statement failed.
-    #[error("PostgreSQL refused a statement{}", detail(.0))]
+    #[error("PostgreSQL query failed{}", detail(.0))]
     Statement(#[from] tokio_postgres::Error),
-    /// The database cannot serve as it is.
+    /// The database or its settings cannot be used.
     #[error("{0}")]
     Unsuitable(String),
-    /// A pooler in transaction mode stands before it, and nobody said so.
+    /// A transaction pooler was detected but not configured.
     #[error(
-        "between this program and PostgreSQL stands a pooler that gives each transaction to another session (pgbouncer's \
-         transaction mode), and nobody said so; prepared statements would go astray behind it"
+        "detected a pooler in transaction mode (such as PgBouncer), which breaks prepared statements; \
+         configure the pooler mode, or connect to PostgreSQL directly"
     )]
     UnknownPooler,
     /// A migration that was applied differs from the one in this program.
     #[error(
-        "the database has {component} {name} with another text than this program; it was made by another version of it"
+        "the applied migration {component} {name} differs from this program's copy; use the version that applied it"
     )]
     MigrationChanged {
         /// Which set of migrations.
@@ -35,8 +35,8 @@ pub enum DatabaseError {
         /// Which migration.
         name: String,
     },
-    /// The pool cannot be made.
-    #[error("the pool of database sessions cannot be made")]
+    /// The connection pool cannot be created.
+    #[error("cannot create the connection pool")]
     Pool(#[from] deadpool_postgres::BuildError),
 }
 
@@ -59,19 +59,19 @@ fn connection_failure(error: &PoolError) -> String {
 
 fn detail(error: &tokio_postgres::Error) -> String {
     let Some(db) = error.as_db_error() else { return String::new() };
-    let said = format!(": {} ({})", db.message(), db.code().code());
-    if is_of_a_pooler(db) {
-        format!("{said}; a pooler in transaction mode seems to stand before it, and nobody said so")
+    let message = format!(": {} ({})", db.message(), db.code().code());
+    if indicates_pooler(db) {
+        format!("{message}; the likely cause is an undeclared pooler in transaction mode")
     } else {
-        said
+        message
     }
 }
 
-/// What a prepared statement meets in a server process that is not the one in which it was prepared: nothing, its name in
-/// use, or another statement of that name. (pgbouncer itself says "protocol violation" about everything, and then hangs up.)
-fn is_of_a_pooler(error: &DbError) -> bool {
-    let is_met = [SqlState::INVALID_SQL_STATEMENT_NAME, SqlState::DUPLICATE_PSTATEMENT, SqlState::PROTOCOL_VIOLATION];
-    is_met.contains(error.code()) && error.parsed_severity() == Some(Severity::Error)
+/// The errors that a prepared statement causes in the wrong server process: its name is unknown, is taken, or belongs
+/// to another statement. PgBouncer reports its own failures as protocol violations too, but those are fatal.
+fn indicates_pooler(error: &DbError) -> bool {
+    let symptoms = [SqlState::INVALID_SQL_STATEMENT_NAME, SqlState::DUPLICATE_PSTATEMENT, SqlState::PROTOCOL_VIOLATION];
+    symptoms.contains(error.code()) && error.parsed_severity() == Some(Severity::Error)
 }
 
 impl DatabaseError {
@@ -92,14 +92,14 @@ impl DatabaseError {
         self.code().map(SqlState::code)
     }
 
-    /// Whether the server refuses the values of a statement, so that saying it again would be in vain.
+    /// Whether the server rejected the statement's values, so that a retry cannot succeed.
     pub fn is_about_values(&self) -> bool {
         // A missing partition is also a violation, but of no named constraint, and is temporary.
         self.sqlstate()
             .is_some_and(|state| state.starts_with("22") || (state.starts_with("23") && self.constraint().is_some()))
     }
 
-    /// The same, as the driver names it.
+    /// The SQLSTATE as the driver's type.
     pub fn code(&self) -> Option<&SqlState> {
         match self {
             Self::Statement(error) | Self::Url(error) => error.code(),
@@ -108,7 +108,7 @@ impl DatabaseError {
         }
     }
 
-    /// The constraint that a statement would have broken.
+    /// The name of the violated constraint.
     pub fn constraint(&self) -> Option<&str> {
         match self {
             Self::Statement(error) => error.as_db_error().and_then(|error| error.constraint()),
@@ -116,17 +116,17 @@ impl DatabaseError {
         }
     }
 
-    /// Whether it shows that a pooler in transaction mode stands before the database and nobody said so: then
-    /// [`super::Database::connect_through`] with [`super::Pooler::Transaction`] is what works, or the address of PostgreSQL itself.
+    /// Whether the error indicates an undeclared transaction pooler. To fix it, pass [`super::Pooler::Transaction`] to
+    /// [`super::Database::connect_through`], or connect to PostgreSQL directly.
     pub fn is_of_an_unknown_pooler(&self) -> bool {
         match self {
             Self::UnknownPooler => true,
-            Self::Statement(error) => error.as_db_error().is_some_and(is_of_a_pooler),
+            Self::Statement(error) => error.as_db_error().is_some_and(indicates_pooler),
             _ => false,
         }
     }
 
-    /// Whether the database was out of reach, as opposed to having refused what it was asked: the same call may succeed later.
+    /// Whether the database was unavailable, so that the same call may succeed later.
     pub fn is_away(&self) -> bool {
         match self {
             Self::Session(_) => true,

@@ -1,4 +1,4 @@
-//! Applies migrations: once each, in order, in one transaction, by whoever comes first.
+//! Applies pending migrations in order, in one transaction, under an advisory lock.
 
 mod plan;
 mod script;
@@ -11,16 +11,16 @@ use self::plan::Plan;
 pub use self::script::{pending_script, script};
 use super::{Database, DatabaseError};
 
-/// One step of a schema. An applied one never changes: its text is compared.
+/// One schema change. Its text must not change once it is applied, because its hash is checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Migration {
-    /// Dated name, in the order of application.
+    /// A unique name that starts with a date. The position in the list, not the name, determines the order.
     pub name: &'static str,
     /// The statements.
     pub sql: &'static str,
 }
 
-/// The outbox's own schema.
+/// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
 pub const OUTBOX: &[Migration] = &[
     Migration { name: "20261202_outbox", sql: include_str!("../../migrations/20261202_outbox.sql") },
     Migration { name: "20261202_windows", sql: include_str!("../../migrations/20261202_windows.sql") },
@@ -89,7 +89,7 @@ END $$";
 /// The name of a set of migrations, and its members in order.
 pub type Component<'a> = (&'a str, &'a [Migration]);
 
-/// What [`migrate`] did.
+/// The result of [`migrate`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Migrated {
     /// This many migrations were applied now.
@@ -98,9 +98,10 @@ pub enum Migrated {
     UpToDate,
 }
 
-/// Brings the schema of `component` up to date. Ok: every migration is applied and committed. Err: nothing was changed.
-/// May be repeated and run from several processes at once: an advisory lock lets one go first. Err also where a pooler stands
-/// before the database of which nobody said anything ([`Database::refuse_unknown_pooler`]), and if a newer release has migrated the schema.
+/// Brings the schema of `component` up to date atomically. May be repeated, also from several processes at once.
+///
+/// Fails behind an undeclared transaction pooler ([`Database::refuse_unknown_pooler`]), and if a newer release has
+/// migrated the schema.
 pub async fn migrate(
     database: &Database,
     component: &str,

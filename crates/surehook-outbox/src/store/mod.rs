@@ -1,5 +1,5 @@
-//! All SQL of the outbox, by table. The only place of this crate that may speak to PostgreSQL.
-#![expect(clippy::disallowed_methods, reason = "this is the door for SQL")]
+//! The outbox's SQL, by table. No other module of this crate may query PostgreSQL.
+#![expect(clippy::disallowed_methods, reason = "SQL is confined to this module")]
 
 pub mod claim;
 mod claim_statements;
@@ -38,7 +38,7 @@ pub use pooler::Pooler;
 pub use schema::{Schema, SchemaError};
 pub use session::{Session, Sql, Transaction};
 
-/// One parameter of a statement over many rows: a value of each item, in their order.
+/// Builds an array parameter with one value per item, in order.
 fn column<'a, Item, Value>(items: &'a [Item], value: impl Fn(&'a Item) -> Value) -> Vec<Value> {
     items.iter().map(value).collect()
 }

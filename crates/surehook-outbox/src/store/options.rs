@@ -109,7 +109,7 @@ pub(super) fn accept_statuses(row: &Row) -> Vec<u16> {
     row.get::<_, Vec<i32>>("accept_statuses").into_iter().filter_map(|status| status.try_into().ok()).collect()
 }
 
-/// What an attempt showed about an adaptive timeout.
+/// An adjustment of an adaptive timeout after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeoutChange {
     /// A request timed out: wait this long from now on.

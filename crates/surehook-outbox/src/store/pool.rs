@@ -20,8 +20,8 @@ use super::{DatabaseError, guarantees};
 /// How long [`Connections::close`] waits for sessions to end by themselves.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Who notices later than this that the time is over was himself away, and cannot tell.
-const NOTICES_WITHIN: Duration = Duration::from_secs(1);
+/// A timeout noticed later than this means that our own process was suspended, and says nothing about the server.
+const TIMER_LAG_MAX: Duration = Duration::from_secs(1);
 
 /// How long session settings are kept before they are derived from the server's configuration again.
 const CONFIGURE_EVERY: Duration = Duration::from_secs(30);
@@ -97,75 +97,78 @@ pub(super) fn error(error: PoolError<ConnectError>) -> DatabaseError {
     })
 }
 
-/// The tasks that move the bytes of sessions. The pool would abort them with their session, and PostgreSQL would find out by
-/// itself that nobody is there; left alone they sign off, and can be waited for.
+/// The I/O tasks of connections. The pool would abort them without notifying PostgreSQL. Tracked here, they close
+/// cleanly and can be awaited.
 #[derive(Clone, Debug)]
 pub(super) struct Connections {
     pub(super) connector: Arc<Connector>,
     tasks: TaskTracker,
-    cut: CancellationToken,
+    abort: CancellationToken,
 }
 
 impl Connections {
     pub(super) fn new(connector: Connector) -> Self {
-        Self { connector: Arc::new(connector), tasks: TaskTracker::new(), cut: CancellationToken::new() }
+        Self { connector: Arc::new(connector), tasks: TaskTracker::new(), abort: CancellationToken::new() }
     }
 
     /// Waits for all connections to end, and aborts those that take too long.
     pub(super) async fn close(&self) {
         self.tasks.close();
         if tokio::time::timeout(CLOSE_WITHIN, self.tasks.wait()).await.is_err() {
-            self.cut.cancel();
+            self.abort.cancel();
             self.tasks.wait().await;
         }
     }
 
-    /// Opens a connection and moves its bytes until it ends, or, if that is limited, until none has moved for `silent_max`. What
-    /// the server says unasked goes to `hear`.
+    /// Opens a connection and drives its I/O until it closes or has no traffic for `silent_max`. `on_message` receives
+    /// asynchronous messages.
     pub(super) async fn open(
         &self,
         purpose: &str,
         silent_max: Option<Duration>,
-        mut hear: impl FnMut(AsyncMessage) + Send + 'static,
+        mut on_message: impl FnMut(AsyncMessage) + Send + 'static,
     ) -> Result<Client, ConnectError> {
         // Boxed, because this large future would otherwise be part of every future that takes a session.
         let (client, mut messages) = self.connector.connect(purpose).boxed().await?;
-        let mut silence = silent_max.map(|max| (Box::pin(tokio::time::sleep(max)), max));
-        let attending = async move {
+        let mut idle_timer = silent_max.map(|max| (Box::pin(tokio::time::sleep(max)), max));
+        let driver = async move {
             loop {
                 let next = std::future::poll_fn(|context| {
-                    if silence.as_mut().is_some_and(|(silence, max)| is_over(silence.as_mut(), *max, context)) {
-                        tracing::debug!("nothing came over a session with PostgreSQL for long; it is given up");
+                    if idle_timer
+                        .as_mut()
+                        .is_some_and(|(idle_timer, max)| has_expired(idle_timer.as_mut(), *max, context))
+                    {
+                        tracing::debug!("closing an idle or unresponsive PostgreSQL connection");
                         return Poll::Ready(None);
                     }
                     messages.poll_next_unpin(context)
                 });
                 match next.await {
-                    Some(Ok(message)) => hear(message),
+                    Some(Ok(message)) => on_message(message),
                     Some(Err(error)) => {
-                        tracing::debug!(%error, "a session with PostgreSQL broke");
+                        tracing::debug!(%error, "PostgreSQL connection failed");
                         return;
                     }
                     None => return,
                 }
             }
         };
-        let cut = self.cut.clone();
+        let abort = self.abort.clone();
         self.tasks.spawn(async move {
             tokio::select! {
-                () = attending => {}
-                () = cut.cancelled() => {}
+                () = driver => {}
+                () = abort.cancelled() => {}
             }
         });
         Ok(client)
     }
 }
 
-/// Whether the time has run out; if it has not, a statement or a byte has woken us, and it begins anew.
-fn is_over(mut silence: Pin<&mut Sleep>, max: Duration, context: &mut Context<'_>) -> bool {
-    if silence.is_elapsed() && silence.deadline().elapsed() < NOTICES_WITHIN {
+/// Whether the timeout expired. Otherwise traffic caused this wakeup, and the timer restarts.
+fn has_expired(mut idle_timer: Pin<&mut Sleep>, max: Duration, context: &mut Context<'_>) -> bool {
+    if idle_timer.is_elapsed() && idle_timer.deadline().elapsed() < TIMER_LAG_MAX {
         return true;
     }
-    silence.as_mut().reset(Instant::now() + max);
-    silence.poll(context).is_ready()
+    idle_timer.as_mut().reset(Instant::now() + max);
+    idle_timer.poll(context).is_ready()
 }

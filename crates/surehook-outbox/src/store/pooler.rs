@@ -1,5 +1,4 @@
-//! Statements through a pooler that gives each transaction to another server process: what their parameters are is learnt
-//! once, and then they are said without a name.
+//! Support for transaction poolers. Parameter types are looked up once, so that statements can run unnamed.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,35 +10,35 @@ use super::DatabaseError;
 use super::schema::{Schema, set_search_path};
 use super::session::Params;
 
-/// Whether something stands between this program and PostgreSQL that hands out sessions.
+/// The kind of connection pooler in front of PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pooler {
-    /// Nothing, or something that keeps a session as it is: statements are prepared once for each session.
+    /// No pooler, or one in session mode. Statements are prepared once per connection.
     #[default]
     None,
     /// A pooler in transaction mode (pgbouncer, pgcat, Supavisor): no statement outlives its transaction.
     Transaction,
 }
 
-/// Texts whose types are kept; more than the program has. Should somebody build texts without end, all are learnt anew.
-const TEXTS_MAX: usize = 512;
+/// The cache is cleared at this size, which only dynamically generated SQL can reach.
+const CACHED_MAX: usize = 512;
 
-type Learnt = HashMap<Box<str>, Arc<[Type]>>;
+type TypeCache = HashMap<Box<str>, Arc<[Type]>>;
 
 /// The types of the parameters of each statement, shared by the sessions of a pool.
 #[derive(Clone, Debug)]
 pub(super) struct ParameterTypes {
-    learnt: Arc<Mutex<Learnt>>,
+    cache: Arc<Mutex<TypeCache>>,
     /// Where the statements' names are resolved.
     pub(super) schema: Option<Schema>,
 }
 
 impl ParameterTypes {
     pub(super) fn new(schema: Option<&Schema>) -> Self {
-        Self { learnt: Arc::default(), schema: schema.cloned() }
+        Self { cache: Arc::default(), schema: schema.cloned() }
     }
 
-    /// The parameters of a statement, each with its type. Asks the server at the first time that it meets the text.
+    /// Pairs the parameters with their types, querying the server on first use of the statement.
     pub(super) async fn add_to<'p>(
         &self,
         client: &Client,
@@ -53,44 +52,44 @@ impl ParameterTypes {
         let types = match known {
             Some(types) => types,
             None => {
-                let types = learn(client, self.schema.as_ref(), sql).await?;
-                let mut learnt = self.lock();
-                if learnt.len() >= TEXTS_MAX {
-                    learnt.clear();
+                let types = query_types(client, self.schema.as_ref(), sql).await?;
+                let mut cache = self.lock();
+                if cache.len() >= CACHED_MAX {
+                    cache.clear();
                 }
-                learnt.insert(sql.into(), Arc::clone(&types));
+                cache.insert(sql.into(), Arc::clone(&types));
                 types
             }
         };
         if types.len() != params.len() {
             let (wanted, given) = (types.len(), params.len());
-            return Err(unsuitable(&format!("a statement wants {wanted} parameters and was given {given}"), sql));
+            return Err(unsuitable(&format!("a statement expects {wanted} parameters and was given {given}"), sql));
         }
         Ok(params.iter().copied().zip(types.iter().cloned()).collect())
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Learnt> {
-        // What is in the map is whole at every moment.
-        self.learnt.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, TypeCache> {
+        // The map is always consistent, so poisoning is harmless.
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Asks the server in one message, which a pooler gives to one server process and PostgreSQL takes as one transaction. The
-/// name is gone at its end, and should it ever stay behind, it is nobody else's.
-async fn learn(client: &Client, schema: Option<&Schema>, sql: &str) -> Result<Arc<[Type]>, DatabaseError> {
+/// Uses a single message, which runs as one transaction in one server process. The statement name is random, so it
+/// cannot collide even if it is left behind.
+async fn query_types(client: &Client, schema: Option<&Schema>, sql: &str) -> Result<Arc<[Type]>, DatabaseError> {
     let name = format!("surehook_{}", uuid::Uuid::new_v4().simple());
     let search_path = set_search_path("LOCAL", schema);
-    let question = format!(
+    let query = format!(
         "{search_path}PREPARE {name} AS {sql};
          SELECT array_to_string(parameter_types::oid[], ' ') FROM pg_catalog.pg_prepared_statements WHERE name = '{name}';
          DEALLOCATE {name}"
     );
-    let answer = client.simple_query(&question).await?;
-    let oids = answer.iter().find_map(|message| match message {
+    let response = client.simple_query(&query).await?;
+    let oids = response.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0),
         _ => None,
     });
-    let oids = oids.ok_or_else(|| unsuitable("the server did not tell the types of a statement", sql))?;
+    let oids = oids.ok_or_else(|| unsuitable("the server did not return the parameter types of a statement", sql))?;
     let type_of = |oid: &str| oid.parse().ok().and_then(Type::from_oid);
     let types: Option<Vec<Type>> = oids.split_whitespace().map(type_of).collect();
     types

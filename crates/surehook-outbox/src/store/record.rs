@@ -1,4 +1,4 @@
-//! Recording what happened: attempts, how far each lane has come, and dead letters, of many lanes in one transaction.
+//! Records the attempts, progress and dead letters of many lanes in one transaction.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
 use crate::model::retry::{DeathReason, Head, Outcome};
 
-/// How a lane is given back.
+/// When a released lane becomes due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
     /// Due at once, if it has work.
@@ -23,24 +23,24 @@ pub enum Release {
     Blocked,
 }
 
-/// Where a lane stands after some of its deliveries.
+/// The state of a lane after some of its deliveries.
 #[derive(Clone, Debug)]
 pub struct LaneState {
     /// The lane.
     pub lane_id: i64,
-    /// The epoch of the claim under which this is said.
+    /// The epoch of the claim.
     pub epoch: i64,
     /// Every delivery up to this number has ended.
     pub done_seq: i64,
-    /// What the head went through; the default for a head that was not tried yet.
+    /// The retry state of the head, or the default if it has no attempts.
     pub head: Head,
-    /// When the head was first tried, as far as this claim knows; an earlier time in the database stands.
+    /// The head's first attempt under this claim. An earlier stored time takes precedence.
     pub first_tried_at: Option<Timestamp>,
-    /// What last went wrong with the head under this claim.
+    /// The head's last error under this claim.
     pub last_error: Option<String>,
-    /// Given back, or still held.
+    /// `None` keeps the lane claimed.
     pub release: Option<Release>,
-    /// How long a lane that is still held may be held from now on; renewed when half of it is over.
+    /// The lease duration if the lane stays claimed. The lease is renewed when less than half remains.
     pub lease: Duration,
 }
 
@@ -55,15 +55,15 @@ pub struct Attempt {
     pub attempt: u32,
     /// The idempotency key.
     pub delivery_id: Uuid,
-    /// How it counts.
+    /// The classification of the result.
     pub outcome: Outcome,
     /// Set on the row that ends the delivery.
     pub ends: Option<Ends>,
     /// The HTTP status.
     pub status_code: Option<u16>,
-    /// What went wrong.
+    /// The error message.
     pub error: Option<String>,
-    /// The first bytes of the answer.
+    /// The first bytes of the response body.
     pub response_body: Option<Vec<u8>>,
     /// Database time at its start.
     pub started_at: Timestamp,
@@ -71,19 +71,19 @@ pub struct Attempt {
     pub duration: Duration,
 }
 
-/// How a delivery ended; the words are those of `outbox_attempts.ends`.
+/// How a delivery ended, as stored in `outbox_attempts.ends`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ends {
-    /// It arrived.
+    /// It was delivered.
     Published,
-    /// It is dead.
+    /// It was dead-lettered.
     Failed,
     /// An operator skipped it.
     Skipped,
 }
 
 impl Ends {
-    /// The word in the database.
+    /// The stored value.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Published => "published",
@@ -93,14 +93,14 @@ impl Ends {
     }
 }
 
-/// A delivery that died, with all that is needed to look at it and to send it again.
+/// A failed delivery, with everything needed to inspect and replay it.
 #[derive(Clone, Debug)]
 pub struct DeadLetter {
-    /// Where it died.
+    /// The lane.
     pub lane_id: i64,
-    /// Its place there.
+    /// The position in the lane.
     pub seq: i64,
-    /// What was to be sent.
+    /// The webhook.
     pub delivery: super::claim::Delivery,
     /// Which limit ended it.
     pub reason: DeathReason,
@@ -108,22 +108,22 @@ pub struct DeadLetter {
     pub attempts: u32,
     /// The last status.
     pub last_status_code: Option<u16>,
-    /// What last went wrong.
+    /// The last error.
     pub last_error: Option<String>,
 }
 
-/// All that is recorded in one transaction.
+/// The results to record in one transaction.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     /// One per lane.
     pub lanes: Vec<LaneState>,
     /// The attempts.
     pub attempts: Vec<Attempt>,
-    /// The dead.
+    /// New dead letters.
     pub dead: Vec<DeadLetter>,
-    /// Dead letters whose replay got through.
+    /// The lane and delivery id of each successful replay.
     pub replays_delivered: Vec<(i64, Uuid)>,
-    /// Lanes whose endpoints answered 410, these, and why they are paused.
+    /// The lane, endpoint and pause reason for each 410 response.
     pub pauses: Vec<(i64, Uuid, String)>,
 }
 
@@ -134,14 +134,14 @@ impl Batch {
     }
 }
 
-/// What became of a lane in a batch. A lane that is in no list was locked or changed by another at this moment: say it again.
+/// The result for each lane of a batch. A lane in no list was locked or updated concurrently: record it again.
 #[derive(Clone, Debug, Default)]
 pub struct Recorded {
     /// Recorded and committed.
     pub done: Vec<Written>,
-    /// Given back under this very claim already: this was said before, and the answer was lost; or there was nothing left to say.
+    /// Already released under this claim: an earlier call committed but its response was lost, or no work was left.
     pub ended: Vec<i64>,
-    /// No longer this worker's: what it said was discarded.
+    /// No longer held by this worker. Their results were discarded.
     pub lost: Vec<i64>,
 }
 
@@ -152,24 +152,25 @@ impl Recorded {
     }
 }
 
-/// A lane as it stands after it was recorded.
+/// The state of a lane after recording.
 #[derive(Clone, Copy, Debug)]
 pub struct Written {
     /// The lane.
     pub lane_id: i64,
     /// Its newest delivery.
     pub last_seq: i64,
-    /// How long it is still held; None: it is not.
+    /// The remaining lease, or `None` if the lane was released.
     pub lease_left: Option<Duration>,
     /// It may be claimed at once.
     pub is_due: bool,
 }
 
-/// Locks in lane order without waiting (a stranger's open enqueue on one lane must not hold up the others), checks epoch
-/// and owner inside the locking step, then writes lanes and attempts. An idle lane gives up its lease by itself; one that is
-/// still held keeps it, and only a renewal touches the index on ready_at. What is said a second time, because the answer to the
-/// commit was lost, shows by the numbers: those attempts are in already. A lane is written where it was locked, without another
-/// search for it. One that changed between the statement's snapshot and the lock is not seen there, and nothing of it is written.
+/// Locks lanes in id order, checks their epoch and owner, and writes lanes and attempts. Skips locked lanes, so that
+/// one producer's open transaction does not delay the others.
+///
+/// An idle lane is released. Any other keeps its lease, and only a renewal updates the index on `ready_at`. Sequence
+/// and attempt numbers identify attempts that an earlier call already stored. Lanes are updated by ctid to save a
+/// second lookup, so nothing is written for one that changed between the snapshot and the lock.
 pub const RECORD: &str = "
     WITH said AS (
         SELECT * FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::integer[], $6::integer[], $7::integer[], $8::boolean[],
@@ -196,11 +197,11 @@ pub const RECORD: &str = "
                                WHEN s.delay_ms < 0 THEN 'infinity'::timestamptz
                                ELSE clock_timestamp() + s.delay_ms * interval '1 millisecond' END,
                updated_at = clock_timestamp()
-          FROM (SELECT s.*, h.done_seq AS stood, h.attempts AS tried, h.leased_until, h.place FROM held AS h JOIN said AS s ON s.lane_id = h.lane_id WHERE h.mine OFFSET 0) AS s
+          FROM (SELECT s.*, h.done_seq AS previous_seq, h.attempts AS tried, h.leased_until, h.place FROM held AS h JOIN said AS s ON s.lane_id = h.lane_id WHERE h.mine OFFSET 0) AS s
          CROSS JOIN LATERAL (SELECT CASE WHEN s.leased_until < clock_timestamp() + s.lease_ms * interval '0.5 millisecond'
                                          THEN clock_timestamp() + s.lease_ms * interval '1 millisecond' ELSE s.leased_until END AS held_until) AS n
          WHERE l.ctid = s.place
-        RETURNING l.lane_id, l.last_seq, l.leased_until, l.ready_at, s.stood, s.tried
+        RETURNING l.lane_id, l.last_seq, l.leased_until, l.ready_at, s.previous_seq, s.tried
     ), attempted AS (
         INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body,
                                      started_at, duration_ms, worker, created_at)
@@ -209,7 +210,7 @@ pub const RECORD: &str = "
           FROM unnest($13::bigint[], $14::bigint[], $15::integer[], $16::uuid[], $17::text[], $18::text[], $19::integer[], $20::text[],
                       $21::bytea[], $22::timestamptz[], $23::integer[])
             AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms)
-          JOIN moved AS m ON m.lane_id = a.lane_id AND (a.seq > m.stood + 1 OR (a.seq = m.stood + 1 AND a.attempt > m.tried))
+          JOIN moved AS m ON m.lane_id = a.lane_id AND (a.seq > m.previous_seq + 1 OR (a.seq = m.previous_seq + 1 AND a.attempt > m.tried))
     )
     SELECT h.lane_id, h.mine, h.ended, h.done_seq, coalesce(m.ready_at <= clock_timestamp(), false) AS due,
            coalesce(m.last_seq, 0) AS last_seq, (extract(epoch FROM m.leased_until - clock_timestamp()) * 1000)::bigint AS lease_ms
@@ -227,11 +228,10 @@ const DEAD: &str = "
            lane_id = excluded.lane_id, last_status_code = excluded.last_status_code, last_error = excluded.last_error,
            failed_at = excluded.failed_at, updated_at = excluded.updated_at";
 
-/// Records a batch for `worker`. Ok: what is in `done` is committed, what is in `lost` was discarded. Err: nothing was
-/// changed, or the answer to the commit was lost; saying it again is safe: what is in already is passed over.
+/// Records a batch for `worker`. Safe to repeat after an error, because results that are already stored are skipped.
 pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Result<Recorded, DatabaseError> {
     point("record.gathered");
-    // Lanes and attempts are one statement, which is a transaction by itself. Tests stop a process within one.
+    // A single statement needs no explicit transaction, except that crash tests stop the process before the commit.
     if batch.is_plain() && !crash::is_watched() {
         let (recorded, _) = write(&*session, worker, batch).await?;
         point("record.committed");
@@ -246,12 +246,14 @@ pub(crate) async fn record_in(
     worker: Uuid,
     batch: &Batch,
 ) -> Result<Recorded, DatabaseError> {
-    let (recorded, stood) = write(&transaction, worker, batch).await?;
-    for letter in batch.dead.iter().filter(|letter| stood.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq)) {
-        bury(&transaction, letter).await?;
+    let (recorded, previous_seq) = write(&transaction, worker, batch).await?;
+    for letter in
+        batch.dead.iter().filter(|letter| previous_seq.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq))
+    {
+        insert_dead_letter(&transaction, letter).await?;
     }
     let delivered: Vec<Uuid> =
-        batch.replays_delivered.iter().filter(|(lane, _)| stood.contains_key(lane)).map(|(_, id)| *id).collect();
+        batch.replays_delivered.iter().filter(|(lane, _)| previous_seq.contains_key(lane)).map(|(_, id)| *id).collect();
     if !delivered.is_empty() {
         transaction
             .execute(
@@ -260,7 +262,7 @@ pub(crate) async fn record_in(
             )
             .await?;
     }
-    for (_, endpoint_id, reason) in batch.pauses.iter().filter(|(lane, ..)| stood.contains_key(lane)) {
+    for (_, endpoint_id, reason) in batch.pauses.iter().filter(|(lane, ..)| previous_seq.contains_key(lane)) {
         transaction
             .execute(
                 "UPDATE endpoints SET state = 'paused', state_reason = $2, updated_at = clock_timestamp() WHERE endpoint_id = $1 AND state = 'active'",
@@ -274,7 +276,7 @@ pub(crate) async fn record_in(
     Ok(recorded)
 }
 
-/// Writes lanes and attempts; also returns where each lane stood before that is still ours.
+/// Writes lanes and attempts. Also returns the previous `done_seq` of each lane that the worker still held.
 async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded, HashMap<i64, i64>), DatabaseError> {
     let (lanes, attempts) = (&batch.lanes, &batch.attempts);
     let rows = sql
@@ -308,12 +310,12 @@ async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded,
             ],
         )
         .await?;
-    let (mut recorded, mut stood) = (Recorded::default(), HashMap::new());
+    let (mut recorded, mut previous_seq) = (Recorded::default(), HashMap::new());
     for row in rows {
         let lane_id: i64 = row.get("lane_id");
         if row.get("mine") {
             let lease_ms: Option<i64> = row.get("lease_ms");
-            stood.insert(lane_id, row.get("done_seq"));
+            previous_seq.insert(lane_id, row.get("done_seq"));
             recorded.done.push(Written {
                 lane_id,
                 last_seq: row.get("last_seq"),
@@ -326,10 +328,10 @@ async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded,
             recorded.lost.push(lane_id);
         }
     }
-    Ok((recorded, stood))
+    Ok((recorded, previous_seq))
 }
 
-async fn bury(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<(), DatabaseError> {
+async fn insert_dead_letter(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<(), DatabaseError> {
     let delivery = &letter.delivery;
     transaction
         .execute(
@@ -356,7 +358,7 @@ async fn bury(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<(), 
     Ok(())
 }
 
-/// Notes that deliveries to these endpoints got through: at most about once a second each, and never waiting for a lock.
+/// Records a successful delivery for these endpoints, at most about once a second each. Skips locked rows.
 pub async fn note_success(session: &Session, endpoints: &[Uuid]) -> Result<(), DatabaseError> {
     session
         .execute(
@@ -376,9 +378,9 @@ pub async fn note_success(session: &Session, endpoints: &[Uuid]) -> Result<(), D
     Ok(())
 }
 
-/// Words of strangers, as PostgreSQL takes them: text of its has no NUL.
-fn storable(words: Option<&str>) -> Option<Cow<'_, str>> {
-    words.map(|words| if words.contains('\0') { words.replace('\0', "\u{fffd}").into() } else { words.into() })
+/// Replaces NUL characters in untrusted text, because PostgreSQL cannot store them.
+fn storable(text: Option<&str>) -> Option<Cow<'_, str>> {
+    text.map(|text| if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() })
 }
 
 fn count(number: u32) -> i32 {

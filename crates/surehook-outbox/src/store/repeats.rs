@@ -1,6 +1,6 @@
 //! Whether a delivery may have arrived without this database recording it: after a lost claim, a replay or a restore.
 //!
-//! Workers ask only when a receiver answers 409 and nothing else explains it.
+//! Workers check only when a receiver responds with 409 and nothing else explains it.
 
 use super::claim::Delivery;
 use super::{Database, DatabaseError, Session, Sql};

@@ -1,5 +1,4 @@
-//! Sessions and transactions as the SQL of all crates sees them: statements by their text, prepared once where that may be.
-//! Holds no SQL of its own.
+//! Connections and transactions that run SQL text, caching prepared statements where possible.
 
 use std::future::Future;
 
@@ -17,12 +16,11 @@ use super::pooler::ParameterTypes;
 /// The values of a statement's parameters `$1`, `$2`, ….
 pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
 
-/// Texts that a session keeps prepared. The texts of this program are fewer; should somebody build them without end, all are
-/// forgotten here and begin anew.
+/// A connection's statement cache is cleared at this size, which only dynamically generated SQL can reach.
 const PREPARED_MAX: usize = 256;
 
-/// A session taken from the pool; given back when dropped. Every method: Err leaves nothing changed, or, where the answer
-/// was lost, the change is made or not as a whole.
+/// A pooled connection, returned to the pool when dropped. Each statement is atomic. If the connection fails, the
+/// statement may have committed despite the error.
 #[derive(Debug)]
 pub struct Session {
     object: Object,
@@ -30,27 +28,26 @@ pub struct Session {
     autocommit: Autocommit,
 }
 
-/// A transaction of a [`Session`]; rolled back when dropped. Every method: Err aborts it.
+/// A transaction of a [`Session`]. It is rolled back when dropped, and any failed statement aborts it.
 #[derive(Debug)]
 pub struct Transaction<'a> {
     driver: deadpool_postgres::Transaction<'a>,
     types: Option<&'a ParameterTypes>,
 }
 
-/// Where statements can be said: a [`Session`], a [`Transaction`], or a session or transaction of the driver that a
-/// service brings along. What is said there means the same everywhere.
+/// Runs statements on a [`Session`], a [`Transaction`], or the application's own tokio-postgres client or transaction.
 pub trait Sql: sealed::Spoken + Sync {
-    /// All rows of a statement.
+    /// Returns all rows.
     fn query(&self, sql: &str, params: Params<'_>) -> impl Future<Output = Result<Vec<Row>, DatabaseError>> + Send {
         async move { self.line().query(sql, params).await }
     }
 
-    /// The one row of a statement; Err if there is none or more.
+    /// Returns exactly one row, or fails.
     fn query_one(&self, sql: &str, params: Params<'_>) -> impl Future<Output = Result<Row, DatabaseError>> + Send {
         async move { self.line().query_one(sql, params).await }
     }
 
-    /// The row of a statement, if there is one; Err if there are more.
+    /// Returns at most one row, or fails.
     fn query_opt(
         &self,
         sql: &str,
@@ -59,7 +56,7 @@ pub trait Sql: sealed::Spoken + Sync {
         async move { self.line().query_opt(sql, params).await }
     }
 
-    /// Says a statement; returns how many rows it touched.
+    /// Runs a statement and returns the number of affected rows.
     fn execute(&self, sql: &str, params: Params<'_>) -> impl Future<Output = Result<u64, DatabaseError>> + Send {
         async move { self.line().execute(sql, params).await }
     }
@@ -98,12 +95,12 @@ impl Session {
 }
 
 impl Transaction<'_> {
-    /// Ok: everything that was said in it holds. Err: nothing does, or, where the answer was lost, everything.
+    /// Commits. If the connection fails, the transaction may have committed despite the error.
     pub async fn commit(self) -> Result<(), DatabaseError> {
         Ok(self.driver.commit().await?)
     }
 
-    /// Nothing that was said in it holds.
+    /// Rolls back.
     pub async fn rollback(self) -> Result<(), DatabaseError> {
         Ok(self.driver.rollback().await?)
     }
@@ -113,69 +110,73 @@ impl sealed::Spoken for Session {
     fn line(&self) -> Line<'_> {
         let client = &self.object.client;
         let autocommit = self.is_pooled().then_some(&self.autocommit);
-        Line { client, how: How::of(self.types.as_ref(), &client.statement_cache), autocommit }
+        Line { client, preparation: Preparation::of(self.types.as_ref(), &client.statement_cache), autocommit }
     }
 }
 
 impl sealed::Spoken for Transaction<'_> {
     fn line(&self) -> Line<'_> {
-        Line { client: self.driver.client(), how: How::of(self.types, &self.driver.statement_cache), autocommit: None }
+        Line {
+            client: self.driver.client(),
+            preparation: Preparation::of(self.types, &self.driver.statement_cache),
+            autocommit: None,
+        }
     }
 }
 
 impl sealed::Spoken for Client {
     fn line(&self) -> Line<'_> {
-        Line { client: self, how: How::PreparedEachTime, autocommit: None }
+        Line { client: self, preparation: Preparation::PreparedEachTime, autocommit: None }
     }
 }
 
 impl sealed::Spoken for tokio_postgres::Transaction<'_> {
     fn line(&self) -> Line<'_> {
-        Line { client: self.client(), how: How::PreparedEachTime, autocommit: None }
+        Line { client: self.client(), preparation: Preparation::PreparedEachTime, autocommit: None }
     }
 }
 
 impl sealed::Spoken for deadpool_postgres::Transaction<'_> {
     fn line(&self) -> Line<'_> {
-        Line { client: self.client(), how: How::PreparedOnce(&self.statement_cache), autocommit: None }
+        Line { client: self.client(), preparation: Preparation::PreparedOnce(&self.statement_cache), autocommit: None }
     }
 }
 
-/// The methods of [`Sql`] where it need not be in scope.
-macro_rules! say_statements {
-    ($speaker:ty) => {
-        impl $speaker {
-            /// All rows of a statement.
+/// Provides the methods of [`Sql`] without importing the trait.
+macro_rules! statement_methods {
+    ($executor:ty) => {
+        impl $executor {
+            /// Returns all rows.
             pub async fn query(&self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
                 sealed::Spoken::line(self).query(sql, params).await
             }
 
-            /// The one row of a statement; Err if there is none or more.
+            /// Returns exactly one row, or fails.
             pub async fn query_one(&self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
                 sealed::Spoken::line(self).query_one(sql, params).await
             }
 
-            /// The row of a statement, if there is one; Err if there are more.
+            /// Returns at most one row, or fails.
             pub async fn query_opt(&self, sql: &str, params: Params<'_>) -> Result<Option<Row>, DatabaseError> {
                 sealed::Spoken::line(self).query_opt(sql, params).await
             }
 
-            /// Says a statement; returns how many rows it touched.
+            /// Runs a statement and returns the number of affected rows.
             pub async fn execute(&self, sql: &str, params: Params<'_>) -> Result<u64, DatabaseError> {
                 sealed::Spoken::line(self).execute(sql, params).await
             }
 
-            /// Which of the server's processes answers, and since when that server runs. Said without preparing anything.
+            /// Identifies the server process by its pid and the server's start time, without a prepared statement.
             pub(super) async fn server_process(&self) -> Result<Option<String>, DatabaseError> {
-                let question = "SELECT pg_backend_pid()::text || ' ' || pg_postmaster_start_time()::text";
-                let answer = sealed::Spoken::line(self).client.simple_query(question).await?;
-                Ok(answer.iter().find_map(|message| match message {
+                let query = "SELECT pg_backend_pid()::text || ' ' || pg_postmaster_start_time()::text";
+                let response = sealed::Spoken::line(self).client.simple_query(query).await?;
+                Ok(response.iter().find_map(|message| match message {
                     SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
                     _ => None,
                 }))
             }
 
-            /// Says several statements without parameters, as one.
+            /// Runs several statements without parameters in one message.
             pub async fn batch_execute(&self, sql: &str) -> Result<(), DatabaseError> {
                 let line = sealed::Spoken::line(self);
                 line.run(sql, line.client.batch_execute(sql).boxed()).await
@@ -184,43 +185,43 @@ macro_rules! say_statements {
     };
 }
 
-say_statements!(Session);
-say_statements!(Transaction<'_>);
+statement_methods!(Session);
+statement_methods!(Transaction<'_>);
 
-/// One session with the way in which it says statements.
+/// A connection and its way of preparing statements.
 #[derive(Clone, Copy)]
 pub struct Line<'a> {
     client: &'a Client,
-    how: How<'a>,
+    preparation: Preparation<'a>,
     /// Set outside a transaction behind a pooler.
     autocommit: Option<&'a Autocommit>,
 }
 
 #[derive(Clone, Copy)]
-enum How<'a> {
-    /// Prepared at the first time, and kept.
+enum Preparation<'a> {
+    /// Prepared on first use and cached.
     PreparedOnce(&'a StatementCache),
-    /// Prepared, said, and closed: a session of whose other statements we know nothing.
+    /// Prepared, run and closed, on a connection that the application manages.
     PreparedEachTime,
-    /// Without a name, with types that are known: behind a pooler that gives each transaction to another server process.
+    /// Unnamed, with known parameter types, behind a transaction pooler.
     Unnamed(&'a ParameterTypes),
 }
 
-impl<'a> How<'a> {
+impl<'a> Preparation<'a> {
     fn of(types: Option<&'a ParameterTypes>, cache: &'a StatementCache) -> Self {
         types.map_or(Self::PreparedOnce(cache), Self::Unnamed)
     }
 }
 
-macro_rules! in_each_way {
+macro_rules! dispatch {
     ($line:ident, $sql:ident, $params:ident, $named:ident, $unnamed:ident) => {
-        match $line.how {
-            How::PreparedOnce(cache) => {
+        match $line.preparation {
+            Preparation::PreparedOnce(cache) => {
                 let statement = prepared($line.client, cache, $sql).await?;
                 checked(cache, $sql, $line.client.$named(&statement, $params).await)
             }
-            How::PreparedEachTime => Ok($line.client.$named($sql, $params).await?),
-            How::Unnamed(types) => {
+            Preparation::PreparedEachTime => Ok($line.client.$named($sql, $params).await?),
+            Preparation::Unnamed(types) => {
                 let typed = types.add_to($line.client, $sql, $params).await?;
                 $line.run($sql, $line.client.$unnamed($sql, &typed).boxed()).await
             }
@@ -241,19 +242,19 @@ impl Line<'_> {
     }
 
     async fn query(self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        in_each_way!(self, sql, params, query, query_typed)
+        dispatch!(self, sql, params, query, query_typed)
     }
 
     async fn query_one(self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
-        in_each_way!(self, sql, params, query_one, query_typed_one)
+        dispatch!(self, sql, params, query_one, query_typed_one)
     }
 
     async fn query_opt(self, sql: &str, params: Params<'_>) -> Result<Option<Row>, DatabaseError> {
-        in_each_way!(self, sql, params, query_opt, query_typed_opt)
+        dispatch!(self, sql, params, query_opt, query_typed_opt)
     }
 
     async fn execute(self, sql: &str, params: Params<'_>) -> Result<u64, DatabaseError> {
-        in_each_way!(self, sql, params, execute, execute_typed)
+        dispatch!(self, sql, params, execute, execute_typed)
     }
 }
 
@@ -264,8 +265,8 @@ async fn prepared(client: &Client, cache: &StatementCache, sql: &str) -> Result<
     Ok(cache.prepare(client, sql).await?)
 }
 
-/// A statement that the server no longer has, or whose result has changed its shape (a migration), is prepared anew at the
-/// next time.
+/// Evicts a statement that the server no longer has, or whose result type a migration changed, so that it is prepared
+/// again.
 fn checked<T>(cache: &StatementCache, sql: &str, result: Result<T, tokio_postgres::Error>) -> Result<T, DatabaseError> {
     let again = [SqlState::INVALID_SQL_STATEMENT_NAME, SqlState::FEATURE_NOT_SUPPORTED];
     if result.as_ref().is_err_and(|error| error.code().is_some_and(|code| again.contains(code))) {

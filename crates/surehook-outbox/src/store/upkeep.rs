@@ -1,26 +1,27 @@
-//! What the sweep does to the tables: partitions ahead, work of removed endpoints cancelled. And the gauges.
+//! The SQL of periodic maintenance and of the gauges.
 
 use uuid::Uuid;
 
 use super::{DatabaseError, Session};
 use crate::model::retry::RETRY_AFTER_MAX;
 
-/// Makes the missing week partitions; returns how many.
+/// Creates missing weekly partitions and returns their number.
 pub async fn ensure_partitions(session: &Session) -> Result<i32, DatabaseError> {
     Ok(session.query_one("SELECT outbox_ensure_partitions()", &[]).await?.get(0))
 }
 
-/// What [`cancel_removed`] did.
+/// The result of [`cancel_removed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cancelled {
-    /// So many had not ended.
+    /// The number of cancelled deliveries.
     pub deliveries: i64,
-    /// No lane was passed over because somebody else had it locked.
+    /// False if some lanes were skipped because they were locked.
     pub all: bool,
 }
 
-/// Ends the work of removed endpoints, of all or `of` one. The epoch of a lane moves on, so a worker that holds it is not heard any more.
-/// Whoever has one locked is not waited for: those who enqueue would wait for all that are locked here meanwhile. May be repeated.
+/// Cancels the pending deliveries of all removed endpoints, or `of` one. Advances each lane's epoch, so results from
+/// its current worker are discarded. Skips locked lanes, because waiting would block producers on the lanes already
+/// locked here. May be repeated.
 pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cancelled, DatabaseError> {
     let deliveries: i64 = session
         .query_one(
@@ -39,7 +40,7 @@ pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cance
         )
         .await?
         .get(0);
-    // Replays among them leave their dead letters as they were before.
+    // Cancelled replays become dead letters again.
     session
         .execute(
             "UPDATE outbox_dlq AS q SET state = 'dead', updated_at = now() FROM endpoints AS e
@@ -52,8 +53,8 @@ pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cance
     Ok(Cancelled { deliveries, all: !session.query_one(left, &[&of]).await?.get::<_, bool>(0) })
 }
 
-/// Makes lanes due that wait for a time which no rule has set: the clock of the database was ahead when it was written, and was set back
-/// since. Returns how many.
+/// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
+/// Returns their number.
 pub async fn mend_times(session: &Session) -> Result<u64, DatabaseError> {
     session
         .execute(
@@ -69,40 +70,40 @@ pub async fn mend_times(session: &Session) -> Result<u64, DatabaseError> {
         .await
 }
 
-/// Forgets the workers that were lost more than a day ago.
+/// Deletes the records of workers that were lost more than a day ago.
 pub async fn forget_lost_workers(session: &Session) -> Result<u64, DatabaseError> {
     session.execute("DELETE FROM outbox_workers_lost WHERE lost_at < now() - interval '1 day'", &[]).await
 }
 
-/// Ok: the database answers.
+/// Checks that the database responds.
 pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
     session.query_one("SELECT 1", &[]).await?;
     Ok(())
 }
 
-/// The state of the outbox in numbers, read at the moment of asking.
+/// A snapshot of the outbox's gauges.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Gauges {
     /// Deliveries that have not ended, plus published events that await fan-out.
     pub pending: i64,
     /// Lanes that have work.
     pub lanes_with_work: i64,
-    /// Age of the oldest pending delivery, in seconds; 0 if there is none. Of each endpoint the hundred lanes are looked into that have
-    /// been due longest, and the hundred that are due last.
+    /// The age of the oldest pending delivery in seconds, or 0. Samples each endpoint's first and last 100 lanes by due
+    /// time.
     pub oldest_pending_age_s: f64,
-    /// Dead letters that nobody has replayed.
+    /// Dead letters in state `dead`.
     pub dead_letters: i64,
     /// Endpoints that are paused.
     pub endpoints_paused: i64,
-    /// Workers that moved their heartbeat within the last 10 s.
+    /// Workers with a heartbeat in the last 10 s.
     pub workers_alive: i64,
-    /// Lanes of active endpoints that are due and not in hand.
+    /// Lanes of active endpoints that are due and unclaimed.
     pub lanes_due: i64,
-    /// How long the longest-due of them has been due, in seconds; 0 if there is none.
+    /// How long the most overdue of those lanes has been due in seconds, or 0.
     pub oldest_due_age_s: f64,
-    /// Lanes that stopped at a dead head.
+    /// Lanes that are blocked by a dead letter.
     pub lanes_blocked: i64,
-    /// Workers that hang: a loop of them stands still, or they were lost within the last day and nothing came in their place.
+    /// Workers that have a stalled loop, or were lost within the last day and not replaced.
     pub workers_stuck: i64,
     /// Jobs that are running.
     pub jobs_running: i64,
@@ -155,16 +156,16 @@ pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
     })
 }
 
-/// What shows whether PostgreSQL keeps up with cleaning.
+/// Indicators of whether vacuum is keeping up.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bloat {
-    /// Age of the oldest transaction of anybody in this database, in seconds; 0 if there is none.
+    /// The age of the oldest open transaction in this database in seconds, or 0.
     pub oldest_transaction_s: f64,
-    /// Per table the rows that are superseded and not cleaned up yet.
+    /// The number of dead row versions per table.
     pub dead_rows: Vec<(String, i64)>,
 }
 
-/// Reads it; `tables` are those of the present schema that are looked at.
+/// Reads the indicators for these tables of the current schema.
 pub async fn bloat(session: &Session, tables: &[&str]) -> Result<Bloat, DatabaseError> {
     let rows = session
         .query(

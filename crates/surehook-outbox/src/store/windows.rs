@@ -1,4 +1,4 @@
-//! What the workers' windows look like, written for people, alerts and metrics.
+//! Stores each worker's concurrency limits and circuit states for status output, alerts and metrics.
 
 use std::time::Duration;
 
@@ -13,20 +13,20 @@ use super::{DatabaseError, Session, column};
 pub struct WindowState {
     /// The endpoint.
     pub endpoint_id: Uuid,
-    /// Lanes in hand.
+    /// The number of lanes in flight.
     pub in_flight: usize,
-    /// How many there may be.
+    /// The concurrency limit.
     pub in_flight_limit: usize,
-    /// Requests without an answer since the last one with an answer.
+    /// Consecutive transient failures.
     pub silences_in_a_row: u32,
-    /// How long the circuit has been open; None: it is closed.
+    /// How long the circuit has been open, or `None` if it is closed.
     pub open_for: Option<Duration>,
-    /// When the next probe is due; None: the circuit is closed.
+    /// The time until the next probe, or `None` if the circuit is closed.
     pub probe_in: Option<Duration>,
 }
 
 impl WindowState {
-    /// Whether a person would see no difference.
+    /// Whether the states are equal apart from their timers.
     pub fn looks_like(&self, other: &Self) -> bool {
         let shape =
             |state: &Self| (state.in_flight, state.in_flight_limit, state.silences_in_a_row, state.open_for.is_some());
@@ -34,16 +34,16 @@ impl WindowState {
     }
 }
 
-/// A window as it was last written.
+/// The last stored state of one endpoint at one worker.
 #[derive(Clone, Debug, Serialize)]
 pub struct WindowShown {
     /// The worker: host and process.
     pub node: String,
-    /// Lanes in hand.
+    /// The number of lanes in flight.
     pub in_flight: i32,
-    /// How many there may be.
+    /// The concurrency limit.
     pub in_flight_limit: i32,
-    /// Requests without an answer since the last one with an answer.
+    /// Consecutive transient failures.
     pub silences_in_a_row: i64,
     /// `closed` or `open`.
     pub circuit: String,
@@ -55,7 +55,7 @@ pub struct WindowShown {
     pub updated_at: Timestamp,
 }
 
-/// Writes what changed and removes what is forgotten. Ok: committed. May be repeated.
+/// Stores the `changed` states and deletes those of the `forgotten` endpoints. May be repeated.
 pub async fn write(
     session: &Session,
     worker: Uuid,
@@ -100,7 +100,7 @@ pub async fn write(
     Ok(())
 }
 
-/// The windows of an endpoint at the workers that are alive.
+/// The states of an endpoint at all registered workers.
 pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<WindowShown>, DatabaseError> {
     let rows = session
         .query(
@@ -125,7 +125,7 @@ pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<Win
         .collect())
 }
 
-/// Removes the windows of workers that are gone.
+/// Deletes the states of workers that are no longer registered.
 pub async fn sweep(session: &Session) -> Result<u64, DatabaseError> {
     session
         .execute(

@@ -1,4 +1,4 @@
-//! The workers' heartbeats, and what is taken from one that is dead.
+//! Worker heartbeats, and the release of a dead worker's lanes.
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -14,8 +14,8 @@ pub struct Heartbeat {
     pub count: i64,
 }
 
-/// Moves this worker's counter, making its row at the first time, and returns it. A counter that did not grow says that this
-/// worker was declared dead meanwhile. `stalled` names a loop of it that stands still.
+/// Increments and returns this worker's heartbeat counter, registering the worker if needed. A counter that did not
+/// grow means that the worker was declared dead. `stalled` names a stalled loop.
 pub async fn beat(session: &Session, worker: Uuid, node: &str, stalled: Option<&str>) -> Result<i64, DatabaseError> {
     Ok(beat_with_start(session, worker, node, stalled).await?.0)
 }
@@ -47,11 +47,10 @@ pub async fn others(session: &Session, worker: Uuid) -> Result<Vec<Heartbeat>, D
     Ok(rows.iter().map(|row| Heartbeat { worker_id: row.get(0), count: row.get(1) }).collect())
 }
 
-/// Declares a worker dead, if its counter still stands where it was seen: its lanes are due at once, still bearing its
-/// name, so that their next claim counts a crash. Returns how many lanes that were; None if the counter had moved.
+/// Declares a worker dead if its counter is unchanged. Its lanes become due but keep their owner, so that the next
+/// claim counts a crash. Returns the number of lanes, or `None` if the counter has changed.
 ///
-/// A lane that another has locked at this moment is passed over. Then the row stays, with its counter at 0, and whoever
-/// finds it standing again frees the rest.
+/// Locked lanes are skipped. The worker's row then remains with a counter of 0, and a later call releases the rest.
 pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Option<u64>, DatabaseError> {
     let transaction = session.transaction().await?;
     let found = transaction
@@ -63,7 +62,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
     if found == 0 {
         return Ok(None);
     }
-    // Noted, so that a person learns of it although the row goes.
+    // Keep a record for alerts, because the worker's row is about to be deleted.
     transaction
         .execute(
             "INSERT INTO outbox_workers_lost (worker_id, node, heartbeat_at)
@@ -92,10 +91,10 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
     Ok(Some(freed))
 }
 
-/// Frees the lanes of a worker that is known to do nothing any more, as [`declare_dead`] does, and takes its row away: they are
-/// due at once, still bearing its name, so that their next claim counts a crash. Returns how many. Err: may be repeated.
+/// Deregisters a worker that is known to have stopped, and releases its lanes as [`declare_dead`] does. Returns the
+/// number of lanes. May be repeated.
 ///
-/// A lane that another has locked at this moment is free when its lease ends.
+/// A locked lane is skipped, and becomes due when its lease expires.
 pub async fn free(session: &mut Session, worker: Uuid) -> Result<u64, DatabaseError> {
     let transaction = session.transaction().await?;
     let freed = transaction
@@ -112,16 +111,16 @@ pub async fn free(session: &mut Session, worker: Uuid) -> Result<u64, DatabaseEr
     Ok(freed)
 }
 
-/// What [`free_lane`] did.
+/// The result of [`free_lane`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freed {
     /// The lane is not held under that claim any more.
     Yes,
-    /// Nothing was changed: another has it locked at this moment.
+    /// Nothing was changed, because another transaction has the lane locked.
     Locked,
 }
 
-/// The same for the one lane that was claimed under this epoch, which ends: what is still to be recorded under it would hold the lane again.
+/// Releases one lane as [`free`] does. Advances the epoch, so that a late result cannot renew the lease.
 pub async fn free_lane(session: &Session, worker: Uuid, lane_id: i64, epoch: i64) -> Result<Freed, DatabaseError> {
     let sql = "WITH free AS (
                    UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp(), epoch = epoch + 1
@@ -133,8 +132,7 @@ pub async fn free_lane(session: &Session, worker: Uuid, lane_id: i64, epoch: i64
     Ok(if is_locked { Freed::Locked } else { Freed::Yes })
 }
 
-/// The lanes that bear this worker's name, of all or `among` these, with the epochs of their claims. All of them cost a look at
-/// every lane that has work.
+/// The ids and epochs of the lanes that this worker owns. Without `among`, it scans every lane that has work.
 pub async fn named(session: &Session, worker: Uuid, among: Option<&[i64]>) -> Result<Vec<(i64, i64)>, DatabaseError> {
     let rows = match among {
         Some(lanes) => {
@@ -149,8 +147,8 @@ pub async fn named(session: &Session, worker: Uuid, among: Option<&[i64]>) -> Re
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
-/// Gives back lanes (with the epochs of their claims) on which nobody has worked: nothing is charged. Returns how many still were
-/// this worker's by those claims. Err: may be repeated.
+/// Releases unused claims, given as lane id and epoch, without counting a crash. Returns how many were still valid. May
+/// be repeated.
 pub async fn give_back(session: &Session, worker: Uuid, lanes: &[(i64, i64)]) -> Result<u64, DatabaseError> {
     session
         .execute(
@@ -163,14 +161,14 @@ pub async fn give_back(session: &Session, worker: Uuid, lanes: &[(i64, i64)]) ->
         .await
 }
 
-/// How many workers moved their heartbeat within the last 10 s. A read: may be repeated.
+/// Counts the workers with a heartbeat in the last 10 s.
 pub async fn count_alive(database: &Database) -> Result<i64, DatabaseError> {
     let sql = "SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds'";
     Ok(database.session().await?.query_one(sql, &[]).await?.get(0))
 }
 
-/// Takes this worker's row away at the end of a clean stop, when it holds no lane any more. While it does the row stays, so that the others
-/// see that its heartbeat stands still, and free them.
+/// Deregisters this worker after a clean shutdown. If it still holds lanes, its row remains, so that other workers
+/// notice the missing heartbeat and release them.
 pub async fn leave(session: &Session, worker: Uuid) -> Result<(), DatabaseError> {
     session.execute("DELETE FROM outbox_windows WHERE worker_id = $1", &[&worker]).await?;
     session

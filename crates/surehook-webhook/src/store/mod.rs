@@ -1,5 +1,4 @@
-//! Remembers which deliveries were seen, so that a repeated one counts once. The trait is pure; its PostgreSQL store is
-//! behind the feature `postgres`.
+//! Detects duplicate deliveries by id. The `postgres` feature adds a PostgreSQL store.
 
 use sha2::{Digest as _, Sha256};
 
@@ -9,26 +8,26 @@ pub mod postgres;
 /// SHA-256 of a body.
 pub type BodyHash = [u8; 32];
 
-/// The hash that tells whether a repeated delivery carries the same bytes.
+/// Hashes a body, to detect a duplicate whose content differs.
 pub fn body_hash(body: &[u8]) -> BodyHash {
     Sha256::digest(body).into()
 }
 
-/// What became of [`SeenStore::record`].
+/// The result of [`SeenStore::record`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recorded {
-    /// Not seen before: do the work, and answer 202 when it is safe.
+    /// A new id. Respond with 202 once the work is done or durably queued.
     New,
-    /// Seen before: do nothing, and answer 409 with `X-Webhook-Duplicate: true`, which surehook counts as delivered.
+    /// A duplicate. Respond with 409 and `X-Webhook-Duplicate: true`, which surehook counts as delivered.
     Seen {
-        /// Whether the bytes are those of the first time. After a restore of the sender the same id can come with other
-        /// bytes; it is still the same delivery.
+        /// Whether the body equals the first one. It can differ after the sender is restored from a backup, but the
+        /// delivery is still a duplicate.
         same_body: bool,
     },
 }
 
-/// A memory of ids. It must be as durable as the work that a delivery starts, best in the same transaction: an id that
-/// is remembered while its work was lost is a delivery lost.
+/// Stores the ids of received deliveries. Commit each id together with the work that it triggers: if the id is kept and
+/// the work is lost, the retry is discarded as a duplicate.
 ///
 /// ```
 /// use std::collections::HashMap;
@@ -61,11 +60,11 @@ pub enum Recorded {
 /// # Ok::<(), std::convert::Infallible>(())
 /// ```
 pub trait SeenStore {
-    /// Why it could not be recorded.
+    /// A storage failure.
     type Error;
 
-    /// Records an id at its first sight. Of any number of concurrent calls with one id, exactly one is told
-    /// [`Recorded::New`]. Err: nothing was recorded; answer 503, the sender will come again.
+    /// Records an id. Among concurrent calls with the same new id, exactly one returns [`Recorded::New`]. On error,
+    /// respond with 503 so that the sender retries.
     fn record(
         &mut self,
         webhook_id: &str,

@@ -1,12 +1,12 @@
-//! The memory of ids in a table of PostgreSQL, for receivers written in Rust. The only SQL of this crate.
-#![expect(clippy::disallowed_methods, reason = "this is the door for SQL")]
+//! A [`SeenStore`] backed by a PostgreSQL table.
+#![expect(clippy::disallowed_methods, reason = "SQL is confined to this module")]
 
 use tokio_postgres::{Error, Transaction};
 
 use crate::store::{BodyHash, Recorded, SeenStore};
 
-/// Creates the table; run it once, or make it a step of your own migrations. Rows may be deleted when a sender will
-/// surely not repeat them any more (surehook: some weeks, or later by hand).
+/// Creates the table. Run it once, or add it to your own migrations. Delete rows only when the sender can no longer
+/// repeat them: surehook can retry for weeks, and an operator can replay later.
 pub const MIGRATION: &str = "\
 CREATE TABLE IF NOT EXISTS webhooks_seen (
     webhook_id  text NOT NULL UNIQUE CHECK (octet_length(webhook_id) BETWEEN 1 AND 200),
@@ -25,7 +25,7 @@ COMMENT ON COLUMN webhooks_seen.received_at IS 'When it first came.';
 /// # use surehook_webhook::{Recorded, SeenStore, body_hash, store::postgres::PostgresSeen};
 /// # async fn receive(client: &mut tokio_postgres::Client, id: &str, body: &[u8]) -> Result<u16, tokio_postgres::Error> {
 /// let transaction = client.transaction().await?;
-/// let answer = match PostgresSeen::new(&transaction).record(id, &body_hash(body)).await? {
+/// let status = match PostgresSeen::new(&transaction).record(id, &body_hash(body)).await? {
 ///     Recorded::New => {
 ///         transaction.execute("INSERT INTO jobs (payload) VALUES ($1)", &[&body]).await?;
 ///         202
@@ -33,14 +33,14 @@ COMMENT ON COLUMN webhooks_seen.received_at IS 'When it first came.';
 ///     Recorded::Seen { .. } => 409,
 /// };
 /// transaction.commit().await?;
-/// # Ok(answer) }
+/// # Ok(status) }
 /// ```
 pub struct PostgresSeen<'t> {
     transaction: &'t Transaction<'t>,
 }
 
 impl<'t> PostgresSeen<'t> {
-    /// Works in this transaction, at the isolation level READ COMMITTED, the default.
+    /// Uses this transaction, which must be READ COMMITTED (the default).
     pub fn new(transaction: &'t Transaction<'t>) -> Self {
         Self { transaction }
     }
@@ -69,7 +69,7 @@ impl SeenStore for PostgresSeen<'_> {
                     &[&webhook_id, &body_hash.as_slice()],
                 )
                 .await?;
-            // No row: it was deleted as too old just now, so this sight is the first again.
+            // If the row was deleted concurrently, retry the insert.
             if let Some(row) = known {
                 return Ok(Recorded::Seen { same_body: row.get(0) });
             }

@@ -1,52 +1,52 @@
-//! Back-fills: counted, made, and begun anew. What a step does: `backfill_step`.
+//! Counts, creates and restarts backfills. `backfill_step` runs them.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::scan::Scanner;
-use super::{COLUMNS, Job, from_row, hold, routed, untold};
+use super::{COLUMNS, Job, fragments, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::routing::Router;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 use crate::store::{Database, DatabaseError, Sql, Transaction};
 
-/// What an endpoint is to be told of, and how quickly.
+/// The time range and rate of a backfill.
 #[derive(Clone, Copy, Debug)]
 pub struct Backfill {
-    /// Events from then on.
+    /// The inclusive start of the range.
     pub since: Timestamp,
-    /// At most so many a second; 1 to 100,000.
+    /// The maximum number of events per second, from 1 to 100,000.
     pub rate: i32,
 }
 
-/// Why nothing is back-filled. Nothing was changed.
+/// Why a backfill cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum BackfillError {
     /// The endpoint cannot be found, or added.
     #[error(transparent)]
     Endpoint(#[from] EndpointError),
-    /// The endpoint was removed: it is told of nothing any more.
-    #[error("the endpoint {name} was removed")]
+    /// The endpoint was removed.
+    #[error("endpoint {name} was removed")]
     EndpointRemoved {
         /// Its name.
         name: String,
     },
-    /// It begins in the future.
+    /// The start time is in the future.
     #[error("{since} is in the future")]
     InFuture {
-        /// What was asked for.
+        /// The requested start time.
         since: Timestamp,
     },
-    /// Events from then on are not all there any more.
-    #[error("events from before {oldest} were removed, so they cannot be told")]
+    /// Retention has deleted some events in the range.
+    #[error("cannot backfill events from before {oldest}: retention has deleted them")]
     Removed {
-        /// Every event from then on is there.
+        /// The earliest time from which all events are still stored.
         oldest: Timestamp,
     },
-    /// Another one of the same endpoint is running.
-    #[error("the endpoint is being back-filled already, by the job {0}")]
+    /// The endpoint already has a running backfill, with this job id.
+    #[error("the endpoint already has a running backfill (job {0})")]
     Running(Uuid),
-    /// The database refused or was away.
+    /// The database failed or was unavailable.
     #[error(transparent)]
     Database(#[from] DatabaseError),
 }
@@ -57,38 +57,38 @@ impl From<tokio_postgres::Error> for BackfillError {
     }
 }
 
-/// What a back-fill would enqueue, of one event type.
+/// The deliveries that a backfill would create for one event type.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct BackfillCount {
     /// The type.
     pub event_type: String,
-    /// Deliveries.
+    /// The number of deliveries.
     pub items: i64,
-    /// Of how many aggregates.
+    /// The number of distinct aggregates.
     pub aggregates: i64,
-    /// How many of them are older than something that their lane was told of, or waits to be: they come after it.
+    /// How many would arrive out of order, because their lane already has a delivery of a newer event.
     pub late: i64,
     /// When the first of these events happened.
     pub oldest_at: Timestamp,
 }
 
-/// The newest event of a lane that its endpoint has a delivery of tells which ones come late.
+/// An event is late if it is older than the newest event that has a delivery in its lane.
 const COUNT: &str = concat!(
     "WITH ",
-    untold::missing!(),
+    fragments::missing!(),
     ", newest AS MATERIALIZED (
         SELECT k.ordering_key,
                (SELECT max(d.event_created_at) FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id
-                 WHERE l.endpoint_id = $1::uuid AND l.ordering_key = k.ordering_key) AS told_at
+                 WHERE l.endpoint_id = $1::uuid AND l.ordering_key = k.ordering_key) AS newest_at
           FROM (SELECT DISTINCT ordering_key FROM missing) AS k
     )
     SELECT m.event_type, count(*) AS items, count(DISTINCT m.aggregate_id) AS aggregates,
-           count(*) FILTER (WHERE m.created_at < n.told_at) AS late, min(m.created_at) AS oldest_at
+           count(*) FILTER (WHERE m.created_at < n.newest_at) AS late, min(m.created_at) AS oldest_at
       FROM missing AS m LEFT JOIN newest AS n ON n.ordering_key = m.ordering_key
      GROUP BY m.event_type ORDER BY m.event_type"
 );
 
-/// Counts what a back-fill would enqueue at this moment. A read of all events since then: may be repeated.
+/// Counts the deliveries that a backfill would create now. Read-only, but scans all events from `since`.
 pub async fn count_backfill(
     database: &Database,
     endpoint_id: Uuid,
@@ -107,12 +107,12 @@ pub async fn count_backfill_routed(
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = alive(&transaction, endpoint_id).await?;
-    refuse_since(&transaction, since).await?;
+    check_since(&transaction, since).await?;
     if let Some(scanner) = Scanner::of(&transaction, endpoint_id, router).await? {
-        let keys = hold::missing(&transaction, &hold::Of::endpoint(&endpoint), since, None).await?.keys;
+        let keys = hold::missing(&transaction, &hold::Selection::endpoint(&endpoint), since, None).await?.keys;
         return Ok(routed::count(&transaction, &scanner, &keys, since).await?);
     }
-    untold::compile_nothing(&transaction).await?;
+    fragments::disable_jit(&transaction).await?;
     let rows =
         transaction.query(COUNT, &[&endpoint.endpoint_id, &endpoint.format, &since, &endpoint.aggregate_id]).await?;
     rows.iter()
@@ -128,10 +128,10 @@ pub async fn count_backfill_routed(
         .collect()
 }
 
-/// Makes a job that tells an endpoint of the events since then that go to it and that it was not told of; whoever works on jobs
-/// begins it. Ok: committed. Err: no job was made, or, where the answer was lost, it was.
+/// Creates a job that sends an endpoint the matching events for which it has no delivery. The job service runs it. If
+/// the connection fails during the commit, the job may exist despite the error.
 ///
-/// Of each lane they come in the order of the events, after what the lane has already, and before what happens from now on.
+/// In each lane, backfilled events are delivered in order, after existing deliveries and before new events.
 pub async fn create_backfill(database: &Database, endpoint_id: Uuid, wanted: &Backfill) -> Result<Job, BackfillError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -141,8 +141,8 @@ pub async fn create_backfill(database: &Database, endpoint_id: Uuid, wanted: &Ba
     Ok(job)
 }
 
-/// Adds an endpoint and makes a back-fill of it in one transaction: no event after `since` is left out, and in each lane the
-/// older ones come first. Ok: committed. Err: nothing was stored, or, where the answer was lost, both were.
+/// Adds an endpoint and creates its backfill atomically, so that no event after `since` is missed and each lane stays
+/// in order. If the connection fails during the commit, both may exist despite the error.
 pub async fn add_with_backfill(
     database: &Database,
     new: NewEndpoint,
@@ -170,9 +170,9 @@ pub async fn create_backfill_in(
     endpoint: &Endpoint,
     wanted: &Backfill,
 ) -> Result<Job, BackfillError> {
-    refuse_since(transaction, wanted.since).await?;
+    check_since(transaction, wanted.since).await?;
     // Read before anything is locked, since it may take long.
-    let of = hold::Of::endpoint(endpoint);
+    let of = hold::Selection::endpoint(endpoint);
     let missing = hold::missing(transaction, &of, wanted.since, None).await?;
     may_run(transaction, endpoint.endpoint_id, wanted.since).await?;
     let sql = format!(
@@ -186,11 +186,11 @@ pub async fn create_backfill_in(
     Ok(job)
 }
 
-/// Lets a back-fill that had ended begin anew, if it may; the caller says that it runs. What it has enqueued is passed over.
-pub(super) async fn begin_anew(transaction: &Transaction<'_>, job: &Job) -> Result<(), BackfillError> {
+/// Resets a stopped backfill, which then skips events that it already enqueued. The caller marks it as running.
+pub(super) async fn restart(transaction: &Transaction<'_>, job: &Job) -> Result<(), BackfillError> {
     let (Some(endpoint_id), Some(since)) = (job.endpoint_id, job.since) else { return Ok(()) };
     let endpoint = alive(transaction, endpoint_id).await?;
-    let missing = hold::missing(transaction, &hold::Of::endpoint(&endpoint), since, job.until).await?;
+    let missing = hold::missing(transaction, &hold::Selection::endpoint(&endpoint), since, job.until).await?;
     may_run(transaction, endpoint_id, since).await?;
     let sql = "UPDATE outbox_jobs SET after_lane_id = NULL, after_event_at = NULL, settled = false, skipped = '{}',
                       items_total = items_done + $2
@@ -200,11 +200,11 @@ pub(super) async fn begin_anew(transaction: &Transaction<'_>, job: &Job) -> Resu
     Ok(())
 }
 
-/// Whether all events are there and no other back-fill of the endpoint runs; both stay so until the transaction ends, because
-/// retention has the same lock when it decides that a week leaves, and asks there for jobs that need it.
+/// Checks that all events are still stored and that the endpoint has no other running backfill. Both hold until the
+/// transaction ends, because retention takes the same lock and checks for jobs before it marks a partition for removal.
 async fn may_run(transaction: &Transaction<'_>, endpoint_id: Uuid, since: Timestamp) -> Result<(), BackfillError> {
     transaction.execute("SELECT FROM outbox_retention FOR UPDATE", &[]).await?;
-    refuse_since(transaction, since).await?;
+    check_since(transaction, since).await?;
     let running = "SELECT job_id FROM outbox_jobs WHERE kind = 'backfill' AND state = 'running' AND endpoint_id = $1";
     match transaction.query_opt(running, &[&endpoint_id]).await? {
         Some(row) => Err(BackfillError::Running(row.try_get(0)?)),
@@ -212,8 +212,9 @@ async fn may_run(transaction: &Transaction<'_>, endpoint_id: Uuid, since: Timest
     }
 }
 
-/// The weeks that are there without a gap up to now. The oldest counts only if any was ever removed: else it is younger than
-/// the schema. A week of which any table is leaving is not whole.
+/// Finds the start of the unbroken run of weekly partitions up to now. It is a limit only if it is later than the
+/// installation, which shows that a partition was dropped. A week is incomplete once any of its partitions is marked
+/// for removal.
 const OLDEST: &str = "
     WITH whole AS (
         SELECT p.starts_at, p.ends_at FROM outbox_partitions AS p
@@ -227,7 +228,7 @@ const OLDEST: &str = "
            CASE WHEN oldest > $1 AND oldest > (SELECT min(applied_at) FROM surehook_migrations) THEN oldest END AS oldest
       FROM begins";
 
-async fn refuse_since(client: &impl Sql, since: Timestamp) -> Result<(), BackfillError> {
+async fn check_since(client: &impl Sql, since: Timestamp) -> Result<(), BackfillError> {
     let row = client.query_one(OLDEST, &[&since]).await?;
     match row.try_get("oldest")? {
         _ if row.try_get("in_future")? => Err(BackfillError::InFuture { since }),

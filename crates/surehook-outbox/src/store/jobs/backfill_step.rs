@@ -1,7 +1,7 @@
-//! A step of a back-fill: the next events of a lane that is held. And what becomes of lanes that are held when no job is.
+//! Runs one backfill step, which appends events to a held lane, and releases lanes that no job holds any more.
 //!
-//! A lane is done when, under its lock, there is nothing left to tell: everybody who found it held has had that lock and given it
-//! back, so what they recorded is seen. See docs/adr/0020.
+//! A lane is complete if no event is missing while it is locked. Every producer that found it held has taken and
+//! released that lock, so their events are visible. See docs/adr/0020.
 
 use std::time::Duration;
 
@@ -9,24 +9,24 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::others::{self, Others};
+use super::older_transactions::{self, OlderTransactions};
 use super::scan::Scanner;
 use super::step::Progress;
-use super::{Job, JobState, hold, routed, untold};
+use super::{Job, JobState, fragments, hold, routed};
 use crate::routing::Router;
 use crate::store::{Database, DatabaseError, Transaction};
 
-/// What one step enqueues beyond the rate, of events that would have gone out at once without the job.
+/// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.
 const LIVE_MAX: i64 = 500;
-/// A step enqueues what may go in this part of a second, so that a lane's lock is not held for long.
+/// Splits each second's allowance into steps, so that a lane is locked only briefly.
 const STEPS_PER_S: i64 = 10;
 
-/// For how long who records events in the lane that a job is at is waited for, and how often it is looked. Elsewhere the job would lose its place in
-/// it, and hold up everybody there while it goes through what it has told already.
-const LANE_COMES_BACK: (u32, Duration) = (100, Duration::from_millis(10));
+/// The number of attempts to lock the job's current lane, and the delay between attempts. Switching lanes would lose
+/// the cursor, and the later rescan would block that lane's producers.
+const LOCK_RETRIES: (u32, Duration) = (100, Duration::from_millis(10));
 
-/// How the job stands, and what there is to know of its endpoint.
-const STANDING: &str = "
+/// The job's progress and its endpoint's settings.
+const STATUS: &str = "
     SELECT j.after_lane_id, j.after_event_at, j.settled, p.state = 'removed' AS removed, p.endpoint_id, p.format, p.aggregate_id,
            j.after_position, j.after_event_id, clock_timestamp() < j.created_at + interval '2 seconds' AS young,
            EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = j.endpoint_id AND l.held_since IS NOT NULL) AS holds
@@ -37,42 +37,42 @@ pub(super) async fn work(
     job: &Job,
     router: Option<&dyn Router>,
 ) -> Result<Progress, DatabaseError> {
-    let standing = transaction.query_one(STANDING, &[&job.job_id]).await?;
-    if standing.try_get("removed")? {
-        // Its lanes that are held are let go by whoever looks for such.
+    let status = transaction.query_one(STATUS, &[&job.job_id]).await?;
+    if status.try_get("removed")? {
+        // `release_lane` releases its held lanes.
         return Ok(Progress { ends: Some(JobState::Cancelled), ..Progress::default() });
     }
-    let settled: bool = standing.try_get("settled")?;
+    let settled: bool = status.try_get("settled")?;
     if !settled {
-        match others::look(transaction, job).await? {
-            Others::Noted => return Ok(Progress::default()),
-            Others::Ended => return settle(transaction, job, &standing).await,
-            Others::AtWork => {}
+        match older_transactions::check(transaction, job).await? {
+            OlderTransactions::Unknown => return Ok(Progress::default()),
+            OlderTransactions::Ended => return settle(transaction, job, &status).await,
+            OlderTransactions::Open => {}
         }
     }
-    // Whoever records events and began before the endpoint was there has not seen it. Such transactions end within milliseconds
-    // as a rule, and then what they recorded is in its order. For one that lasts nobody waits: what it leaves is told last.
-    if (settled || !standing.try_get::<_, bool>("young")?)
-        && let Some(lane) = held_lane(transaction, job.endpoint_id, standing.try_get("after_lane_id")?).await?
+    // Producers that started before the endpoint existed have not seen it. They usually commit within milliseconds, so
+    // a short wait keeps their events in order. Events of longer transactions are delivered last.
+    if (settled || !status.try_get::<_, bool>("young")?)
+        && let Some(lane) = held_lane(transaction, job.endpoint_id, status.try_get("after_lane_id")?).await?
     {
-        return match Scanner::of(transaction, standing.try_get("endpoint_id")?, router).await? {
-            Some(scanner) => routed::fill_lane(transaction, &scanner, job, &standing, &lane).await,
-            None => fill_lane(transaction, job, &standing, lane).await,
+        return match Scanner::of(transaction, status.try_get("endpoint_id")?, router).await? {
+            Some(scanner) => routed::fill_lane(transaction, &scanner, job, &status, &lane).await,
+            None => fill_lane(transaction, job, &status, lane).await,
         };
     }
-    if settled && !standing.try_get::<_, bool>("holds")? {
+    if settled && !status.try_get::<_, bool>("holds")? {
         return Ok(Progress { ends: Some(JobState::Done), ..Progress::default() });
     }
     Ok(Progress { waits: true, ..Progress::default() })
 }
 
-/// Nobody is left who has not seen the endpoint: holds the lanes in which such have left something. Those that are held are gone
-/// through from their beginning once more.
-async fn settle(transaction: &Transaction<'_>, job: &Job, standing: &Row) -> Result<Progress, DatabaseError> {
-    let of = hold::Of {
-        endpoint_id: standing.try_get("endpoint_id")?,
-        format: standing.try_get("format")?,
-        aggregate_id: standing.try_get("aggregate_id")?,
+/// Runs once all transactions older than the job have ended. Holds the lanes in which they left events, and restarts
+/// the scan of all held lanes.
+async fn settle(transaction: &Transaction<'_>, job: &Job, status: &Row) -> Result<Progress, DatabaseError> {
+    let of = hold::Selection {
+        endpoint_id: status.try_get("endpoint_id")?,
+        format: status.try_get("format")?,
+        aggregate_id: status.try_get("aggregate_id")?,
     };
     let missing = hold::missing(transaction, &of, job.since.unwrap_or_default(), job.until).await?;
     hold::hold(transaction, of.endpoint_id, &missing.keys).await?;
@@ -99,8 +99,7 @@ fn read_lane(row: &Row) -> Result<Lane, DatabaseError> {
     })
 }
 
-/// One that is held, locked: the one that the job is `at`, if that can be had soon. Who records events in another at this moment is waited for
-/// only if that is so in all of them.
+/// Locks a held lane, preferring the current one (`at`). Blocks on a producer only if all held lanes are locked.
 async fn held_lane(
     transaction: &Transaction<'_>,
     endpoint_id: Option<Uuid>,
@@ -110,11 +109,11 @@ async fn held_lane(
                          WHERE endpoint_id = $1 AND held_since IS NOT NULL ORDER BY lane_id LIMIT 1 FOR UPDATE";
     const THIS: &str = "SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
                          WHERE lane_id = $1 AND held_since IS NOT NULL FOR UPDATE SKIP LOCKED";
-    for _ in 0..at.map_or(0, |_| LANE_COMES_BACK.0) {
+    for _ in 0..at.map_or(0, |_| LOCK_RETRIES.0) {
         if let Some(row) = transaction.query_opt(THIS, &[&at]).await? {
             return read_lane(&row).map(Some);
         }
-        tokio::time::sleep(LANE_COMES_BACK.1).await;
+        tokio::time::sleep(LOCK_RETRIES.1).await;
     }
     let mut row = transaction.query_opt(&format!("{HELD} SKIP LOCKED"), &[&endpoint_id]).await?;
     if row.is_none() {
@@ -123,21 +122,21 @@ async fn held_lane(
     row.as_ref().map(read_lane).transpose()
 }
 
-/// Appends to a lane, after `$8`, the next events of its key in their order: `$4` ≤ time < `$5`, at most `$6`. Two looks, because
-/// where key and aggregate are the same the index by aggregate finds them.
+/// Appends up to `$6` events with `$4` ≤ time < `$5` to a lane, in order, after position `$8`. It needs two scans,
+/// because events whose ordering key is their aggregate id use a different index.
 const FILL: &str = concat!(
     "WITH chosen AS MATERIALIZED (
         SELECT e.* FROM (
             (SELECT e.event_id, e.created_at, e.ctid AS place, e.position_in_call, e.event_type, e.aggregate_id, e.ordering_key FROM outbox_events AS e
               WHERE e.aggregate_id = $3::text AND e.ordering_key = e.aggregate_id
                 AND e.created_at >= $4::timestamptz AND e.created_at < coalesce($5::timestamptz, 'infinity') AND ",
-    untold::wanted_and_untold!(),
+    fragments::wanted_and_missing!(),
     " ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6::bigint)
             UNION ALL
             (SELECT e.event_id, e.created_at, e.ctid AS place, e.position_in_call, e.event_type, e.aggregate_id, e.ordering_key FROM outbox_events AS e
               WHERE e.ordering_key = $3::text AND e.ordering_key <> e.aggregate_id
                 AND e.created_at >= $4::timestamptz AND e.created_at < coalesce($5::timestamptz, 'infinity') AND ",
-    untold::wanted_and_untold!(),
+    fragments::wanted_and_missing!(),
     " ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6::bigint)
         ) AS e ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6::bigint
     ), enqueued AS (
@@ -146,16 +145,16 @@ const FILL: &str = concat!(
                outbox_delivery_id($1::uuid, e.event_id, w.webhook_name), e.event_id, e.created_at, e.place, w.webhook_name, e.aggregate_id,
                (SELECT clock_timestamp())
           FROM chosen AS e CROSS JOIN LATERAL ",
-    untold::webhooks!(),
+    fragments::webhooks!(),
     " AS w WHERE ",
-    untold::untold!(),
+    fragments::lacks_delivery!(),
     " RETURNING 1
     )
     SELECT (SELECT count(*) FROM chosen) AS events, (SELECT count(*) FROM enqueued) AS deliveries,
            (SELECT max(created_at) FROM chosen) AS last_at"
 );
 
-/// From when on, before when, and how many events at most.
+/// A time range and a limit on its events.
 #[derive(Clone, Copy)]
 struct Part {
     from: Timestamp,
@@ -163,15 +162,15 @@ struct Part {
     events_max: i64,
 }
 
-/// What a part has come to.
+/// The result of [`fill`].
 struct Filled {
-    /// There is nothing left of it.
+    /// No events remain in the range.
     all: bool,
     deliveries: i64,
     last_at: Option<Timestamp>,
 }
 
-/// Enqueues a part of what is missing in a locked lane; the caller moves the lane's end.
+/// Enqueues some of the missing deliveries of a locked lane. The caller advances `last_seq`.
 async fn fill(
     transaction: &Transaction<'_>,
     (endpoint_id, format): (Option<Uuid>, &str),
@@ -189,7 +188,7 @@ async fn fill(
     })
 }
 
-/// `$2` more deliveries; and held as before, or from `$4` on, or let go (`$3`).
+/// Advances `last_seq` by `$2`. Releases the lane if `$3`; otherwise moves `held_since` to `$4`, if that is given.
 pub(super) const MOVE_END: &str = "
     UPDATE outbox_lanes
        SET last_seq = last_seq + $2, ready_at = CASE WHEN $2::bigint > 0 THEN coalesce(ready_at, clock_timestamp()) ELSE ready_at END,
@@ -200,17 +199,17 @@ pub(super) fn events_per_step(job: &Job) -> i64 {
     (i64::from(job.rate) / STEPS_PER_S).clamp(1, LIVE_MAX)
 }
 
-/// First what the job is for, at its rate. When nothing of that is left, what came meanwhile, which would have gone out at once.
+/// Appends historical events at the job's rate, and then the live events that waited behind them.
 async fn fill_lane(
     transaction: &Transaction<'_>,
     job: &Job,
-    standing: &Row,
+    status: &Row,
     lane: Lane,
 ) -> Result<Progress, DatabaseError> {
     let (since, until) = (job.since.unwrap_or_default().min(lane.held_since), job.until.unwrap_or_default());
-    let is_at_it = standing.try_get::<_, Option<i64>>("after_lane_id")? == Some(lane.lane_id);
-    let from = standing.try_get::<_, Option<Timestamp>>("after_event_at")?.filter(|_| is_at_it).unwrap_or(since);
-    let endpoint = (job.endpoint_id, standing.try_get("format")?);
+    let is_current = status.try_get::<_, Option<i64>>("after_lane_id")? == Some(lane.lane_id);
+    let from = status.try_get::<_, Option<Timestamp>>("after_event_at")?.filter(|_| is_current).unwrap_or(since);
+    let endpoint = (job.endpoint_id, status.try_get("format")?);
     let events_max = events_per_step(job);
     let older =
         fill(transaction, endpoint, &lane, lane.last_seq, Part { from, before: Some(until), events_max }).await?;
@@ -233,9 +232,8 @@ async fn fill_lane(
     Ok(Progress { done: older.deliveries, taken_up: newer.deliveries, ..Progress::default() })
 }
 
-/// Lets go of one lane that is held although no back-fill of its endpoint runs, with the events that came since it was held: all
-/// of them would have been enqueued without the job. Ok: how many deliveries were enqueued, committed; None: there is no such
-/// lane that nobody is at. May be repeated, also from several processes at once.
+/// Enqueues the delayed events of one held lane whose endpoint has no running backfill, and releases it after the last.
+/// Returns the number of deliveries created, or `None` if no such lane is unlocked. May be repeated, also concurrently.
 pub async fn release_lane(database: &Database) -> Result<Option<i64>, DatabaseError> {
     release_lane_routed(database, None).await
 }

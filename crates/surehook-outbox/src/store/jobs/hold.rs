@@ -1,20 +1,20 @@
-//! Lanes that are held, so that live events in them wait for older ones: which ones must be, and the locks that it takes.
+//! Finds and holds the lanes in which live events must wait for backfilled ones.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::untold;
+use super::fragments;
 use crate::model::endpoint::Endpoint;
 use crate::store::{DatabaseError, Transaction, routing};
 
-/// What of an endpoint decides which events go to it, as parameters.
-pub(super) struct Of<'a> {
+/// The endpoint settings that select its events.
+pub(super) struct Selection<'a> {
     pub(super) endpoint_id: Uuid,
     pub(super) format: &'a str,
     pub(super) aggregate_id: Option<&'a str>,
 }
 
-impl<'a> Of<'a> {
+impl<'a> Selection<'a> {
     pub(super) fn endpoint(endpoint: &'a Endpoint) -> Self {
         Self {
             endpoint_id: endpoint.endpoint_id,
@@ -24,7 +24,7 @@ impl<'a> Of<'a> {
     }
 }
 
-/// What an endpoint was not told of.
+/// The deliveries that an endpoint lacks.
 pub(super) struct Missing {
     /// Deliveries.
     pub(super) items: i64,
@@ -32,29 +32,29 @@ pub(super) struct Missing {
     pub(super) keys: Vec<String>,
 }
 
-/// What was not told since then; counted is only what happened before `until`. It reads all events since then.
+/// Finds missing deliveries by scanning all events from `since`. Counts only those of events before `until`.
 pub(super) async fn missing(
     transaction: &Transaction<'_>,
-    of: &Of<'_>,
+    of: &Selection<'_>,
     since: Timestamp,
     until: Option<Timestamp>,
 ) -> Result<Missing, DatabaseError> {
     const MISSING: &str = concat!(
         "WITH ",
-        untold::missing!(),
+        fragments::missing!(),
         " SELECT ordering_key, count(*) FILTER (WHERE created_at < coalesce($5::timestamptz, 'infinity')) AS items
             FROM missing GROUP BY ordering_key"
     );
     // Only the router knows what a routed endpoint lacks. So every key is examined, and each event without a delivery is one item.
     const CANDIDATES: &str = concat!(
         "SELECT e.ordering_key, count(*) FILTER (WHERE e.created_at < coalesce($4::timestamptz, 'infinity') AND ",
-        untold::enqueued_webhooks!(),
+        fragments::enqueued_webhooks!(),
         " = '{}') AS items
            FROM outbox_events AS e WHERE e.created_at >= $2::timestamptz AND ($3::text IS NULL OR e.aggregate_id = $3) AND ",
-        untold::wanted!(),
+        fragments::wanted!(),
         " GROUP BY e.ordering_key"
     );
-    untold::compile_nothing(transaction).await?;
+    fragments::disable_jit(transaction).await?;
     let rows = if routing::subscription(transaction, of.endpoint_id).await?.routing.is_some() {
         transaction.query(CANDIDATES, &[&of.endpoint_id, &since, &of.aggregate_id, &until]).await?
     } else {
@@ -68,15 +68,15 @@ pub(super) async fn missing(
     Ok(missing)
 }
 
-/// Holds the lanes of these keys, and makes those that are missing. The locks are taken in the order in which enqueuing takes
-/// them: missing lanes by key, then all of them by number.
+/// Holds the lanes of these keys, creating any that are missing. Locks in the same order as enqueuing does: new lanes
+/// by key, then all lanes by id.
 pub(super) async fn hold(
     transaction: &Transaction<'_>,
     endpoint_id: Uuid,
     keys: &[String],
 ) -> Result<(), DatabaseError> {
     let mut lanes: Vec<i64> = Vec::new();
-    // Fewer than wanted: an idle lane was swept away in between.
+    // Repeats if retention deleted an idle lane between the two statements.
     while lanes.len() < keys.len() {
         transaction
             .execute(

@@ -1,17 +1,17 @@
-//! The table `outbox_jobs`: made, read, cancelled, resumed, and worked on step by step.
+//! Creates, reads, cancels, resumes and runs the jobs in `outbox_jobs`.
 //!
-//! A step is one transaction: it locks the job's row, does one thing, moves the cursor over it. See `migrations/*_jobs.sql`.
+//! Each step is one transaction that locks the job's row, does a unit of work and advances the cursor.
 
 mod backfill;
 mod backfill_step;
+mod fragments;
 mod hold;
-mod others;
+mod older_transactions;
 mod record;
 mod replay_step;
 mod routed;
 mod scan;
 mod step;
-mod untold;
 
 use std::collections::BTreeMap;
 
@@ -33,25 +33,25 @@ use super::{Database, DatabaseError};
 use crate::model::text_enum::text_enum;
 
 text_enum! {
-    /// What a job does.
+    /// The type of a job.
     JobKind {
         /// Sends dead letters again.
         Replay = "replay",
-        /// Tells an endpoint of events that it was not told of.
+        /// Sends an endpoint the stored events for which it has no delivery.
         Backfill = "backfill",
     }
 }
 
 text_enum! {
-    /// How a job stands.
+    /// The state of a job.
     JobState {
-        /// It is worked on, or waits for its turn.
+        /// In progress, or waiting for its next step.
         Running = "running",
-        /// Every item was looked at.
+        /// Every item was processed.
         Done = "done",
-        /// A person ended it.
+        /// Cancelled by an operator.
         Cancelled = "cancelled",
-        /// The same step failed again and again.
+        /// Stopped because one step failed repeatedly.
         Failed = "failed",
     }
 }
@@ -87,27 +87,27 @@ pub struct Job {
 }
 
 impl Job {
-    /// How many items were passed over.
+    /// The number of skipped items.
     pub fn items_skipped(&self) -> i64 {
         self.skipped.values().sum()
     }
 
-    /// How many items were looked at.
+    /// The number of items done or skipped.
     pub fn items_seen(&self) -> i64 {
         self.items_done + self.items_skipped()
     }
 }
 
-/// What [`cancel`] or [`resume`] did.
+/// The result of [`cancel`] or [`resume`].
 #[derive(Clone, Debug)]
 pub enum OnJob {
-    /// What was asked for; how the job stands now.
+    /// The job was updated.
     Done(Box<Job>),
-    /// Nothing: it stands so that there was nothing to do.
+    /// The job's state required no change.
     AlreadySo(Box<Job>),
-    /// Nothing: it cannot go on.
+    /// The job cannot be resumed.
     Refused {
-        /// Why.
+        /// The reason.
         why: String,
     },
     /// There is no such job.
@@ -135,9 +135,8 @@ fn from_row(row: &Row) -> Result<Job, DatabaseError> {
         items_total: row.try_get("items_total")?,
         items_done: row.try_get("items_done")?,
         items_taken_up: row.try_get("items_taken_up")?,
-        skipped: serde_json::from_str(row.try_get("skipped")?).map_err(|error| {
-            DatabaseError::Unsuitable(format!("what a job has passed over cannot be read: {error}"))
-        })?,
+        skipped: serde_json::from_str(row.try_get("skipped")?)
+            .map_err(|error| DatabaseError::Unsuitable(format!("cannot parse the job's skip counts: {error}")))?,
         next_at: row.try_get("next_at")?,
         failures: row.try_get("failures")?,
         last_error: row.try_get("last_error")?,
@@ -148,7 +147,7 @@ fn from_row(row: &Row) -> Result<Job, DatabaseError> {
     })
 }
 
-/// How many jobs are running. A read: may be repeated.
+/// Counts the running jobs.
 pub async fn count_running(database: &Database) -> Result<i64, DatabaseError> {
     let session = database.session().await?;
     Ok(session.query_one("SELECT count(*) FROM outbox_jobs WHERE state = 'running'", &[]).await?.get(0))

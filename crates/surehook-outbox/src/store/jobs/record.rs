@@ -1,4 +1,4 @@
-//! Jobs as rows: made, found, listed, cancelled, resumed.
+//! Creates, finds, lists, cancels and resumes jobs.
 
 use uuid::Uuid;
 
@@ -9,25 +9,25 @@ use crate::store::{Database, DatabaseError, Sql};
 /// A replay of many dead letters.
 #[derive(Clone, Debug)]
 pub struct NewReplay {
-    /// Which. Its `state` and `limit` say nothing here: dead letters that wait for an operator, all of them.
+    /// Selects the dead letters. `state` and `limit` are ignored: every match in state `dead` is included.
     pub filter: DeadLetterFilter,
-    /// Also where the receiver was told something newer about the same thing.
+    /// Replay even if the receiver already has a newer event about the same subject.
     pub anyway: bool,
-    /// Under a new delivery id each.
+    /// Give each delivery a new id.
     pub new_ids: bool,
-    /// At most so many a second; 1 to 100,000.
+    /// The maximum number of replays per second, from 1 to 100,000.
     pub rate: i32,
 }
 
-/// Makes a job that replays dead letters; whoever works on jobs begins it. Letters that die after this moment are not its
-/// items; those that died before it are, also where that is being recorded only now. Ok: committed. Err: no job was made, or, where
-/// the answer was lost, it was.
+/// Creates a job that replays dead letters. The job service runs it. It covers deliveries that failed before this call,
+/// even if that is not committed yet. If the connection fails during the commit, the job may exist despite the error.
 pub async fn create_replay(database: &Database, new: &NewReplay) -> Result<Job, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let filter = &new.filter;
     let total: i64 = count_dead_letters(&transaction, filter).await?.iter().map(|count| count.letters).sum();
-    // The time stands before the transaction's number: whoever gets a higher number also dies later.
+    // The time is read before the transaction id is assigned, so transactions with higher ids record later failure
+    // times.
     let sql = format!(
         "INSERT INTO outbox_jobs AS j (kind, endpoint_id, aggregate_id, reason, since, until, anyway, new_ids, rate, items_total, transactions_before)
          VALUES ('replay', $1, $2, $3, $4, least($5, clock_timestamp()), $6, $7, $8, $9, pg_current_xact_id()::text::bigint) RETURNING {COLUMNS}"
@@ -53,7 +53,7 @@ pub async fn create_replay(database: &Database, new: &NewReplay) -> Result<Job, 
     Ok(job)
 }
 
-/// One job; None: there is none of this id. A read: may be repeated.
+/// Finds a job by id.
 pub async fn find(database: &Database, job_id: Uuid) -> Result<Option<Job>, DatabaseError> {
     find_in(&database.session().await?, job_id).await
 }
@@ -64,7 +64,7 @@ async fn find_in(client: &impl Sql, job_id: Uuid) -> Result<Option<Job>, Databas
     row.as_ref().map(from_row).transpose()
 }
 
-/// Jobs, the newest first; only those in this state, if one is named. A read: may be repeated.
+/// Lists jobs, newest first, optionally in one state only.
 pub async fn list(database: &Database, state: Option<JobState>, limit: i64) -> Result<Vec<Job>, DatabaseError> {
     let sql = format!(
         "SELECT {COLUMNS} FROM outbox_jobs AS j WHERE $1::text IS NULL OR j.state = $1 ORDER BY j.created_at DESC, j.job_id LIMIT $2"
@@ -73,8 +73,8 @@ pub async fn list(database: &Database, state: Option<JobState>, limit: i64) -> R
     rows.iter().map(from_row).collect()
 }
 
-/// Ends a running job after the step that it is at; what it has done stays done. What a back-fill has kept back in lanes that it
-/// held goes out when whoever works on jobs has let them go. Ok: committed. May be repeated.
+/// Stops a running job after its current step, without undoing its work. Live events that a backfill delayed are sent
+/// once the job service releases their lanes. May be repeated.
 pub async fn cancel(database: &Database, job_id: Uuid) -> Result<OnJob, DatabaseError> {
     change(
         &database.session().await?,
@@ -85,8 +85,8 @@ pub async fn cancel(database: &Database, job_id: Uuid) -> Result<OnJob, Database
     .await
 }
 
-/// Lets a job that was cancelled or has failed go on where it stands. A back-fill walks once more over what it has done, since
-/// the lanes that it held were let go. Ok: committed. May be repeated.
+/// Resumes a cancelled or failed job from its cursor. A backfill rescans its range, because its lanes were released.
+/// May be repeated.
 pub async fn resume(database: &Database, job_id: Uuid) -> Result<OnJob, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -94,7 +94,7 @@ pub async fn resume(database: &Database, job_id: Uuid) -> Result<OnJob, Database
         && job.kind == JobKind::Backfill
         && matches!(job.state, JobState::Cancelled | JobState::Failed)
     {
-        match backfill::begin_anew(&transaction, &job).await {
+        match backfill::restart(&transaction, &job).await {
             Ok(()) => {}
             Err(BackfillError::Database(error)) => return Err(error),
             Err(refused) => return Ok(OnJob::Refused { why: refused.to_string() }),

@@ -1,13 +1,13 @@
-//! A step of a replay: the next dead letter, in the order of the events.
+//! Runs one replay step, which handles the next dead letter in event order.
 //!
-//! There is one walk over them, so it begins when nobody is left who could still commit one behind it that died before the job was
-//! made: when all who were at work then have ended. That takes milliseconds as a rule. Of those that last long (a load of data, an
-//! index that is built) only who has written dead letters is waited for.
+//! The job makes a single pass, so it must not start while an older transaction could still commit a dead letter behind
+//! the cursor. That usually takes milliseconds. It waits only for transactions that have written dead letters, not for
+//! others such as bulk loads or index builds.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::others::{self, Others};
+use super::older_transactions::{self, OlderTransactions};
 use super::step::Progress;
 use super::{Job, JobState};
 use crate::store::operate::{DeadLetterReason, HowToReplay, SubjectOf, replay_in};
@@ -19,9 +19,9 @@ const CURSOR: &str = "
            coalesce(after_delivery_id, '00000000-0000-0000-0000-000000000000') AS delivery_id
       FROM outbox_jobs WHERE job_id = $1";
 
-/// Whether one of those who were at work then has written to the dead letters and not ended. Who records a death has his number
-/// and his lock on the table before he takes its time.
-const ARE_WRITTEN: &str = "
+/// Whether an older transaction that wrote to `outbox_dlq` is still open. A writer has its transaction id and table
+/// lock before it reads the failure time.
+const HAS_OPEN_WRITER: &str = "
     SELECT EXISTS (
         SELECT FROM pg_locks AS w JOIN pg_locks AS t ON t.virtualtransaction = w.virtualtransaction AND t.locktype = 'transactionid'
          WHERE w.relation = 'outbox_dlq'::regclass AND w.mode = 'RowExclusiveLock'
@@ -29,8 +29,8 @@ const ARE_WRITTEN: &str = "
            AND pg_current_xact_id()::text::bigint - age(t.transactionid) < j.transactions_before)
       FROM outbox_jobs AS j WHERE job_id = $1";
 
-/// Only what died before the job was made: what it replays and what dies again is no item of the same job. The cursor comes
-/// as values, so that the index gives the order.
+/// Selects only failures older than the job, so a replay that fails again is not repeated. The cursor is passed as
+/// parameters so that the index provides the order.
 const NEXT: &str = "
     SELECT delivery_id, event_created_at, lane_id, seq FROM outbox_dlq
      WHERE state = 'dead' AND ($1::uuid IS NULL OR endpoint_id = $1) AND ($2::text IS NULL OR aggregate_id = $2)
@@ -45,12 +45,12 @@ pub(super) async fn work(
 ) -> Result<Progress, DatabaseError> {
     let cursor = transaction.query_one(CURSOR, &[&job.job_id]).await?;
     if cursor.try_get("begins")? {
-        match others::look(transaction, job).await? {
-            Others::Noted => return Ok(Progress::default()),
-            Others::AtWork if transaction.query_one(ARE_WRITTEN, &[&job.job_id]).await?.try_get(0)? => {
+        match older_transactions::check(transaction, job).await? {
+            OlderTransactions::Unknown => return Ok(Progress::default()),
+            OlderTransactions::Open if transaction.query_one(HAS_OPEN_WRITER, &[&job.job_id]).await?.try_get(0)? => {
                 return Ok(Progress { waits: true, ..Progress::default() });
             }
-            Others::AtWork | Others::Ended => {}
+            OlderTransactions::Open | OlderTransactions::Ended => {}
         }
     }
     let next = transaction

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::untold;
+use super::fragments;
 use crate::routing::{Decision, Event, Router, Subscription, Webhook};
 use crate::store::{DatabaseError, Transaction, routing};
 
@@ -44,7 +44,7 @@ macro_rules! next_events {
             "(SELECT e.* FROM outbox_events AS e WHERE ",
             $key,
             " AND e.created_at >= $3::timestamptz AND (e.created_at, e.position_in_call, e.event_id) > ($3, $4::integer, $5::uuid) AND ",
-            untold::wanted!(),
+            fragments::wanted!(),
             " ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6::bigint)"
         )
     };
@@ -52,7 +52,7 @@ macro_rules! next_events {
 
 const PAGE: &str = concat!(
     "SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, e.payload, ",
-    untold::enqueued_webhooks!(),
+    fragments::enqueued_webhooks!(),
     " AS enqueued FROM (",
     next_events!("e.aggregate_id = $2::text AND e.ordering_key = e.aggregate_id"),
     " UNION ALL ",

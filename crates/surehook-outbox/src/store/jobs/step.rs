@@ -1,4 +1,4 @@
-//! One step of whichever job is due.
+//! Runs one step of the next due job.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,70 +14,69 @@ use crate::routing::Router;
 use crate::store::operate::SubjectOf;
 use crate::store::{Database, DatabaseError, Transaction};
 
-/// What [`step`] did.
+/// The result of [`step`].
 #[derive(Clone, Debug)]
 pub enum Stepped {
-    /// Nothing was due, or others are at it.
+    /// No job was due, or other processes are running all due jobs.
     Nothing {
         /// When the next running job is due, if there is one.
         due_in: Option<Duration>,
     },
-    /// A step of this job.
+    /// A step was committed.
     Did {
         /// The job.
         job_id: Uuid,
-        /// What it does.
+        /// The job's type.
         kind: JobKind,
-        /// Items that were enqueued, newer ones that had waited for the job among them: workers have something to do.
+        /// The number of deliveries enqueued, including live events that had waited for the job.
         done: i64,
-        /// Items that were passed over.
+        /// The number of skipped items.
         skipped: i64,
-        /// There was nothing left: the job has ended.
+        /// Whether the job has ended.
         ended: bool,
     },
-    /// A step of this job failed and was rolled back; it is tried again later, unless that was too often.
+    /// A step failed and was rolled back. It is retried later, up to a limit.
     Failed {
         /// The job.
         job_id: Uuid,
-        /// Why.
+        /// The error and its causes.
         error: String,
-        /// It will not be tried again by itself.
+        /// Whether the retry limit was reached.
         given_up: bool,
     },
 }
 
-/// What a step has come to.
+/// The work done in one step.
 #[derive(Default)]
 pub(super) struct Progress {
     pub(super) done: i64,
-    /// Enqueued beyond the rate, and no item of the job.
+    /// Deliveries of live events, which count toward neither the rate nor the job's items.
     pub(super) taken_up: i64,
     pub(super) skipped: BTreeMap<&'static str, i64>,
-    /// There is nothing left to do, or it cannot go on.
+    /// The final state, if the job ends.
     pub(super) ends: Option<JobState>,
-    /// There was nothing to do yet: somebody else must end first.
+    /// The job is waiting for another transaction.
     pub(super) waits: bool,
     /// The job examines its items again, so the counts of skipped ones start over.
     pub(super) restarts: bool,
 }
 
-/// How long is waited before the next look at what somebody else must end first: a twentieth of the job's age, within these bounds.
-/// Each look leaves a dead version of the job's row, which cannot be removed while that lasts.
-const LOOK_EVERY: [SignedDuration; 2] = [SignedDuration::from_millis(50), SignedDuration::from_secs(1)];
+/// A waiting job polls at a twentieth of its age, within these bounds. Each poll leaves a dead row version that cannot
+/// be vacuumed while the other transaction is open.
+const POLL_INTERVAL: [SignedDuration; 2] = [SignedDuration::from_millis(50), SignedDuration::from_secs(1)];
 
-/// The same step fails so often before its job is given up; the waits between add up to about four minutes.
+/// Consecutive failures before a job fails. The delays between them total about four minutes.
 const FAILURES_MAX: i32 = 9;
 
 /// The jobs that this process can run: a backfill of a routed endpoint needs a router (`$2`).
 const RUNNABLE: &str = "outbox_jobs AS j WHERE j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1)
     AND ($2 OR j.kind <> 'backfill' OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
 
-/// The job that is due longest, locked. Whoever comes meanwhile passes it over.
+/// Locks the most overdue job. Concurrent callers skip it.
 const CHOOSE: &str = "AND j.next_at <= statement_timestamp() ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED";
 
-/// Does one step of the job that is due longest, or of the one named. Ok: committed, or nothing was done. Err: the database
-/// failed before a job was chosen, or its answer to the commit was lost: then the step was done as a whole or not at all.
-/// May be repeated, also from several processes at once.
+/// Runs one step of the most overdue job, or of the job `only`. A step is atomic: after an error it was either
+/// committed whole or not at all. May be repeated, also concurrently.
 pub async fn step(
     database: &Database,
     only: Option<Uuid>,
@@ -126,7 +125,7 @@ pub async fn step_routed(
         Err(error) => {
             transaction.rollback().await?;
             let error = error_chain(&error);
-            let given_up = note_failure(database, job.job_id, &error).await?;
+            let given_up = record_failure(database, job.job_id, &error).await?;
             Ok(Stepped::Failed { job_id: job.job_id, error, given_up })
         }
     }
@@ -148,12 +147,12 @@ async fn work(
     for (reason, items) in &progress.skipped {
         *skipped.entry((*reason).to_owned()).or_default() += items;
     }
-    // Some may have come since the job was made.
+    // Items may have been added since the job was created.
     let seen = job.items_done + progress.done + skipped.values().sum::<i64>();
     let skipped = serde_json::to_string(&skipped)
         .unwrap_or_else(|error| unreachable!("a map of text to numbers is always JSON: {error}"));
     let next_at = if progress.waits {
-        now + (now.duration_since(job.created_at) / 20).clamp(LOOK_EVERY[0], LOOK_EVERY[1])
+        now + (now.duration_since(job.created_at) / 20).clamp(POLL_INTERVAL[0], POLL_INTERVAL[1])
     } else {
         pace::next(job.next_at, now, progress.done, job.rate)
     };
@@ -170,8 +169,8 @@ async fn work(
     Ok(progress)
 }
 
-/// Notes why a step failed, and when it is tried again: after 1, 2, 4, … seconds. Returns whether the job was given up.
-async fn note_failure(database: &Database, job_id: Uuid, error: &str) -> Result<bool, DatabaseError> {
+/// Records the error and schedules a retry after 1, 2, 4, … seconds. Returns whether the job has failed for good.
+async fn record_failure(database: &Database, job_id: Uuid, error: &str) -> Result<bool, DatabaseError> {
     let row = database
         .session()
         .await?

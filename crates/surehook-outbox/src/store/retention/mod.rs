@@ -1,5 +1,5 @@
-//! SQL of retention: whose turn it is, which weeks there are, and how it stands. What holds a week: [`pins`]; how one goes:
-//! [`removal`]; what goes row by row: [`rows`].
+//! The SQL of retention: its lease, the list of partitions, and its status. [`pins`] finds partitions that must be
+//! kept, [`removal`] drops the others, and [`rows`] deletes individual rows.
 
 pub mod pins;
 pub mod removal;
@@ -11,22 +11,22 @@ use uuid::Uuid;
 use super::{DatabaseError, Session};
 use pins::{Pin, Why};
 
-/// How long a turn is held without being renewed.
-const HELD_S: i32 = 300;
+/// The lease duration of a retention run.
+const LEASE_S: i32 = 300;
 
-/// The time between two bounds of partitions: a week, unless an operator made others.
+/// The time range of a partition: one week, unless an operator created other partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct Week {
-    /// Its first moment.
+    /// The inclusive start.
     pub starts_at: Timestamp,
-    /// The first moment after it.
+    /// The exclusive end.
     pub ends_at: Timestamp,
 }
 
 /// A partition of one of the large tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The table that it is a part of.
+    /// The partitioned table.
     pub parent: String,
     /// Its name, quoted where that is needed.
     pub name: String,
@@ -34,29 +34,29 @@ pub struct Partition {
     pub week: Week,
 }
 
-/// Whether a turn may begin.
+/// The result of acquiring the retention lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// It is the caller's, until it is not renewed for some minutes.
+    /// The caller holds it. It expires after five minutes without renewal.
     Mine,
-    /// Another's is under way.
+    /// Another run is in progress.
     HeldByOther,
 }
 
-/// Takes the turn for `turn`, or renews it. May be repeated. It is no lock of a session, so it holds behind a pooler too; a turn
-/// that was overtaken does no harm, since each of its steps looks first.
+/// Acquires or renews the lease for the run `turn`. May be repeated. Unlike a session lock, it works behind a pooler. A
+/// run that loses its lease is harmless, because each step checks the current state first.
 pub async fn hold(session: &Session, turn: Uuid) -> Result<Taken, DatabaseError> {
     let held = session
         .execute(
             "UPDATE outbox_retention SET held_by = $1, held_until = clock_timestamp() + $2 * interval '1 second'
               WHERE held_by = $1 OR held_until IS NULL OR held_until < clock_timestamp()",
-            &[&turn, &f64::from(HELD_S)],
+            &[&turn, &f64::from(LEASE_S)],
         )
         .await?;
     Ok(if held == 0 { Taken::HeldByOther } else { Taken::Mine })
 }
 
-/// Ends the turn and notes how it went; None: well. `finished`: whether it came to its end.
+/// Releases the lease and records whether the run finished, and its error if any.
 pub async fn release(
     session: &Session,
     turn: Uuid,
@@ -77,18 +77,18 @@ pub async fn release(
     Ok(())
 }
 
-/// The moments that a turn goes by, by the database's clock at its beginning.
+/// The cutoff times of a run, from the database clock at its start.
 #[derive(Clone, Copy, Debug)]
 pub struct Horizons {
-    /// What ended before then may go.
+    /// Rows that ended before this time may be deleted.
     pub published: Timestamp,
-    /// Weeks that end by then may go: the same, but never the present week or the last one.
+    /// Partitions that end by this time may be dropped. Never includes the current or previous week.
     pub weeks: Timestamp,
-    /// Answers from before then go.
+    /// Response bodies older than this are deleted.
     pub answers: Timestamp,
 }
 
-/// Reads the clock.
+/// Computes the cutoff times.
 pub async fn horizons(session: &Session, published_days: u16, answers_days: u16) -> Result<Horizons, DatabaseError> {
     let row = session
         .query_one(
@@ -121,22 +121,22 @@ pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Parti
         .collect()
 }
 
-/// How retention stands, as people and metrics are told.
+/// The status of retention, for operators and metrics.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Standing {
-    /// How long the oldest week that nothing holds should have been gone; 0: none.
+    /// How long the oldest unpinned partition is overdue for removal, or 0.
     pub lag_s: f64,
-    /// The setting of the last turn, in days.
+    /// The retention period of the last run, in days.
     pub published_days: Option<i32>,
-    /// When a turn last came to its end.
+    /// When a run last finished.
     pub succeeded_at: Option<Timestamp>,
-    /// Why the last turn failed, if it did.
+    /// The error of the last run, if it failed.
     pub error: Option<String>,
-    /// Weeks that are old enough and stay.
+    /// The number of expired weeks that are pinned.
     pub weeks_pinned: i64,
 }
 
-/// Reads the catalogue and the notes of the last turn; the lag is that of this moment, whether turns are made or not. A read.
+/// Reads the status from the catalog and the last run's records. The lag is current even if retention is not running.
 pub async fn standing(session: &Session) -> Result<Standing, DatabaseError> {
     let row = session
         .query_one(
@@ -159,7 +159,7 @@ pub async fn standing(session: &Session) -> Result<Standing, DatabaseError> {
     })
 }
 
-/// The number of weeks that stay by why and by the name of the endpoint that holds them. A read.
+/// Counts pinned weeks. Returns the reason, the endpoint name and the count.
 pub async fn held_weeks(session: &Session) -> Result<Vec<(String, String, i64)>, DatabaseError> {
     let rows = session
         .query(
@@ -171,7 +171,7 @@ pub async fn held_weeks(session: &Session) -> Result<Vec<(String, String, i64)>,
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
 }
 
-/// What holds weeks, as the last turn found it, with the names of the endpoints: oldest week first, at most `limit`. A read.
+/// Lists up to `limit` pins found by the last run, oldest week first, with their endpoint names.
 pub async fn pinned(session: &Session, limit: i64) -> Result<Vec<(Pin, String)>, DatabaseError> {
     let rows = session
         .query(

@@ -1,5 +1,5 @@
-//! What holds a week that is old enough: found from the rows that refer to it, by their indexes and page by page, never by
-//! reading the week itself.
+//! Finds the pins that keep an expired week's partitions from being dropped. Pages through the referring rows by index,
+//! and never scans a partition.
 
 use std::collections::BTreeMap;
 
@@ -11,40 +11,40 @@ use crate::model::text_enum::text_enum;
 use crate::store::{DatabaseError, Session, Sql, column};
 
 text_enum! {
-    /// Why a week stays.
+    /// Why a week is pinned.
     Why {
-        /// Something of it has not arrived yet.
+        /// It has a pending delivery.
         Undelivered = "undelivered",
-        /// A dead letter that nobody settled belongs to it.
+        /// It has an unresolved dead letter.
         DeadLetter = "dead_letter",
-        /// Something of it ended within the retention time.
+        /// One of its deliveries ended within the retention period.
         EndedLately = "ended_lately",
-        /// Its attempts tell how deliveries of an older week ended that stays.
+        /// Its attempts record the outcome of deliveries in an older, pinned week.
         OlderWeek = "older_week",
-        /// A job has still to tell of it.
+        /// A backfill still needs its events.
         Backfill = "backfill",
     }
 }
 
-/// What holds a week.
+/// A reason to keep a week's partitions.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Pin {
     /// The week.
     pub week: Week,
-    /// Why it stays.
+    /// The reason.
     pub why: Why,
-    /// Whose deliveries these are.
+    /// The endpoint of the deliveries.
     pub endpoint_id: Uuid,
     /// How many lanes, or dead letters.
     pub found: i64,
 }
 
-/// Pins by what they say, with the numbers of all pages.
+/// Pins by week, reason and endpoint, with counts summed over all pages.
 #[derive(Debug, Default)]
 pub struct Pins(BTreeMap<(Week, &'static str, Uuid), Pin>);
 
 impl Pins {
-    /// Adds what another page found.
+    /// Merges the pins of another page.
     pub fn add(&mut self, pins: Vec<Pin>) {
         for pin in pins {
             let key = (pin.week, pin.why.as_str(), pin.endpoint_id);
@@ -52,19 +52,19 @@ impl Pins {
         }
     }
 
-    /// Whether anything holds this week as a whole, not its attempts alone.
+    /// Whether all partitions of this week are pinned, not only that of its attempts.
     pub fn hold(&self, week: Week) -> bool {
         self.0.values().any(|pin| pin.week == week && pin.why != Why::OlderWeek)
     }
 
-    /// Whether anything holds the attempts of this week.
+    /// Whether the attempts of this week are pinned.
     pub fn hold_attempts(&self, week: Week) -> bool {
         self.0.values().any(|pin| pin.week == week)
     }
 }
 
-/// Of each lane and week: whether something of it has not ended, or ended after `$5`. The places of the week in the lane are one
-/// range, so each question is one look into an index; LIMIT keeps the planner from joining whole weeks.
+/// For each lane and week: whether a delivery is pending or ended after `$5`. A week is a contiguous range of a lane,
+/// so each check is one index probe. LIMIT keeps the planner from joining whole partitions.
 const LANES: &str = "
     SELECT w.starts_at, w.ends_at, p.endpoint_id, x.why, count(*) AS found
       FROM (SELECT lane_id, endpoint_id, done_seq, last_seq, updated_at FROM outbox_lanes WHERE lane_id > $1 AND lane_id <= $2) AS p
@@ -81,7 +81,7 @@ const LANES: &str = "
      ) AS x (why, holds)
      WHERE x.holds GROUP BY 1, 2, 3, 4";
 
-/// Of each lane: whether the attempts of a week tell of deliveries of an older one that stays.
+/// For each lane: whether a week has attempts for deliveries of an older, pinned week.
 const OLDER_WEEKS: &str = "
     SELECT w.starts_at, w.ends_at, p.endpoint_id, 'older_week' AS why, count(*) AS found
       FROM (SELECT lane_id, endpoint_id FROM outbox_lanes WHERE lane_id > $1 AND lane_id <= $2) AS p
@@ -96,7 +96,8 @@ const OLDER_WEEKS: &str = "
                               AND d.created_at >= k.starts_at AND d.created_at < k.ends_at ORDER BY d.seq DESC LIMIT 1) LIMIT 1)
      GROUP BY 1, 2, 3";
 
-/// Dead letters that somebody may still settle: those of removed endpoints cannot be replayed, and live by their own copy.
+/// Unresolved dead letters. Those of removed endpoints pin nothing: they cannot be replayed, and have their own copy of
+/// the body.
 const DEAD_LETTERS: &str = "
     SELECT w.starts_at, w.ends_at, q.endpoint_id, 'dead_letter' AS why, count(*) AS found
       FROM (SELECT delivery_id, endpoint_id, event_created_at FROM outbox_dlq
@@ -108,7 +109,7 @@ const DEAD_LETTERS: &str = "
              WHERE d.delivery_id = q.delivery_id AND d.created_at >= w.starts_at AND d.created_at < w.ends_at LIMIT 1)
      GROUP BY 1, 2, 3";
 
-/// Deliveries that have not ended, of events older than they.
+/// Pending deliveries that were created later than their events.
 const OLDER_EVENTS: &str = "
     SELECT w.starts_at, w.ends_at, l.endpoint_id, 'undelivered' AS why, count(DISTINCT l.lane_id) AS found
       FROM unnest($1::timestamptz[], $2::timestamptz[]) AS w (starts_at, ends_at)
@@ -116,7 +117,7 @@ const OLDER_EVENTS: &str = "
       JOIN outbox_lanes AS l ON l.lane_id = d.lane_id AND d.seq > l.done_seq
      GROUP BY 1, 2, 3";
 
-/// Jobs that have still to tell of these weeks, and lanes that are held, whose events have no delivery yet.
+/// Running backfills that cover these weeks, and held lanes, whose events have no deliveries yet.
 const BACKFILLS: &str = "
     SELECT w.starts_at, w.ends_at, b.endpoint_id, 'backfill' AS why, count(*) AS found
       FROM unnest($1::timestamptz[], $2::timestamptz[]) AS w (starts_at, ends_at)
@@ -124,7 +125,7 @@ const BACKFILLS: &str = "
              UNION ALL SELECT endpoint_id, held_since FROM outbox_lanes WHERE held_since IS NOT NULL) AS b ON b.since < w.ends_at
      GROUP BY 1, 2, 3";
 
-/// The end of the page of `size` lanes after `after`; None: there are none.
+/// The last id of the next `size` lanes after `after`, or `None` if there are none.
 pub async fn lanes_page(session: &Session, after: i64, size: i64) -> Result<Option<i64>, DatabaseError> {
     let row = session
         .query_one(
@@ -135,7 +136,7 @@ pub async fn lanes_page(session: &Session, after: i64, size: i64) -> Result<Opti
     Ok(row.try_get(0)?)
 }
 
-/// What the lanes after `after`, up to `until`, hold of these weeks. `ended_since`: what ended then or later holds its week.
+/// Finds the pins of lanes with `after` < id ≤ `until`. A delivery that ended at or after `ended_since` pins its week.
 pub async fn by_lanes(
     session: &Session,
     (after, until): (i64, i64),
@@ -146,7 +147,7 @@ pub async fn by_lanes(
     read(session.query(LANES, &[&after, &until, &starts, &ends, &ended_since]).await?)
 }
 
-/// Which of these weeks have attempts that tell of deliveries of older weeks that stay.
+/// Finds the weeks that have attempts for deliveries of the older weeks in `staying`.
 pub async fn by_older_weeks(
     session: &Session,
     (after, until): (i64, i64),
@@ -157,7 +158,7 @@ pub async fn by_older_weeks(
     read(session.query(OLDER_WEEKS, &[&after, &until, &starts, &ends, &staying_starts, &staying_ends]).await?)
 }
 
-/// The end of the page of `size` dead letters after `after`; None: there are none.
+/// The last id of the next `size` dead letters after `after`, or `None` if there are none.
 pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
     let row = session
         .query_opt(
@@ -169,7 +170,7 @@ pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<O
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
-/// What these dead letters hold.
+/// Finds the pins of dead letters with `after` < id ≤ `until`.
 pub async fn by_letters(
     session: &Session,
     (after, until): (Uuid, Uuid),
@@ -179,19 +180,19 @@ pub async fn by_letters(
     read(session.query(DEAD_LETTERS, &[&after, &until, &starts, &ends]).await?)
 }
 
-/// What is held by deliveries that were appended later than their events.
+/// Finds the pins of pending deliveries that were created later than their events.
 pub async fn by_older_events(session: &impl Sql, weeks: &[Week]) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
     read(session.query(OLDER_EVENTS, &[&starts, &ends]).await?)
 }
 
-/// What is held by back-fills.
+/// Finds the pins of backfills.
 pub async fn by_backfills(session: &impl Sql, weeks: &[Week]) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
     read(session.query(BACKFILLS, &[&starts, &ends]).await?)
 }
 
-/// Notes what holds weeks, for people and metrics, in place of what was noted before.
+/// Replaces the stored pins, which status output and metrics report.
 pub async fn note(session: &mut Session, pins: &Pins) -> Result<(), DatabaseError> {
     let pins: Vec<&Pin> = pins.0.values().collect();
     let transaction = session.transaction().await?;

@@ -1,5 +1,5 @@
-//! How a week goes: noted, detached, dropped. Each step looks where the partition stands, so whoever comes after a crash, or
-//! after a lock that was not to be had, goes on from there.
+//! Removes a partition in steps: mark, detach, drop. Each step reads the partition's state first, so removal resumes
+//! after a crash or a lock timeout.
 
 use std::collections::BTreeSet;
 
@@ -10,35 +10,35 @@ use super::pins::{self, Pins};
 use super::{Partition, Week};
 use crate::store::{DatabaseError, Session, column};
 
-/// Where a partition stands that is leaving.
+/// The state of a partition that is marked for removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum State {
     Attached,
-    /// A `DETACH … CONCURRENTLY` was cut off in its middle: nobody sees it any more, but it is still listed.
+    /// A `DETACH … CONCURRENTLY` was interrupted. Queries no longer see the partition, but the catalog still lists it.
     DetachPending,
     Detached,
     Gone,
 }
 
-/// What a step brought.
+/// The result of [`step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stepped {
-    /// One step nearer; there are more.
+    /// More steps remain.
     On,
-    /// It is gone, and so is the note of it.
+    /// The partition and its mark were removed.
     Gone,
-    /// Somebody holds a lock; nothing was changed. Try again later.
+    /// Another transaction holds a conflicting lock. Try again later.
     Busy,
 }
 
-/// How long a statement waits for a lock that keeps nobody from working.
-const PATIENT: &str = "SET lock_timeout = '2s'";
-const PATIENT_HERE: &str = "SET LOCAL lock_timeout = '2s'";
-/// How long one waits for a lock behind which all inserts wait too.
-const HASTY_HERE: &str = "SET LOCAL lock_timeout = '100ms'";
+/// The timeout for a lock request that blocks no other work.
+const SESSION_TIMEOUT: &str = "SET lock_timeout = '2s'";
+const LOCAL_TIMEOUT: &str = "SET LOCAL lock_timeout = '2s'";
+/// The timeout for a lock request that blocks all inserts while it waits.
+const SHORT_LOCAL_TIMEOUT: &str = "SET LOCAL lock_timeout = '100ms'";
 
-/// Notes that these partitions leave, but for those of weeks that a back-fill has come to need meanwhile: who makes one has the
-/// same lock, and passes over weeks that leave. Returns what was noted; from then on it is finished by whoever comes.
+/// Marks partitions for removal and returns them, except those that a new backfill needs. Creating a backfill takes the
+/// same lock and excludes marked weeks. Any later run can finish the removal.
 pub async fn decide<'a>(
     session: &mut Session,
     partitions: &[&'a Partition],
@@ -49,7 +49,7 @@ pub async fn decide<'a>(
         partitions.iter().map(|partition| partition.week).collect::<BTreeSet<_>>().into_iter().collect();
     let mut held = Pins::default();
     held.add(pins::by_backfills(&transaction, &weeks).await?);
-    // A job that was made and done since these were looked for has left deliveries.
+    // A backfill that started and finished since the pins were computed has left pending deliveries.
     held.add(pins::by_older_events(&transaction, &weeks).await?);
     let partitions: Vec<&Partition> = partitions.iter().copied().filter(|p| !held.hold(p.week)).collect();
     transaction
@@ -64,7 +64,7 @@ pub async fn decide<'a>(
     Ok(partitions)
 }
 
-/// Takes back what was noted of partitions that are attached: something has come to hold them since.
+/// Unmarks partitions that have become pinned, if they are still attached.
 pub async fn take_back(session: &Session, partitions: &[&Partition]) -> Result<(), DatabaseError> {
     session
         .execute(
@@ -76,8 +76,8 @@ pub async fn take_back(session: &Session, partitions: &[&Partition]) -> Result<(
     Ok(())
 }
 
-/// Partitions that are leaving and attached no more, or half: their removal was cut off. With the parent of those that are half
-/// attached: nothing else can be detached from it until then.
+/// Lists partitions whose removal was interrupted during or after the detach. A pending detach comes with its parent
+/// table, from which nothing else can be detached until it completes.
 pub async fn half_gone(session: &Session) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
     let rows = session
         .query(
@@ -89,18 +89,22 @@ pub async fn half_gone(session: &Session) -> Result<Vec<(String, Option<String>)
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-/// The next step towards the end of a partition that [`decide`] noted. Err: nothing was changed, or the step was done and the
-/// answer lost. May be repeated.
+/// Runs the next removal step for a partition that [`decide`] marked. May be repeated, also after an error.
 pub async fn step(session: &mut Session, partition: &str) -> Result<Stepped, DatabaseError> {
-    let (standing, parent) = standing(session, partition).await?;
-    let stepped = match standing {
-        Standing::Attached => detach(session, &parent, partition).await,
-        Standing::DetachPending => {
-            said(session, PATIENT_HERE, &format!("ALTER TABLE {parent} DETACH PARTITION {partition} FINALIZE")).await
+    let (state, parent) = read_state(session, partition).await?;
+    let stepped = match state {
+        State::Attached => detach(session, &parent, partition).await,
+        State::DetachPending => {
+            run_with_timeout(
+                session,
+                LOCAL_TIMEOUT,
+                &format!("ALTER TABLE {parent} DETACH PARTITION {partition} FINALIZE"),
+            )
+            .await
         }
-        // Not found any more through its parent, so that nobody but who knows its name can be in the way.
-        Standing::Detached => said(session, PATIENT_HERE, &format!("DROP TABLE {partition}")).await,
-        Standing::Gone => {
+        // Once it is detached, only a query that names it directly can block this.
+        State::Detached => run_with_timeout(session, LOCAL_TIMEOUT, &format!("DROP TABLE {partition}")).await,
+        State::Gone => {
             session.execute("DELETE FROM outbox_partition_notes WHERE partition = $1", &[&partition]).await?;
             return Ok(Stepped::Gone);
         }
@@ -112,7 +116,7 @@ pub async fn step(session: &mut Session, partition: &str) -> Result<Stepped, Dat
     }
 }
 
-async fn standing(session: &Session, partition: &str) -> Result<(Standing, String), DatabaseError> {
+async fn read_state(session: &Session, partition: &str) -> Result<(State, String), DatabaseError> {
     let row = session
         .query_one(
             "SELECT to_regclass($1) IS NOT NULL AS is_there, p.detach_pending, p.parent
@@ -121,37 +125,37 @@ async fn standing(session: &Session, partition: &str) -> Result<(Standing, Strin
         )
         .await?;
     let parent: Option<String> = row.try_get("parent")?;
-    let standing = match row.try_get::<_, Option<bool>>("detach_pending")? {
-        Some(true) => Standing::DetachPending,
-        Some(false) => Standing::Attached,
-        None if row.try_get("is_there")? => Standing::Detached,
-        None => Standing::Gone,
+    let state = match row.try_get::<_, Option<bool>>("detach_pending")? {
+        Some(true) => State::DetachPending,
+        Some(false) => State::Attached,
+        None if row.try_get("is_there")? => State::Detached,
+        None => State::Gone,
     };
-    Ok((standing, parent.unwrap_or_default()))
+    Ok((state, parent.unwrap_or_default()))
 }
 
-/// Over a session of our own `CONCURRENTLY`, which waits for whoever reads the table and lets everybody work meanwhile; the limit
-/// keeps the wait from lasting. A pooler may give each statement to another server process, where the limit would be lost or
-/// left behind: there it is one short transaction, which gives up before those who wait behind it notice.
+/// On a direct connection, uses `CONCURRENTLY`, which waits for readers without blocking other work. Behind a pooler
+/// its session-level lock timeout would be lost or leaked, so a plain detach runs in a transaction with a short
+/// timeout.
 async fn detach(session: &mut Session, parent: &str, partition: &str) -> Result<(), DatabaseError> {
     let statement = format!("ALTER TABLE {parent} DETACH PARTITION {partition}");
     if session.is_pooled() {
-        return said(session, HASTY_HERE, &statement).await;
+        return run_with_timeout(session, SHORT_LOCAL_TIMEOUT, &statement).await;
     }
-    session.batch_execute(PATIENT).await?;
+    session.batch_execute(SESSION_TIMEOUT).await?;
     let detached = session.batch_execute(&format!("{statement} CONCURRENTLY")).await;
     session.batch_execute("RESET lock_timeout").await?;
     detached
 }
 
-async fn said(session: &mut Session, limit: &str, statement: &str) -> Result<(), DatabaseError> {
+async fn run_with_timeout(session: &mut Session, limit: &str, statement: &str) -> Result<(), DatabaseError> {
     let transaction = session.transaction().await?;
     transaction.batch_execute(limit).await?;
     transaction.batch_execute(statement).await?;
     transaction.commit().await
 }
 
-/// Forgets what was noted of partitions that an operator has dropped.
+/// Deletes the records of partitions that an operator has dropped.
 pub async fn forget_gone(session: &Session, until: Timestamp) -> Result<u64, DatabaseError> {
     session
         .execute(

@@ -1,23 +1,23 @@
-//! What goes row by row, in pages that hold no lock for long: answers of receivers, used keys, settled dead letters, idle
-//! lanes, workers that are long gone.
+//! Deletes expired data in small pages, to keep locks short: response bodies, idempotency keys, resolved dead letters,
+//! idle lanes and stale workers.
 
 use jiff::Timestamp;
 
 use crate::store::{DatabaseError, Session};
 
-/// Rows of one statement.
+/// Rows per statement.
 const PAGE: i64 = 2_000;
-/// Dead letters of one statement: each has a body.
+/// Dead letters per statement. They are larger, because each has a body.
 const LETTERS_PAGE: i64 = 200;
-/// Blocks of a table that one statement reads to remove answers: at most a few thousand rows.
+/// Table blocks per statement when deleting response bodies: at most a few thousand rows.
 const BLOCKS: i64 = 128;
 
-/// Whether there may be more.
+/// The number of rows deleted, and whether more may remain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Page {
-    /// As many as fit in a page; say it again.
+    /// The page was full. Call again.
     Full(u64),
-    /// The last ones.
+    /// This was the last page.
     Last(u64),
 }
 
@@ -38,7 +38,7 @@ impl Page {
     }
 }
 
-/// Removes idempotency keys that were first used before then.
+/// Deletes a page of idempotency keys that were first used before `before`.
 pub async fn remove_keys(session: &Session, before: Timestamp) -> Result<Page, DatabaseError> {
     let removed = session
         .execute(
@@ -50,7 +50,7 @@ pub async fn remove_keys(session: &Session, before: Timestamp) -> Result<Page, D
     Ok(Page::of(removed, PAGE))
 }
 
-/// Removes dead letters that were settled before then. Those that nobody settled stay for ever.
+/// Deletes a page of dead letters that were resolved before `before`. Unresolved ones are kept indefinitely.
 pub async fn remove_settled_letters(session: &Session, before: Timestamp) -> Result<Page, DatabaseError> {
     let removed = session
         .execute(
@@ -63,7 +63,7 @@ pub async fn remove_settled_letters(session: &Session, before: Timestamp) -> Res
     Ok(Page::of(removed, LETTERS_PAGE))
 }
 
-/// Removes workers whose heartbeat has not moved for a day and that hold no lane. While another runs, it does so within seconds.
+/// Deletes workers that hold no lane and have sent no heartbeat for a day. A live worker would do so within seconds.
 pub async fn remove_workers(session: &Session) -> Result<u64, DatabaseError> {
     session
         .execute(
@@ -74,19 +74,19 @@ pub async fn remove_workers(session: &Session) -> Result<u64, DatabaseError> {
         .await
 }
 
-/// Notes that idle lanes may have become empty: a week of deliveries was dropped.
+/// Schedules a scan for empty lanes, after a partition of deliveries was dropped.
 pub async fn lanes_are_due(session: &Session) -> Result<(), DatabaseError> {
     session.execute("UPDATE outbox_retention SET lanes_after = 0", &[]).await?;
     Ok(())
 }
 
-/// Where the walk over idle lanes goes on; None: none is due.
+/// The cursor of the scan for empty lanes, or `None` if no scan is scheduled.
 pub async fn lanes_after(session: &Session) -> Result<Option<i64>, DatabaseError> {
     Ok(session.query_one("SELECT lanes_after FROM outbox_retention", &[]).await?.try_get(0)?)
 }
 
-/// Removes the idle lanes of a page that nothing happened in since then and of whose deliveries none is left. One that is used
-/// at this moment is passed over: it is locked, or has changed when its lock is had.
+/// Deletes the lanes of a page that have been idle since `before` and have no stored deliveries. Skips lanes that are
+/// locked or updated concurrently.
 pub async fn remove_empty_lanes(
     session: &Session,
     (after, until): (i64, i64),
@@ -104,13 +104,14 @@ pub async fn remove_empty_lanes(
         .await
 }
 
-/// Notes how far the walk over idle lanes has come; None: it is at its end.
+/// Saves the cursor of the scan for empty lanes. `None` ends the scan.
 pub async fn lanes_walked(session: &Session, until: Option<i64>) -> Result<(), DatabaseError> {
     session.execute("UPDATE outbox_retention SET lanes_after = $1", &[&until]).await?;
     Ok(())
 }
 
-/// Partitions of attempts that end by then and still have their answers, oldest first, and their size in blocks.
+/// Lists the attempt partitions that end by `until` and still have response bodies, oldest first, with their sizes in
+/// blocks.
 pub async fn with_answers(session: &Session, until: Timestamp) -> Result<Vec<(String, Timestamp, i64)>, DatabaseError> {
     let rows = session
         .query(
@@ -125,9 +126,9 @@ pub async fn with_answers(session: &Session, until: Timestamp) -> Result<Vec<(St
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
 }
 
-/// Removes the answers in the next blocks of a partition, but for those of what has not ended and of dead letters that nobody
-/// settled. Returns where the next page begins. The rows that this writes anew come to lie behind, in blocks that are read
-/// again in vain: an answer that is gone is not removed twice.
+/// Deletes the response bodies in the next blocks of a partition, except those of pending deliveries and unresolved
+/// dead letters. Returns the first block of the next page. Updated rows can move to later blocks, where they no longer
+/// match.
 pub async fn remove_answers(session: &Session, partition: &str, from_block: i64) -> Result<i64, DatabaseError> {
     let to_block = from_block.saturating_add(BLOCKS);
     let statement = format!(
@@ -140,7 +141,7 @@ pub async fn remove_answers(session: &Session, partition: &str, from_block: i64)
     Ok(to_block)
 }
 
-/// Notes that a partition has no answers any more.
+/// Records that a partition's response bodies were deleted.
 pub async fn answers_removed(session: &Session, partition: &str, ends_at: Timestamp) -> Result<(), DatabaseError> {
     session
         .execute(

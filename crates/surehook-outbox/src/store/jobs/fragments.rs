@@ -1,17 +1,17 @@
-//! What an endpoint was not told of, said in SQL: the parts that counting and enqueuing share. Everywhere `e` is a row of
-//! `outbox_events`, `$1` the endpoint and `$2` its format.
+//! SQL fragments that find an endpoint's missing deliveries, shared by counting and enqueuing. In all of them, `e` is a
+//! row of `outbox_events`, `$1` is the endpoint and `$2` its format.
 //!
-//! LIMIT keeps the planner from joining whole weeks, as in `store::retention::pins`.
+//! LIMIT keeps the planner from joining whole partitions, as in `store::retention::pins`.
 
 use crate::store::{DatabaseError, Transaction};
 
-/// Said before `missing!` is asked: to compile a plan that has a part for every week takes longer than to run it.
-pub(super) async fn compile_nothing(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
+/// Call before running `missing!`: compiling a plan that covers every partition takes longer than running it.
+pub(super) async fn disable_jit(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
     transaction.execute("SET LOCAL jit = off", &[]).await?;
     Ok(())
 }
 
-/// The webhooks that an event is in the endpoint's format, as rows of `webhook_name`: one, or those that were rendered.
+/// The event's webhooks in the endpoint's format, as rows of `webhook_name`.
 macro_rules! webhooks {
     () => {
         "(SELECT e.event_type AS webhook_name WHERE $2::text = 'native'
@@ -20,9 +20,9 @@ macro_rules! webhooks {
     };
 }
 
-/// The endpoint has no delivery of the webhook `w`, whatever became of it, neither in the lane of its key nor, from a time without
-/// order, in one of its own. The names of lanes are asked, which never change: a lane's row has many versions.
-macro_rules! untold {
+/// True if the endpoint has no delivery of webhook `w` in any state, in either the key's lane or an unordered lane.
+/// Reads `outbox_lane_keys`, which is never updated, because a lane's row has many versions.
+macro_rules! lacks_delivery {
     () => {
         "(SELECT true FROM outbox_deliveries AS d
            WHERE d.event_id = e.event_id AND d.created_at >= e.created_at AND d.webhook_name = w.webhook_name
@@ -32,7 +32,7 @@ macro_rules! untold {
     };
 }
 
-/// The event goes to the endpoint, by the rule that enqueuing goes by.
+/// True if the event matches the endpoint, by the same rule as in enqueuing.
 macro_rules! wanted {
     () => {
         "(SELECT true FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name) AS m
@@ -40,21 +40,21 @@ macro_rules! wanted {
     };
 }
 
-/// The event goes to the endpoint, and something of it was not told.
-macro_rules! wanted_and_untold {
+/// True if the event matches the endpoint and one of its webhooks has no delivery.
+macro_rules! wanted_and_missing {
     () => {
         concat!(
-            untold::wanted!(),
+            fragments::wanted!(),
             " AND (SELECT true FROM ",
-            untold::webhooks!(),
+            fragments::webhooks!(),
             " AS w WHERE ",
-            untold::untold!(),
+            fragments::lacks_delivery!(),
             " LIMIT 1)"
         )
     };
 }
 
-/// What was not told, as rows of `missing`: from `$3` on, and of the aggregate `$4` only, if one is named. It reads all of these
+/// The CTE `missing`: one row per missing delivery from time `$3`, optionally for aggregate `$4` only. Scans all those
 /// events.
 macro_rules! missing {
     () => {
@@ -62,12 +62,12 @@ macro_rules! missing {
             "missing AS MATERIALIZED (
         SELECT e.event_type, e.aggregate_id, e.ordering_key, e.created_at
           FROM outbox_events AS e CROSS JOIN LATERAL ",
-            untold::webhooks!(),
+            fragments::webhooks!(),
             " AS w
          WHERE e.created_at >= $3::timestamptz AND ($4::text IS NULL OR e.aggregate_id = $4) AND ",
-            untold::wanted!(),
+            fragments::wanted!(),
             " AND ",
-            untold::untold!(),
+            fragments::lacks_delivery!(),
             ")"
         )
     };
@@ -83,4 +83,4 @@ macro_rules! enqueued_webhooks {
     };
 }
 
-pub(super) use {enqueued_webhooks, missing, untold, wanted, wanted_and_untold, webhooks};
+pub(super) use {enqueued_webhooks, lacks_delivery, missing, wanted, wanted_and_missing, webhooks};

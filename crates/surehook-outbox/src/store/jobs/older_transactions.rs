@@ -1,0 +1,36 @@
+//! Tracks the transactions that were open when a job started, whose writes become visible only when they end.
+
+use super::Job;
+use crate::store::{DatabaseError, Transaction};
+
+/// The state of those transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OlderTransactions {
+    /// The boundary was just recorded. Check again in the next step.
+    Unknown,
+    /// Some have not ended.
+    Open,
+    /// All have ended. The next statement sees what they have written.
+    Ended,
+}
+
+/// After a restore into another cluster, transaction ids can be lower than the stored boundary, which is then invalid.
+const CHECK: &str = "
+    SELECT transactions_before IS NULL OR transactions_before > pg_current_xact_id()::text::bigint AS unknown,
+           coalesce(pg_snapshot_xmin(pg_current_snapshot())::text::bigint >= transactions_before, false) AS ended
+      FROM outbox_jobs WHERE job_id = $1";
+
+/// Uses this step's own transaction id, because the job was visible before any higher id was assigned. The snapshot's
+/// xmax would miss open transactions whose ids exceed that of every completed one.
+const RECORD_BOUNDARY: &str =
+    "UPDATE outbox_jobs SET transactions_before = pg_current_xact_id()::text::bigint WHERE job_id = $1";
+
+/// Checks them within a step of the job.
+pub(super) async fn check(transaction: &Transaction<'_>, job: &Job) -> Result<OlderTransactions, DatabaseError> {
+    let row = transaction.query_one(CHECK, &[&job.job_id]).await?;
+    if row.try_get("unknown")? {
+        transaction.execute(RECORD_BOUNDARY, &[&job.job_id]).await?;
+        return Ok(OlderTransactions::Unknown);
+    }
+    Ok(if row.try_get("ended")? { OlderTransactions::Ended } else { OlderTransactions::Open })
+}
