@@ -321,7 +321,7 @@ async fn a_build_whose_runner_vanishes_each_time_is_given_up_visibly() {
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
     let build = world.ended(1).await;
     assert_eq!((build.state.as_str(), build.exit_code, build.attempt), ("lost", None, 5));
-    assert!(build.note.unwrap().contains("vanished"));
+    assert!(build.note.unwrap().contains("without a result"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

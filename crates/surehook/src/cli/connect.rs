@@ -1,4 +1,4 @@
-//! From the global options to a database whose schema is up to date.
+//! Connects to the database that the global options select, and migrates it.
 
 use std::path::PathBuf;
 
@@ -16,21 +16,21 @@ use crate::postgres::{Embedded, Role};
 use crate::receiver::store::INBOX;
 use crate::store;
 
-/// A database that was connected to for a command.
+/// A command's database connection.
 #[derive(Debug)]
 pub struct Connected {
     /// The pool.
     pub database: Database,
-    /// Where it is, as the driver reads it.
+    /// The connection string.
     pub url: String,
     pub(super) migrated: Migrated,
     embedded: Option<Embedded>,
 }
 
-/// A command needs few sessions.
+/// The pool size of a short command.
 const SESSIONS_MAX: usize = 3;
 
-/// Connects to the database that the options name and brings its schema up to date. Err: says what to do.
+/// Connects to the selected database and applies pending migrations.
 pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
     open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await
 }
@@ -40,23 +40,22 @@ pub(super) async fn connect_existing(globals: &Globals) -> Result<Connected, Cli
     open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Fail).await
 }
 
-/// The same for the receiver, which has a database of its own: `surehook_receive` of surehook's own PostgreSQL, or the one
-/// that the URL names.
+/// Like [`connect`], for the receiver's tables. On the embedded server they are in the database `surehook_receive`.
 pub async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
     connect_with(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX).await
 }
 
-/// The same for a process that runs a worker.
+/// Connects a process that runs a worker.
 pub(super) async fn connect_service(globals: &Globals, config: &DatabaseConfig) -> Result<Connected, CliError> {
     connect_with(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max)).await
 }
 
-/// The pooler before the database of `--database-url`: what the command line or the environment says, else the settings.
+/// The connection pooler. The command line and the environment override the configuration file.
 pub(super) fn pooler(globals: &Globals, config: &DatabaseConfig) -> Pooler {
     globals.pooler.unwrap_or(config.pooler).into()
 }
 
-/// The same for either role, with so many sessions.
+/// Connects with the given pool size, creating the installation if needed.
 pub(super) async fn connect_with(
     globals: &Globals,
     role: Role,
@@ -137,8 +136,8 @@ async fn open_embedded(
     }
     let embedded = crate::postgres::open(&data, role).await.map_err(|error| {
         CliError::new(
-            format!("surehook's own PostgreSQL cannot be used: {}.", error_chain(&error)),
-            "`surehook doctor` looks closer; or name another database with --database-url.",
+            format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(&error)),
+            "Fix that, or use an external server with --database-url.",
         )
     })?;
     let url = embedded.url().to_owned();
@@ -166,10 +165,10 @@ async fn open_embedded(
     Ok(Connected { database, url, migrated, embedded: Some(embedded) })
 }
 
-/// A server that cannot be ended is adopted by the next one who opens the data directory: that is worth a word, no failure.
+/// A failure is only logged, because the next command adopts the server.
 async fn stop(embedded: &Embedded) {
     if let Err(error) = embedded.stop().await {
-        tracing::warn!(error = &error as &dyn std::error::Error, "PostgreSQL could not be ended");
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot stop PostgreSQL");
     }
 }
 
@@ -186,12 +185,12 @@ pub(super) fn data_dir(globals: &Globals) -> PathBuf {
 }
 
 impl Connected {
-    /// Another pool on the same database, which has made no session yet.
+    /// A separate pool for the same database.
     pub(super) fn another(&self, sessions_max: usize) -> Result<Database, CliError> {
         Ok(Database::connect_with(self.database.pooler(), self.database.settings().clone(), "surehook", sessions_max)?)
     }
 
-    /// Closes the sessions, and ends the embedded server if nobody else uses it.
+    /// Closes the pool, and stops the embedded server unless another process uses it.
     pub async fn close(self) {
         self.database.close().await;
         if let Some(embedded) = &self.embedded {

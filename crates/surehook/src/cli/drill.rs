@@ -1,5 +1,5 @@
-//! `surehook drill`: hands over to `surehook-drill`, a program of its own that is no part of this one. Starts it.
-#![expect(clippy::disallowed_methods, reason = "it becomes another program, for the person at the terminal")]
+//! `surehook drill`: executes the separate program `surehook-drill`.
+#![expect(clippy::disallowed_methods, reason = "replaces this process with surehook-drill")]
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
@@ -12,11 +12,11 @@ use super::{CliError, Globals};
 
 const PROGRAM: &str = "surehook-drill";
 
-/// What is handed over.
+/// Options of `drill`.
 #[derive(Clone, Debug, Args)]
 #[command(
     disable_help_flag = true,
-    after_help = "Everything after `drill` is handed to the program surehook-drill; `surehook drill --help` is its help."
+    after_help = "All arguments are passed to surehook-drill. List them with: surehook drill --help"
 )]
 pub struct DrillArgs {
     /// Arguments of surehook-drill
@@ -24,19 +24,19 @@ pub struct DrillArgs {
     arguments: Vec<OsString>,
 }
 
-/// Becomes the program; returns only if there is none.
+/// Replaces this process, and returns only on failure.
 pub(super) fn run(globals: &Globals, args: &DrillArgs) -> Result<ExitCode, CliError> {
     let program = find().ok_or_else(|| {
         CliError::new(
-            "The program surehook-drill is neither beside this one nor on PATH.",
-            "In the checkout `./run drill` builds and starts it, or: cargo build --package surehook-drill",
+            "Cannot find surehook-drill next to this executable or in PATH.",
+            "In a source checkout, run `./run drill`, or build it with: cargo build --package surehook-drill",
         )
     })?;
     let mut command = Command::new(&program);
-    // An option that every command understands is taken before it gets here.
+    // The parser has consumed `--json` as a global option.
     command.args(globals.json.then_some("--json")).args(&args.arguments);
     let error = command.exec();
-    Err(CliError::new(format!("{} cannot be started: {error}.", program.display()), "Build it again."))
+    Err(CliError::new(format!("Cannot start {}: {error}.", program.display()), "Build it again."))
 }
 
 fn find() -> Option<PathBuf> {

@@ -1,4 +1,4 @@
-//! The long-running commands: their options, and the one place where each is handed to the part that runs it.
+//! The long-running commands `serve`, `worker` and `demo`, with their signal handling and logging.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -18,22 +18,22 @@ use surehook_outbox::error_chain;
 /// Options of `serve`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    surehook serve                                         on 127.0.0.1:8080, with a PostgreSQL of its own\n  \
+    surehook serve                                         on 127.0.0.1:8080, with embedded PostgreSQL\n  \
     surehook serve --listen 0.0.0.0:8080 --data /srv/surehook\n  \
     surehook serve --database-url postgres://surehook@db/surehook\n\n\
-    Serves /NAME.git (Git over HTTP), /healthz, /readyz and /metrics. SUREHOOK_LOG says how much is logged. A first SIGTERM or\n\
-    Ctrl-C finishes what is under way; a second one ends it at once.")]
+    Serves /NAME.git (Git over HTTP), /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
+    SIGTERM or Ctrl-C finishes in-flight work and exits; a second signal exits immediately.")]
 pub struct ServeArgs {
-    /// Where to listen; port 0 takes a free one
+    /// Address to listen on; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = "127.0.0.1:8080")]
     pub listen: SocketAddr,
     /// The base URL at which clients reach this server, for the URLs in payloads [default: the listen address]
     #[arg(long, value_name = "URL", env = "SUREHOOK_PUBLIC_URL", value_parser = crate::config::urls::public_url)]
     pub public_url: Option<String>,
-    /// Remove what was delivered longer ago than this; what is not delivered, or dead, stays [default: 30]
+    /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     pub retention_days: Option<u16>,
-    /// Settings beyond those that have an option
+    /// TOML configuration file; see docs/configuration.md
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 }
@@ -43,15 +43,15 @@ pub struct ServeArgs {
 #[command(after_help = "Examples:\n  \
     surehook worker --database-url postgres://surehook@db/surehook\n  \
     SUREHOOK_DATABASE_URL=… surehook worker --listen 127.0.0.1:9090     with /healthz and /metrics\n\n\
-    Any number of workers share the work without talking to each other.")]
+    Requires --database-url. Any number of workers can share one database.")]
 pub struct WorkerArgs {
-    /// Serve /healthz, /readyz and /metrics there
+    /// Serve /healthz, /readyz and /metrics on this address
     #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address)]
     pub listen: Option<SocketAddr>,
-    /// Remove what was delivered longer ago than this; what is not delivered, or dead, stays [default: 30]
+    /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     pub retention_days: Option<u16>,
-    /// Settings beyond those that have an option
+    /// TOML configuration file; see docs/configuration.md
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 }
@@ -59,10 +59,10 @@ pub struct WorkerArgs {
 /// Options of `demo`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
-    surehook demo                 pushes once, then keeps serving so that you can push yourself\n  \
-    surehook demo --once          ends after the build; exit code 0 only if it really ran")]
+    surehook demo                 pushes once, then keeps serving your own pushes\n  \
+    surehook demo --once          exits after the build, with 0 only if it succeeded")]
 pub struct DemoArgs {
-    /// End after the build
+    /// Exit after the build
     #[arg(long)]
     pub once: bool,
 }
@@ -98,8 +98,8 @@ pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode,
 pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCode, CliError> {
     if globals.database_url.is_none() {
         return Err(CliError::new(
-            "A worker needs the database that it shares with others.",
-            "Name it with --database-url or SUREHOOK_DATABASE_URL.",
+            "A worker requires an external database.",
+            "Pass --database-url or set SUREHOOK_DATABASE_URL.",
         ));
     }
     start_logs(&globals)?;
@@ -133,23 +133,23 @@ pub(super) async fn demo(globals: Globals, args: DemoArgs) -> Result<ExitCode, C
     super::demo::run(&globals, args.once, signals).await
 }
 
-/// What the watchdog needs, if the settings want one.
+/// The watchdog's settings, if it is enabled.
 fn watchdog(connected: &Connected, config: &Config) -> Result<Option<WatchdogSettings>, CliError> {
-    let wrong = |message: String| CliError::new(format!("{message}."), "See [watchdog] in docs/operating.md.");
+    let wrong = |message: String| CliError::new(format!("{message}."), "See docs/configuration.md#watchdog.");
     let Some(to) = config.watchdog.direct().map_err(wrong)? else { return Ok(None) };
     Ok(Some(WatchdogSettings { to, database: connected.another(1)? }))
 }
 
-/// Serves until a first signal asks for a soft stop; a second one ends it at once.
+/// The first signal starts a graceful shutdown, and a second one stops immediately.
 async fn until_stopped(mut server: Server, connected: Connected, mut signals: Signals) -> ExitCode {
     signals.next().await;
-    tracing::info!("stopping: finishing what is under way; a second signal ends it at once");
-    let soft = tokio::select! {
+    tracing::info!("stopping: finishing in-flight work; signal again to exit immediately");
+    let is_graceful = tokio::select! {
         () = server.stop() => true,
         () = signals.next() => false,
     };
-    if !soft {
-        tracing::warn!("stopping at once");
+    if !is_graceful {
+        tracing::warn!("stopping immediately");
         server.stop_now().await;
     }
     connected.close().await;
@@ -165,7 +165,7 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    /// From now on these signals end nothing by themselves.
+    /// Replaces the default handlers, which would terminate the process.
     pub(super) fn listen() -> Result<Self, CliError> {
         Ok(Self {
             terminate: handle(SignalKind::terminate())?,
@@ -197,12 +197,12 @@ fn handle(kind: SignalKind) -> Result<Signal, CliError> {
     signal(kind).map_err(|error| CliError::new(format!("Cannot handle signals: {error}."), "Please report this."))
 }
 
-/// Starts logging as the options say.
+/// Starts logging in the selected format.
 pub(super) fn start_logs(globals: &Globals) -> Result<(), CliError> {
     start_logs_with(globals, crate::config::log_filter())
 }
 
-/// Only what somebody must act on, unless `SUREHOOK_LOG` asks for more.
+/// Logs only errors, unless `SUREHOOK_LOG` asks for more.
 fn start_logs_quietly(globals: &Globals) -> Result<(), CliError> {
     start_logs_with(globals, Some(crate::config::log_filter().unwrap_or_else(|| "error".into())))
 }
@@ -213,11 +213,11 @@ fn start_logs_with(globals: &Globals, filter: Option<String>) -> Result<(), CliE
         LogFormat::Json => Style::Json,
     };
     logs::start(style, filter.as_deref()).map_err(|error| {
-        CliError::new(format!("SUREHOOK_LOG cannot be read: {error}."), "For example: SUREHOOK_LOG=surehook=debug,info")
+        CliError::new(format!("SUREHOOK_LOG is invalid: {error}."), "For example: SUREHOOK_LOG=surehook=debug,info")
     })
 }
 
-/// The file, and the options that stand above it.
+/// Reads the configuration file and applies the options that override it.
 fn settings(path: Option<&Path>, retention_days: Option<u16>) -> Result<Config, CliError> {
     let mut config = read_config(path)?;
     if let Some(days) = retention_days {
@@ -227,9 +227,7 @@ fn settings(path: Option<&Path>, retention_days: Option<u16>) -> Result<Config, 
 }
 
 fn read_config(path: Option<&Path>) -> Result<Config, CliError> {
-    file::read(path).map_err(|error| {
-        CliError::new(format!("{error}."), "The settings and their defaults stand in docs/operating.md.")
-    })
+    file::read(path).map_err(|error| CliError::new(format!("{error}."), "See docs/configuration.md for all settings."))
 }
 
 impl From<ServeError> for CliError {
@@ -237,15 +235,14 @@ impl From<ServeError> for CliError {
         match error {
             ServeError::Database(error) => error.into(),
             ServeError::Storage(error) => error.into(),
-            ServeError::Listen { .. } => Self::new(
-                format!("{error}."),
-                "Is another server there? Choose another address with --listen; port 0 takes a free one.",
-            ),
+            ServeError::Listen { .. } => {
+                Self::new(format!("{error}."), "Choose another address with --listen; port 0 picks a free port.")
+            }
             ServeError::Git(_) => Self::new(
                 format!("{}.", error_chain(&error)),
                 "Install git (Debian, Ubuntu: apt-get install git), or correct SUREHOOK_GIT or git.program.",
             ),
-            ServeError::Watchdog(_) => Self::new(format!("{error}."), "Can this account start another thread?"),
+            ServeError::Watchdog(_) => Self::new(format!("{error}."), "Check this user's process limit (ulimit -u)."),
             ServeError::Metrics(_) => Self::new(format!("{}.", error_chain(&error)), "Please report this."),
         }
     }

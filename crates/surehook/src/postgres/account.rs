@@ -1,9 +1,9 @@
-//! Who runs PostgreSQL. May read `/etc/passwd` and start a shell as that account to see what it can reach.
+//! Chooses the account that runs PostgreSQL, which refuses to run as root.
 //!
-//! Not root: we do. Root, in this order: the owner of the cluster; the owner of the data directory if that is not root;
-//! `postgres`; `nobody` (which other services may share: they could then read the cluster; install the package's own
-//! account to avoid that).
-#![expect(clippy::disallowed_methods, reason = "the embedded server's door for processes")]
+//! An ordinary user runs it directly. Root uses the first of: the cluster's owner, the data directory's owner unless
+//! that is root, `postgres`, and `nobody`. Other services that share `nobody` could read the cluster, so a `postgres`
+//! account is safer.
+#![expect(clippy::disallowed_methods, reason = "starts a shell to test directory access")]
 
 use std::{
     os::unix::{fs::MetadataExt as _, process::CommandExt as _},
@@ -15,7 +15,7 @@ use rustix::fs::Access;
 
 use super::EmbeddedError;
 
-/// An account that runs PostgreSQL in the place of root.
+/// An account that runs PostgreSQL instead of root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Account {
     pub(super) name: String,
@@ -23,12 +23,12 @@ pub(super) struct Account {
     pub(super) group: u32,
 }
 
-/// The account to run the server with; `None`: we run it ourselves. `data` need not exist yet.
+/// Returns `None` if the current user runs the server. `data` need not exist yet.
 pub(super) fn choose(data: &Path, cluster: &Path) -> Result<Option<Account>, EmbeddedError> {
     let us = rustix::process::geteuid().as_raw();
     let owner_of = |path: &Path| std::fs::symlink_metadata(path).ok().map(|found| (found.uid(), found.gid()));
     if us != 0 {
-        // The cluster must be ours, because PostgreSQL demands it; in the data directory it is enough that we may write.
+        // PostgreSQL requires ownership of the cluster. The data directory only has to be writable.
         let writable = |path: &Path| rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
         return match (owner_of(cluster), owner_of(data)) {
             (Some((owner, _)), _) if owner != us => Err(EmbeddedError::NotOurs { path: cluster.to_owned(), owner }),
@@ -73,9 +73,9 @@ fn accounts() -> Vec<Account> {
 }
 
 impl Account {
-    /// Ok: this account can reach `folder`. Err names the first folder on the way that is closed to it.
+    /// Checks that this account can enter `directory`. The error names the first ancestor that blocks it.
     pub(super) fn can_pass(&self, folder: &Path) -> Result<(), EmbeddedError> {
-        // Permissions, access lists and mount options decide together, so the account itself is asked.
+        // Modes, ACLs and mount options all matter, so try it in a shell that runs as the account.
         let ask = r#"for folder; do cd "$folder" 2>/dev/null || exit 1; printf .; done"#;
         let mut way: Vec<PathBuf> = folder.ancestors().map(Path::to_owned).collect();
         way.reverse();

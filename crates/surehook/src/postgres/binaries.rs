@@ -1,8 +1,5 @@
-//! Finds PostgreSQL's programs. May read `PATH` and folders, and ask programs for their version.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "the embedded server's door for processes; PATH is where programs lie, no setting of ours"
-)]
+//! Finds PostgreSQL's programs and their versions.
+#![expect(clippy::disallowed_methods, reason = "searches PATH and runs PostgreSQL's programs")]
 
 use std::{
     path::{Path, PathBuf},
@@ -11,10 +8,10 @@ use std::{
 
 use super::EmbeddedError;
 
-/// The oldest major version that will do.
+/// The oldest supported major version.
 const VERSION_MIN: u32 = 15;
 
-/// Where packages put versions side by side: below the folder, per version, the folder of programs.
+/// Where packages install versions side by side: a parent directory, and the prefix of each version's subdirectory.
 const PACKAGES: [(&str, &str); 2] = [("/usr/lib/postgresql", ""), ("/usr", "pgsql-")];
 
 /// A folder with the programs of one version.
@@ -30,7 +27,7 @@ impl Binaries {
         self.folder.join(name)
     }
 
-    /// The newest version that will do, for a new cluster.
+    /// The newest supported version, for a new cluster.
     pub(super) fn newest() -> Result<Self, EmbeddedError> {
         let found = Self::find();
         match found.iter().max_by_key(|binaries| binaries.version) {
@@ -52,7 +49,7 @@ impl Binaries {
         self.version
     }
 
-    /// The version that made the cluster: no other can run it.
+    /// The version that created the cluster. No other can run it.
     pub(super) fn of_cluster(cluster: &Path) -> Result<Self, EmbeddedError> {
         let path = cluster.join("PG_VERSION");
         let version = std::fs::read_to_string(&path).map_err(EmbeddedError::file("read", path))?;
@@ -67,7 +64,7 @@ impl Binaries {
         })
     }
 
-    /// All that are installed, those in `PATH` first.
+    /// All server installations, those in `PATH` first.
     fn find() -> Vec<Self> {
         let servers = Self::folders().into_iter().filter(|folder| folder.join("initdb").is_file());
         servers.filter_map(|folder| Self::of_program(folder, "postgres")).collect()

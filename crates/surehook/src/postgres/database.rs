@@ -1,5 +1,5 @@
-//! The first sessions with the embedded server: is it ready, and is the role's database there.
-#![expect(clippy::disallowed_methods, reason = "two statements before there is a database that a store could speak to")]
+//! Probes the embedded server and creates its databases.
+#![expect(clippy::disallowed_methods, reason = "runs SQL before the store's database exists")]
 
 use std::{path::Path, time::Duration};
 
@@ -10,14 +10,14 @@ use super::EmbeddedError;
 /// The cluster's superuser, and the only user.
 pub(super) const USER: &str = "surehook";
 
-/// What a try to connect has shown.
+/// The result of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Look {
-    /// It takes connections.
+    /// The server accepts connections.
     Ready,
-    /// It is on its way up, or there is nothing yet.
+    /// The server is starting or absent.
     NotYet,
-    /// It is on its way down and waits for its sessions to end.
+    /// The server is shutting down and waiting for clients to disconnect.
     Ending,
 }
 
@@ -27,7 +27,7 @@ pub(super) fn url(socket: &Path, database: &str) -> String {
     format!("host={} user={} dbname={}", quoted(&host), quoted(USER), quoted(database))
 }
 
-/// Whether the server takes connections now.
+/// Whether the server accepts connections.
 pub(super) async fn answers(socket: &Path) -> bool {
     look(socket).await == Look::Ready
 }
@@ -36,7 +36,7 @@ pub(super) async fn answers(socket: &Path) -> bool {
 pub(super) async fn look(socket: &Path) -> Look {
     match connect(socket, "postgres", async |_| Ok(())).await {
         Ok(()) => Look::Ready,
-        // 57P03 is said while starting and while ending; only the text tells which. Its language is C by our setting.
+        // Startup and shutdown share SQLSTATE 57P03. The message differs, and we set `lc_messages=C`.
         Err(error) if error.as_db_error().is_some_and(|error| error.message().contains("shutting down")) => {
             Look::Ending
         }
@@ -45,7 +45,7 @@ pub(super) async fn look(socket: &Path) -> Look {
     }
 }
 
-/// Makes the database if it is missing. May be repeated, also by several at once.
+/// Creates the database if it is missing. Safe to call concurrently.
 pub(super) async fn ensure(socket: &Path, database: &str) -> Result<(), EmbeddedError> {
     let made = connect(socket, "postgres", async |client| {
         let there = client.query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database]).await?;
@@ -64,7 +64,7 @@ pub(super) async fn ensure(socket: &Path, database: &str) -> Result<(), Embedded
     made.await.map_err(|source| EmbeddedError::Database { database: database.to_owned(), source })
 }
 
-/// Runs `work` on a session that is closed again when this returns.
+/// Runs `work` on a temporary connection.
 async fn connect<T>(
     socket: &Path,
     database: &str,
@@ -78,7 +78,7 @@ async fn connect<T>(
         let mut work = std::pin::pin!(work(&client));
         tokio::select! {
             worked = &mut work => worked,
-            // The connection broke: the work ends with the error that says so.
+            // The connection broke, and `work` returns the error.
             _ = &mut connection => work.await,
         }
     };

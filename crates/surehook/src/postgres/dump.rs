@@ -1,6 +1,6 @@
-//! Writes a database to a file and reads it back, with PostgreSQL's own programs. May start `pg_dump` and `pg_restore`, on
-//! any server: its own or another. They get the connection by their environment, so that no password stands in argv.
-#![expect(clippy::disallowed_methods, reason = "the embedded server's door for processes; PATH is where programs lie")]
+//! Runs `pg_dump` and `pg_restore` against an embedded or external server. Connection settings are passed in the
+//! environment, which keeps passwords out of argv.
+#![expect(clippy::disallowed_methods, reason = "runs PostgreSQL's programs with a filtered environment")]
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -14,15 +14,15 @@ use tempfile::NamedTempFile;
 use super::EmbeddedError;
 use super::binaries::Binaries;
 
-/// Writes the database at `url`, as one moment saw it, to `file`. Err: what the file holds is worth nothing.
+/// Writes a consistent snapshot of the database at `url` to `file`. After an error the file is unusable.
 ///
-/// Both programs are those of the server's own major version, if they are installed: an older pg_restore cannot read what a newer pg_dump
-/// writes, and a newer one makes settings that an older server does not know.
+/// Dump and restore prefer the programs of the server's major `version`: an older pg_restore cannot read a newer dump,
+/// and a newer one uses settings that an older server rejects.
 pub async fn dump(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
     dump_with(&parse(url)?, version, file).await.map(drop)
 }
 
-/// Fills the empty database at `url`, whose server has this major version, from such a file. Ok: all of it is there. Err: nothing is.
+/// Restores a dump into the empty database at `url` in one transaction. `version` is the server's major version.
 pub async fn restore(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
     restore_with(&parse(url)?, version, file).await
 }

@@ -1,13 +1,13 @@
-//! What can go wrong with surehook's own PostgreSQL, each with what to do about it. Pure.
+//! Errors of the embedded PostgreSQL server.
 
 use std::{io, path::PathBuf, time::Duration};
 
-/// Why surehook's own PostgreSQL cannot be had.
+/// Why the embedded PostgreSQL server or a PostgreSQL program failed.
 #[derive(Debug, thiserror::Error)]
 pub enum EmbeddedError {
-    /// No PostgreSQL on the machine, or only old ones.
+    /// No supported version is installed.
     #[error(
-        "PostgreSQL 15 or later is not installed here{}; install it (on Debian and Ubuntu: apt-get install postgresql), or use a server elsewhere with --database-url",
+        "PostgreSQL 15 or later is not installed{}; install it (on Debian and Ubuntu: apt-get install postgresql), or use an external server with --database-url",
         in_words(.found)
     )]
     NotInstalled {
@@ -17,94 +17,94 @@ pub enum EmbeddedError {
     /// One of PostgreSQL's programs failed.
     #[error("{program}: {message}")]
     Dump {
-        /// Which.
+        /// The program.
         program: &'static str,
-        /// What it said.
+        /// Its error output.
         message: String,
     },
-    /// The cluster needs another version than those on the machine.
+    /// The cluster needs a version that is not installed.
     #[error(
-        "the data in {} was made by PostgreSQL {wanted}, which is not installed here{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted})",
+        "the data in {} was created by PostgreSQL {wanted}, which is not installed{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted})",
         .cluster.display(), in_words(.found)
     )]
     OtherVersion {
         /// The cluster.
         cluster: PathBuf,
-        /// What made it.
+        /// The version that created it.
         wanted: u32,
         /// The versions that were found.
         found: Vec<u32>,
     },
-    /// `PG_VERSION` says nothing that we know.
-    #[error("{} is no PostgreSQL cluster that surehook can run (its PG_VERSION says {version:?}); move it away to begin with an empty one", .cluster.display())]
+    /// `PG_VERSION` is invalid or unsupported.
+    #[error("{} is not a supported PostgreSQL cluster (PG_VERSION is {version:?}); move it away to start with an empty one", .cluster.display())]
     NoCluster {
         /// The folder.
         cluster: PathBuf,
-        /// What the file says.
+        /// The content of the file.
         version: String,
     },
-    /// We are root, and there is nobody else to run PostgreSQL.
+    /// The process runs as root, and there is no unprivileged account for PostgreSQL.
     #[error(
-        "PostgreSQL refuses to run as root, and this machine has neither an account postgres nor nobody; make one with: useradd --system postgres"
+        "PostgreSQL refuses to run as root, and this machine has no postgres or nobody account; create one with: useradd --system postgres"
     )]
     NoAccount,
-    /// We are root, and the account that runs PostgreSQL cannot reach the data directory.
+    /// The account that runs PostgreSQL cannot reach the data directory.
     #[error(
-        "PostgreSQL refuses to run as root, so it runs as {account}, and {account} may not pass through {}; allow that with: chmod o+x {0}, or choose another --data (the default is /var/lib/surehook)",
+        "PostgreSQL refuses to run as root, so it runs as {account}, and {account} cannot enter {}; allow that with: chmod o+x {0}, or choose another --data (the default is /var/lib/surehook)",
         .folder.display()
     )]
     NotPassable {
-        /// The first folder that is closed to it.
+        /// The first directory that it cannot enter.
         folder: PathBuf,
         /// The account.
         account: String,
     },
-    /// The data directory belongs to somebody else.
-    #[error("{} belongs to another user (uid {owner}) and is closed to us; run surehook as that user or as root, or choose another --data", .path.display())]
+    /// The data directory belongs to another user.
+    #[error("{} belongs to another user (uid {owner}); run surehook as that user or as root, or choose another --data", .path.display())]
     NotOurs {
-        /// What belongs to him.
+        /// The inaccessible path.
         path: PathBuf,
-        /// Whose it is.
+        /// The owner's uid.
         owner: u32,
     },
     /// The cluster belongs to root.
-    #[error("{} belongs to root, but PostgreSQL refuses to run as root; give it to the account that shall run it with: chown -R {account} {0}", .cluster.display())]
+    #[error("{} belongs to root, but PostgreSQL refuses to run as root; change its owner with: chown -R {account} {0}", .cluster.display())]
     ClusterOfRoot {
         /// The cluster.
         cluster: PathBuf,
-        /// Who would run it.
+        /// The account that should own it.
         account: String,
     },
-    /// A file or folder of ours cannot be used.
+    /// A file operation failed.
     #[error("cannot {action} {}", .path.display())]
     File {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// With what.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// A program of PostgreSQL does not start.
+    /// A program could not be started.
     #[error("cannot run {}", .program.display())]
     Program {
-        /// Which.
+        /// The program.
         program: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// `initdb` failed.
-    #[error("PostgreSQL's initdb could not make a cluster beside {}:\n{output}", .cluster.display())]
+    #[error("initdb cannot create the cluster {}:\n{output}", .cluster.display())]
     Initialise {
-        /// Where it should have been.
+        /// The cluster's intended path.
         cluster: PathBuf,
-        /// What it said.
+        /// The error output.
         output: String,
     },
-    /// The server ended before it was ready.
-    #[error("PostgreSQL does not start on {}; its last words (all are in {}):\n{words}", .cluster.display(), .log.display())]
+    /// The server exited during startup.
+    #[error("PostgreSQL failed to start in {}; the end of {} reads:\n{words}", .cluster.display(), .log.display())]
     Start {
         /// The cluster.
         cluster: PathBuf,
@@ -113,54 +113,54 @@ pub enum EmbeddedError {
         /// The end of the log.
         words: String,
     },
-    /// Somebody repairs the cluster by hand.
-    #[error("a PostgreSQL in single-user mode (process {pid}) works on {}; end it first", .cluster.display())]
+    /// The cluster is open in single-user mode.
+    #[error("PostgreSQL is running in single-user mode (process {pid}) in {}; stop it first", .cluster.display())]
     SingleUser {
         /// The cluster.
         cluster: PathBuf,
         /// The process.
         pid: i32,
     },
-    /// What a killed server has left behind does not go away.
-    #[error("processes of an earlier PostgreSQL on {} do not end, not even by SIGKILL: {pids:?}; the machine's disk may hang", .cluster.display())]
+    /// Processes of a killed server do not exit.
+    #[error("processes of an earlier PostgreSQL server in {} did not exit after SIGKILL: {pids:?}; check for hung disk I/O", .cluster.display())]
     Orphans {
         /// The cluster.
         cluster: PathBuf,
         /// The processes.
         pids: Vec<i32>,
     },
-    /// The server runs but gives no session.
-    #[error("PostgreSQL runs on {} but was not ready within {waited:?}; see {}", .cluster.display(), .log.display())]
+    /// The server is running but does not accept connections.
+    #[error("PostgreSQL is running in {} but was not ready within {waited:?}; see {}", .cluster.display(), .log.display())]
     NotReady {
         /// The cluster.
         cluster: PathBuf,
         /// The log.
         log: PathBuf,
-        /// How long it had.
+        /// The time waited.
         waited: Duration,
     },
-    /// Somebody else supervises, but nothing answers.
-    #[error("another surehook runs on {}, but its PostgreSQL did not answer within {waited:?}; look at that process, or end it", .data.display())]
+    /// Another process supervises the server, which does not respond.
+    #[error("another surehook process is using {}, but its PostgreSQL server did not respond within {waited:?}; check or stop that process", .data.display())]
     Silent {
         /// The data directory.
         data: PathBuf,
-        /// How long it had.
+        /// The time waited.
         waited: Duration,
     },
-    /// The server would not end.
-    #[error("PostgreSQL (process {pid}) on {} does not end", .cluster.display())]
+    /// The server did not shut down.
+    #[error("PostgreSQL (process {pid}) in {} did not shut down", .cluster.display())]
     Stop {
         /// The cluster.
         cluster: PathBuf,
         /// The postmaster.
         pid: i32,
     },
-    /// The role's database cannot be made or reached.
-    #[error("PostgreSQL runs, but its database {database} cannot be had")]
+    /// The role's database could not be created or reached.
+    #[error("cannot create or open the database {database}")]
     Database {
         /// Its name.
         database: String,
-        /// Why not.
+        /// The cause.
         #[source]
         source: tokio_postgres::Error,
     },

@@ -1,19 +1,18 @@
-//! What the embedded server keeps on disk, and whose it is. May make the data directory, what stands below here in it, and
-//! the socket's folder.
+//! The embedded server's files and their ownership.
 //!
 //! ```text
-//! <data>/                     0700; made by root: 0710 with the group of the account that runs the server
-//! <data>/postgres/            the cluster, of that account
-//! <data>/postgres.new-…/      a cluster in the making
+//! <data>/                     0700; if root creates it, 0710 with the group of the account that runs the server
+//! <data>/postgres/            the cluster, owned by that account
+//! <data>/postgres.new-…/      a cluster being initialized
 //! <data>/postgres.lock        held by the supervisor
-//! <data>/postgres.users       shared by all who use the server
+//! <data>/postgres.users       share-locked by every process that uses the server
 //! <data>/postgres.socket      names the folder of the socket
-//! <data>/postgres.log(.old)   what the server says
+//! <data>/postgres.log(.old)   the server's log
 //! /run or /tmp/surehook-…/    the socket's folder: short, because a socket's path has at most 107 bytes
 //! ```
 //!
-//! What root writes lies beside the cluster and not in it, and links are not followed: the account that runs the server
-//! must not be able to lead root astray.
+//! Root writes beside the cluster, not inside it, and does not follow links, so that the server's account cannot
+//! redirect those writes.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -34,7 +33,7 @@ use super::{
 const LOG_BYTES_MAX: u64 = 10 << 20;
 const SOCKET_PREFIX: &str = "surehook-";
 
-/// The places of one data directory, and who runs its server.
+/// The paths in one data directory, and the account that runs its server.
 #[derive(Clone, Debug)]
 pub(super) struct Folders {
     data: PathBuf,
@@ -42,14 +41,14 @@ pub(super) struct Folders {
 }
 
 impl Folders {
-    /// Makes the data directory if it is missing; checks that the server will be able to reach it.
+    /// Creates the data directory if needed, and checks that the server can reach it.
     pub(super) fn prepare(data: &Path) -> Result<Self, EmbeddedError> {
         let absolute = std::path::absolute(data).map_err(EmbeddedError::file("find", data))?;
         let account = account::choose(&absolute, &absolute.join("postgres"))?;
         if !absolute.is_dir() {
             make_data(&absolute, account.as_ref())?;
         }
-        // Links on the way are resolved, so that every process means the same folder.
+        // Resolve links, so that all processes agree on the path.
         let data = absolute.canonicalize().map_err(EmbeddedError::file("find", &absolute))?;
         if let Some(account) = &account {
             account.can_pass(&data)?;
@@ -65,7 +64,7 @@ impl Folders {
         self.account.as_ref()
     }
 
-    /// The cluster; it is whole if it is there at all.
+    /// The cluster's directory. It exists only once it is fully initialized.
     pub(super) fn cluster(&self) -> PathBuf {
         self.data.join("postgres")
     }
@@ -78,17 +77,17 @@ impl Folders {
         [self.data.join("postgres.lock"), self.data.join("postgres.users")]
     }
 
-    /// Opens a file of ours for appending, made if missing.
+    /// Opens a file for appending, creating it if needed.
     pub(super) fn open(&self, path: &Path) -> Result<File, EmbeddedError> {
         let mut options = OpenOptions::new();
         options.create(true).append(true).read(true).mode(0o600).custom_flags(no_follow());
         let file = options.open(path).map_err(EmbeddedError::file("open", path))?;
         if let (Some(account), true) = (&self.account, self.data_of_account()) {
-            // In a directory of somebody else's, what we make as root must stay usable by him.
-            let owner = file.metadata().map_err(EmbeddedError::file("look at", path))?.uid();
+            // Files that root creates must stay usable by the directory's owner.
+            let owner = file.metadata().map_err(EmbeddedError::file("inspect", path))?.uid();
             if owner == 0 {
                 std::os::unix::fs::fchown(&file, Some(account.user), Some(account.group))
-                    .map_err(EmbeddedError::file("give away", path))?;
+                    .map_err(EmbeddedError::file("change the owner of", path))?;
             }
         }
         Ok(file)
@@ -99,7 +98,7 @@ impl Folders {
         owner.ok() == self.account.as_ref().map(|account| account.user)
     }
 
-    /// Opens the log and gives its present length. A long one is put aside first.
+    /// Opens the log, rotating it if it is large, and returns its length.
     pub(super) fn open_log(&self) -> Result<(File, u64), EmbeddedError> {
         let path = self.log();
         let length =
@@ -109,11 +108,11 @@ impl Folders {
         if written <= LOG_BYTES_MAX {
             return Ok((file, written));
         }
-        std::fs::rename(&path, path.with_extension("log.old")).map_err(EmbeddedError::file("put aside", &path))?;
+        std::fs::rename(&path, path.with_extension("log.old")).map_err(EmbeddedError::file("rotate", &path))?;
         Ok((self.open(&path)?, 0))
     }
 
-    /// An empty folder for a cluster in the making, of the account that runs the server. Earlier attempts are removed.
+    /// Creates an empty directory for initdb, and removes those of earlier attempts.
     pub(super) fn new_cluster(&self) -> Result<PathBuf, EmbeddedError> {
         let prefix = "postgres.new-";
         let entries = std::fs::read_dir(&self.data).map_err(EmbeddedError::file("read", &self.data))?;
@@ -123,7 +122,7 @@ impl Folders {
         self.private_folder(prefix, &self.data)
     }
 
-    /// Appends to a file that is there, durably.
+    /// Appends to an existing file and syncs it.
     pub(super) fn append(&self, path: &Path, text: &str) -> Result<(), EmbeddedError> {
         let append = || {
             let mut file = OpenOptions::new().append(true).custom_flags(no_follow()).open(path)?;
@@ -133,22 +132,22 @@ impl Folders {
         append().map_err(EmbeddedError::file("write", path))
     }
 
-    /// Puts the finished cluster in its place.
+    /// Moves an initialized cluster into place.
     pub(super) fn keep_cluster(&self, made: &Path) -> Result<(), EmbeddedError> {
         std::fs::rename(made, self.cluster()).map_err(EmbeddedError::file("rename", made))?;
         let synced = File::open(&self.data).and_then(|folder| folder.sync_all());
         synced.map_err(EmbeddedError::file("write", &self.data))
     }
 
-    /// The folder in which the server makes its socket: the recorded one if it is still there and nobody else's, so that the
-    /// URLs of those who joined stay good; else a new one, which is recorded.
+    /// The socket's directory. Reuses the recorded one if it is still private, so that other processes' URLs stay
+    /// valid.
     pub(super) fn socket(&self) -> Result<PathBuf, EmbeddedError> {
         if let Some(recorded) = self.recorded_socket()
             && self.is_private(&recorded)
         {
             return Ok(recorded);
         }
-        // Root's programs may each see a /tmp of their own, but all see one /run.
+        // Services may have a private /tmp, but they share /run.
         let above = if self.account.is_some() && Path::new("/run").is_dir() { "/run" } else { "/tmp" };
         let folder = self.private_folder(SOCKET_PREFIX, Path::new(above))?;
         self.record_socket(&folder)?;
@@ -162,7 +161,7 @@ impl Folders {
         path.is_absolute().then_some(path)
     }
 
-    /// Records the socket's folder; readers see the old name or the new one.
+    /// Records the socket's directory atomically.
     pub(super) fn record_socket(&self, folder: &Path) -> Result<(), EmbeddedError> {
         let path = self.data.join("postgres.socket");
         let write = || {
@@ -178,7 +177,7 @@ impl Folders {
         write().map_err(EmbeddedError::file("write", &path))
     }
 
-    /// Removes the socket's folder after the server has ended. What is left of it hurts nobody.
+    /// Removes the socket's directory after shutdown. Failures are harmless.
     pub(super) fn remove_socket(&self) {
         if let Some(folder) = self.recorded_socket()
             && self.is_private(&folder)
@@ -189,14 +188,14 @@ impl Folders {
         }
     }
 
-    /// Removes what tells of a server that no longer exists. Only for when no process of the cluster lives: PostgreSQL
-    /// itself gives up if the process id in there now belongs to some other program of the same user.
+    /// Removes a dead server's pid and socket files, because PostgreSQL refuses to start if the pid has been reused.
+    /// Call this only when no process of the cluster is running.
     pub(super) fn remove_traces(&self, socket: &Path) {
         let _ = std::fs::remove_file(self.cluster().join("postmaster.pid"));
         remove_socket_files(socket);
     }
 
-    /// Whether `folder` is one that we made: in a place where everybody may make folders, the name alone proves nothing.
+    /// Checks the owner and mode too, because anyone can create a directory with this name in /tmp.
     fn is_private(&self, folder: &Path) -> bool {
         let named = folder.file_name().is_some_and(|name| name.as_bytes().starts_with(SOCKET_PREFIX.as_bytes()));
         let user = self.account.as_ref().map_or_else(|| rustix::process::geteuid().as_raw(), |account| account.user);
@@ -204,14 +203,14 @@ impl Folders {
         named && std::fs::symlink_metadata(folder).is_ok_and(private)
     }
 
-    /// A new folder that only the account which runs the server may enter.
+    /// Creates a directory that only the server's account can enter.
     fn private_folder(&self, prefix: &str, above: &Path) -> Result<PathBuf, EmbeddedError> {
         let mut builder = tempfile::Builder::new();
         let made = builder.prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(above);
-        let folder = made.map_err(EmbeddedError::file("make a folder in", above))?.keep();
+        let folder = made.map_err(EmbeddedError::file("create a directory in", above))?.keep();
         if let Some(account) = &self.account {
             chown(&folder, Some(account.user), Some(account.group))
-                .map_err(EmbeddedError::file("give away", &folder))?;
+                .map_err(EmbeddedError::file("change the owner of", &folder))?;
         }
         Ok(folder)
     }
@@ -233,7 +232,7 @@ fn make_data(data: &Path, account: Option<&Account>) -> Result<(), EmbeddedError
         }
         Ok(())
     };
-    make().map_err(EmbeddedError::file("make the data directory", data))
+    make().map_err(EmbeddedError::file("create the data directory", data))
 }
 
 fn remove_socket_files(folder: &Path) {

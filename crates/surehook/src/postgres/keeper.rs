@@ -1,5 +1,5 @@
-//! Keeps the server running for as long as somebody uses it, and hands it on. Started once per share; ends with its token.
-#![expect(clippy::disallowed_methods, reason = "the keeper's task is started here and joined by the share's stop")]
+//! Keeps the server running while any process uses it, and passes supervision between processes.
+#![expect(clippy::disallowed_methods, reason = "starts the task that Embedded::stop joins")]
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -13,28 +13,28 @@ use super::{
     server::{self, Server},
 };
 
-/// How often the supervisor looks after the server, and the others after the supervisor.
+/// How often the supervisor checks the server, and other processes check the supervisor.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// The longest pause between two tries to start a server that does not start.
+/// The longest delay between attempts to start the server.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// What a share does for the server.
+/// A handle's responsibility for the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    /// Starts it, watches it, ends it.
+    /// Starts, monitors and stops it.
     Supervisor,
-    /// Uses it, and watches for the supervisor to go.
+    /// Uses it, and takes over if the supervisor exits.
     Joined,
 }
 
-/// One share's part in the server.
+/// The supervision state of one handle.
 #[derive(Debug)]
 pub(super) struct Keeper {
     folders: Folders,
     locks: Locks,
     part: Part,
     server: Option<Server>,
-    /// [`Keeper::leave`] was called: whatever came of it, nothing more is tried.
+    /// [`Keeper::leave`] has been called, successfully or not.
     has_left: bool,
 }
 
@@ -59,42 +59,42 @@ impl Keeper {
         Ok(self.part)
     }
 
-    /// As the supervisor: the server runs when this returns Ok, with the socket's folder.
+    /// Starts or adopts the server, and returns its socket directory. Only the supervisor calls this.
     pub(super) async fn bring_up(&mut self) -> Result<PathBuf, EmbeddedError> {
         while self.locks.use_it()? == Take::HeldByOther {
-            // Only a supervisor ends the server, and that is us: whoever shuts us out is just looking, and lets go.
+            // Only the supervisor stops the server, so the other holder is only probing and will release the lock.
             super::between_looks().await;
         }
         server::bring_up(&self.folders, &mut self.server).await
     }
 
-    /// One look: the supervisor starts the server again if it has ended; one who joined takes over if the supervisor is gone.
+    /// Restarts the server if it has exited, or takes over if the supervisor has.
     async fn look(&mut self) -> Result<(), EmbeddedError> {
         match self.part {
             Part::Supervisor => {
                 if self.server.as_mut().is_some_and(|server| server.lives(&self.folders.cluster())) {
                     return Ok(());
                 }
-                tracing::warn!(data = %self.folders.data().display(), "PostgreSQL has ended; it is started again");
+                tracing::warn!(data = %self.folders.data().display(), "PostgreSQL exited; restarting it");
                 self.server = None;
             }
             Part::Joined => {
                 if self.take_part()? == Part::Joined {
                     return Ok(());
                 }
-                tracing::info!(data = %self.folders.data().display(), "PostgreSQL's supervisor has gone; this process supervises it now");
+                tracing::info!(data = %self.folders.data().display(), "PostgreSQL's supervisor exited; taking over");
             }
         }
         self.bring_up().await?;
-        tracing::info!(data = %self.folders.data().display(), "PostgreSQL runs");
+        tracing::info!(data = %self.folders.data().display(), "PostgreSQL is running");
         Ok(())
     }
 
-    /// Gives up the share; the last one out ends the server.
+    /// Releases the server. The last user stops it.
     ///
-    /// Everyone gives up his share before he looks whether somebody supervises, and looks again after he has stopped
-    /// supervising. So of any number who leave at once, the last to give up his share either finds nobody supervising and
-    /// ends the server, or finds one who is just leaving and has yet to look again.
+    /// Each process releases its shared lock before it checks for a supervisor, and checks for users again after it
+    /// stops supervising. So when several leave at once, the last one either finds no supervisor and stops the server,
+    /// or finds a supervisor whose second check is still to come.
     pub(super) async fn leave(&mut self) -> Result<(), EmbeddedError> {
         if std::mem::replace(&mut self.has_left, true) {
             return Ok(());
@@ -121,7 +121,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// [`Keeper::leave`] without waiting for the server's end.
+    /// Like [`Keeper::leave`], without waiting for the shutdown.
     fn leave_at_once(&self) {
         let last = || {
             self.locks.stop_using()?;
@@ -133,13 +133,13 @@ impl Keeper {
             self.locks.stop_supervising()
         };
         if let Err(error) = last() {
-            tracing::warn!(error = &error as &dyn std::error::Error, "PostgreSQL could not be asked to end");
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot stop PostgreSQL");
         }
     }
 }
 
 impl Drop for Keeper {
-    /// Best effort for those who did not leave, or had no time to.
+    /// Best-effort cleanup if [`Keeper::leave`] was not called.
     fn drop(&mut self) {
         if !self.has_left {
             self.leave_at_once();
@@ -147,7 +147,7 @@ impl Drop for Keeper {
     }
 }
 
-/// Starts the task that looks again and again until `stop` is cancelled.
+/// Starts the monitoring task, which runs until `stop` is cancelled.
 pub(super) fn start(keeper: Arc<Mutex<Keeper>>, stop: CancellationToken) -> JoinHandle<()> {
     tokio::spawn(async move {
         stop.run_until_cancelled(keep(keeper)).await;
@@ -165,7 +165,7 @@ async fn keep(keeper: Arc<Mutex<Keeper>>) {
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
                     ?again_in,
-                    "PostgreSQL cannot be kept running"
+                    "cannot restart PostgreSQL; will retry"
                 );
                 again_in
             }

@@ -1,4 +1,4 @@
-//! The two locks by which surehook processes agree on one server. Touches the lock files only; never blocks.
+//! The two non-blocking file locks through which processes share one server.
 
 use std::{fs::File, path::PathBuf};
 
@@ -9,16 +9,16 @@ use rustix::{
 
 use super::{EmbeddedError, folders::Folders};
 
-/// What came of asking for a lock.
+/// The result of trying a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Take {
-    /// It is ours (perhaps it was already).
+    /// This handle holds it, possibly from before.
     Taken,
-    /// Somebody else holds it.
+    /// Another handle holds it.
     HeldByOther,
 }
 
-/// The locks of one share. They are free again when this is dropped or its process ends.
+/// The locks of one handle, released on drop or process exit.
 #[derive(Debug)]
 pub(super) struct Locks {
     supervisor: File,
@@ -36,27 +36,27 @@ impl Locks {
         })
     }
 
-    /// Asks to be the one who starts and ends the server.
+    /// Tries to become the supervisor, which starts and stops the server.
     pub(super) fn supervise(&self) -> Result<Take, EmbeddedError> {
         self.take(&self.supervisor, FlockOperation::NonBlockingLockExclusive)
     }
 
-    /// Lets somebody else supervise.
+    /// Releases the supervisor lock.
     pub(super) fn stop_supervising(&self) -> Result<(), EmbeddedError> {
         self.take(&self.supervisor, FlockOperation::Unlock).map(|_| ())
     }
 
-    /// Asks for a share in using the server; held by another while he ends it.
+    /// Tries to register as a user. Not possible while another process is stopping the server.
     pub(super) fn use_it(&self) -> Result<Take, EmbeddedError> {
         self.take(&self.users, FlockOperation::NonBlockingLockShared)
     }
 
-    /// Asks to be the only one left, so that nobody can come while the server is being ended.
+    /// Tries to exclude all other users, so that none joins during shutdown.
     pub(super) fn shut_out(&self) -> Result<Take, EmbeddedError> {
         self.take(&self.users, FlockOperation::NonBlockingLockExclusive)
     }
 
-    /// Gives the share (or the shutting out) back.
+    /// Releases the shared or exclusive user lock.
     pub(super) fn stop_using(&self) -> Result<(), EmbeddedError> {
         self.take(&self.users, FlockOperation::Unlock).map(|_| ())
     }

@@ -1,23 +1,19 @@
-//! surehook's own PostgreSQL: a cluster in the data directory, run from the programs that are installed on the machine.
-//! May start and end PostgreSQL's processes and touch what it keeps in the data directory (`folders` lists it); takes no
-//! TCP port, asks nothing of a cluster that it did not make.
+//! The embedded PostgreSQL server: a cluster in the data directory, run with the installed PostgreSQL programs. It
+//! opens no TCP port and touches no other cluster.
 //!
-//! **Who may use it at once.** Any number of processes on the same machine: the first one *supervises* (it holds an
-//! exclusive `flock`, starts the server and starts it again when it dies), later ones *join*. Everyone holds a shared
-//! `flock` as a user. Locks go with their process, so nothing that is killed has to be cleaned up after.
+//! **Sharing.** Any number of local processes can use it. The first one *supervises*: it holds an exclusive `flock`,
+//! starts the server and restarts it if it exits. Later ones *join*. Every user holds a shared `flock`. Locks end with
+//! their process, so a killed process needs no cleanup.
 //!
-//! **Who ends it: the last one out.** Whoever leaves gives up his share first and then looks: nobody supervises and
-//! nobody uses it → he ends the server. Somebody uses it → he leaves it running, and one of those who joined takes the
-//! free lock within a moment and supervises from then on. So a short command may find the server off, start it, and go
-//! again while a long-lived process has joined in the meantime: no session of that one breaks, and the URL stays.
+//! **Shutdown.** The last user stops the server. If the supervisor leaves earlier, another user takes over. So a short
+//! command can start the server and exit after a service has joined, without breaking the service's connections or
+//! changing the URL.
 //!
-//! **After a kill.** Supervisor killed: the server lives on, and is adopted by one who joined or by the next who opens.
-//! Postmaster killed: orphans of this cluster are ended (their shared memory is lost, recovery will run), then it is
-//! started again in the same socket folder.
+//! **Recovery.** If the supervisor is killed, the server keeps running, and a current or later user adopts it. If the
+//! postmaster is killed, its orphaned backends are terminated and it restarts with the same socket directory.
 //!
-//! **Who may connect.** The socket lies in a folder with mode 0700 that belongs to the account that runs the server, so
-//! only that account and root reach it; both can read the cluster's files anyway, therefore no password is asked.
-//! PostgreSQL refuses to run as root: `account` says whose account is taken then.
+//! **Access.** The socket's directory has mode 0700, so only the server's account and root can connect. Both can read
+//! the cluster's files anyway, so there is no password. Under root, the server runs as an unprivileged account.
 
 mod account;
 mod binaries;
@@ -45,10 +41,10 @@ use folders::Folders;
 use keeper::{Keeper, Part};
 use locks::{Locks, Take};
 
-/// How long [`open`] waits for a server that somebody else is just starting or ending.
+/// How long [`open`] waits for a server that another process is starting or stopping.
 const OPEN_WITHIN: Duration = Duration::from_secs(90);
 
-/// Which database of the cluster.
+/// Selects a database in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Repositories and their outbox: `surehook`.
@@ -67,7 +63,7 @@ impl Role {
     }
 }
 
-/// A share in the running server. End it with [`Embedded::stop`].
+/// A handle that keeps the server running. Release it with [`Embedded::stop`].
 #[derive(Debug)]
 pub struct Embedded {
     url: String,
@@ -76,12 +72,11 @@ pub struct Embedded {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Opens the PostgreSQL of the data directory `data` for `role`: joins the server that runs there, else makes the cluster
-/// if there is none yet, and starts it. The directory is made if it is missing.
+/// Joins or starts the server of the data directory `data`. Creates the directory, the cluster and the database of
+/// `role` if they are missing.
 ///
-/// Ok: the server takes connections at [`Embedded::url`], and the role's database is there (empty if it is new). It is
-/// kept running until [`Embedded::stop`]. Err: says what to do; a server that nobody else uses is not left running.
-/// May be called at the same time from several processes, and several times in one.
+/// The server accepts connections at [`Embedded::url`] until [`Embedded::stop`]. After an error, a server that no other
+/// handle uses is stopped. Safe to call concurrently, within and across processes.
 pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
     let folders = Folders::prepare(data)?;
     let locks = Locks::open(&folders)?;
@@ -91,7 +86,7 @@ pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
         Ok(url) => url,
         Err(error) => {
             if let Err(left) = keeper.leave().await {
-                tracing::warn!(error = &left as &dyn std::error::Error, "PostgreSQL could not be ended again");
+                tracing::warn!(error = &left as &dyn std::error::Error, "cannot stop PostgreSQL");
             }
             return Err(error);
         }
@@ -112,7 +107,7 @@ async fn bring_up_or_join(keeper: &mut Keeper, role: Role) -> Result<String, Emb
         if keeper.take_part()? == Part::Supervisor {
             break keeper.bring_up().await?;
         }
-        // Only who holds a share may rely on the server: it is not ended under him.
+        // Only the user lock guarantees that the server stays up.
         if keeper.locks().use_it()? == Take::Taken {
             if let Some(socket) = keeper.folders().recorded_socket()
                 && database::answers(&socket).await
@@ -131,19 +126,17 @@ async fn bring_up_or_join(keeper: &mut Keeper, role: Role) -> Result<String, Emb
 }
 
 impl Embedded {
-    /// How to connect, in the form that tokio-postgres reads: `host='…' user='surehook' dbname='…'`. It stays the same when
-    /// the server is started again and when somebody else supervises it.
+    /// The connection string, as `host='…' user='surehook' dbname='…'`. It survives restarts and changes of supervisor.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Gives up the share; ends the server (a fast shutdown: sessions are cut, committed work is kept) if nobody else uses
-    /// it. Close the pools first. Ok and nothing happens when called again. Err: the server still runs, and the next one
-    /// who opens the data directory adopts it.
+    /// Releases the handle. The last one triggers a fast shutdown, so close connection pools first. Idempotent. After
+    /// an error the server is still running, and the next [`open`] adopts it.
     pub async fn stop(&self) -> Result<(), EmbeddedError> {
         self.stop.cancel();
         if let Some(task) = self.task.lock().await.take() {
-            // The task is ours alone and ends with the token; a panic in it was logged where it happened.
+            // A panic in the task has already been logged.
             let _ = task.await;
         }
         self.keeper.lock().await.leave().await
@@ -151,14 +144,13 @@ impl Embedded {
 }
 
 impl Drop for Embedded {
-    /// For those who did not call [`Embedded::stop`]: ends the task, and with it the keeper, which gives up the share. The runtime must
-    /// live on until then.
+    /// Cancels the monitoring task, which releases the server as long as the runtime is still alive.
     fn drop(&mut self) {
         self.stop.cancel();
     }
 }
 
-/// The pause between two looks at something that tells nobody when it changes: a lock, a process, a starting server.
+/// The delay between polls of a lock, a process or a starting server.
 async fn between_looks() {
     tokio::time::sleep(Duration::from_millis(25)).await;
 }

@@ -1,22 +1,21 @@
-//! Which processes belong to a cluster, as the kernel tells (`/proc`). May send them signals; a process id alone is never
-//! believed, because ids are used again.
+//! Finds and signals a cluster's processes. Process ids are reused, so each is verified in `/proc`.
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt as _, os::unix::fs::MetadataExt as _, path::Path};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// What the cluster's `postmaster.pid` says.
+/// The process that `postmaster.pid` names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Running {
     /// This postmaster runs the cluster.
     Postmaster(Pid),
-    /// Somebody works on it in single-user mode.
+    /// The cluster is open in single-user mode.
     SingleUser(Pid),
-    /// No living process of the cluster is named there.
+    /// The file names no running process of the cluster.
     Nobody,
 }
 
-/// Who runs the cluster in the folder `cluster`.
+/// Finds the process that runs `cluster`.
 pub(super) fn running(cluster: &Path) -> Running {
     let Ok(text) = std::fs::read_to_string(cluster.join("postmaster.pid")) else { return Running::Nobody };
     let Some(number) = text.lines().next().and_then(|line| line.trim().parse::<i32>().ok()) else {
@@ -29,14 +28,14 @@ pub(super) fn running(cluster: &Path) -> Running {
     }
 }
 
-/// The folder of the socket that the running postmaster has written down.
+/// The socket directory recorded in `postmaster.pid`.
 pub(super) fn socket_of_running(cluster: &Path) -> Option<std::path::PathBuf> {
     let text = std::fs::read_to_string(cluster.join("postmaster.pid")).ok()?;
     let folder = text.lines().nth(4)?.trim();
     folder.starts_with('/').then(|| folder.into())
 }
 
-/// Whether this living process is a PostgreSQL of the cluster: all of them work in the cluster's folder.
+/// Whether this is a PostgreSQL process whose working directory is the cluster.
 pub(super) fn belongs(pid: Pid, cluster: &Path) -> bool {
     let process = Path::new("/proc").join(pid.as_raw_nonzero().to_string());
     let is_cluster = |folder: std::fs::Metadata| {
@@ -47,7 +46,8 @@ pub(super) fn belongs(pid: Pid, cluster: &Path) -> bool {
         Ok(folder) => {
             is_cluster(folder) && std::fs::read_link(process.join("exe")).is_ok_and(|program| is_postgres(&program))
         }
-        // In a container root may have no right to look into processes of another account. Of the postmaster the command line tells as much.
+        // In a container, root may be unable to inspect other users' processes. The postmaster's command line
+        // identifies it too.
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
             let line = std::fs::read(process.join("cmdline")).unwrap_or_default();
             let mut words = line.split(|byte| *byte == 0).map(|word| Path::new(OsStr::from_bytes(word)));
@@ -61,18 +61,18 @@ fn is_postgres(program: &Path) -> bool {
     program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("postgres"))
 }
 
-/// All living PostgreSQL processes of the cluster.
+/// All running processes of the cluster.
 pub(super) fn of_cluster(cluster: &Path) -> Vec<Pid> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let ids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
     ids.filter(|pid| belongs(*pid, cluster)).collect()
 }
 
-/// Sends a signal. That the process is gone already is as good.
+/// Sends a signal. A process that has already exited is not an error.
 pub(super) fn signal(pid: Pid, signal: Signal) {
     if let Err(error) = kill_process(pid, signal)
         && error != rustix::io::Errno::SRCH
     {
-        tracing::warn!(pid = pid.as_raw_nonzero().get(), ?signal, %error, "a process of PostgreSQL takes no signal");
+        tracing::warn!(pid = pid.as_raw_nonzero().get(), ?signal, %error, "cannot signal a PostgreSQL process");
     }
 }

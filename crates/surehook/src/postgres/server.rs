@@ -1,6 +1,5 @@
-//! The postmaster: making its cluster, starting, adopting and ending it. May start PostgreSQL's programs and signal the
-//! processes of its own cluster. The caller holds the supervisor's lock.
-#![expect(clippy::disallowed_methods, reason = "the embedded server's door for processes")]
+//! Initializes the cluster, and starts, adopts and stops its postmaster. The caller holds the supervisor lock.
+#![expect(clippy::disallowed_methods, reason = "runs PostgreSQL's programs")]
 
 use std::{
     io::{Read as _, Seek as _, SeekFrom},
@@ -20,24 +19,24 @@ use super::{
     processes::{self, Running},
 };
 
-/// How long what is left of a killed server may stand in the way.
+/// How long a killed server's processes may delay startup.
 const LEFTOVERS_WITHIN: Duration = Duration::from_secs(30);
-/// Orphans end by themselves or when asked; after this they are not asked any more.
+/// Orphans get SIGQUIT for this long, then SIGKILL.
 const ORPHANS_ASKED_FOR: Duration = Duration::from_secs(3);
-/// Recovery after a crash takes as long as the log since the last checkpoint; PostgreSQL keeps that to about 1 GB.
+/// Crash recovery replays the WAL since the last checkpoint, which is up to about 1 GB.
 const READY_WITHIN: Duration = Duration::from_secs(300);
 /// How long a fast shutdown may take before it becomes an immediate one.
 const FAST_WITHIN: Duration = Duration::from_secs(30);
 const IMMEDIATE_WITHIN: Duration = Duration::from_secs(10);
 
-/// Words of a start that failed only because the last processes of an earlier server were not gone yet.
+/// Log messages which show that startup failed only because an earlier server's processes were still exiting.
 const IN_THE_WAY: [&str; 2] = ["lock file \"", "pre-existing shared memory block"];
 const LAST_WORDS_BYTES_MAX: u64 = 4000;
 
-/// Written at the end of the configuration of a new cluster, where an operator may change it.
+/// Appended to a new cluster's `postgresql.conf`.
 const CONFIGURATION: &str = "
-# Set by surehook when it made this cluster; yours to change. What it needs for itself (no TCP, the socket's folder) it
-# gives on the command line.
+# Added by surehook when it created this cluster. You may change these settings. The listen address and the socket
+# directory are set on the command line.
 max_connections = 200
 log_checkpoints = off
 ";
@@ -46,12 +45,11 @@ log_checkpoints = off
 #[derive(Debug)]
 pub(super) struct Server {
     pid: Pid,
-    /// `None`: adopted, somebody else's child.
+    /// `None` if the server was adopted.
     child: Option<Child>,
 }
 
 impl Server {
-    /// Whether it still runs.
     pub(super) fn lives(&mut self, cluster: &Path) -> bool {
         match &mut self.child {
             Some(child) => matches!(child.try_wait(), Ok(None)),
@@ -60,8 +58,8 @@ impl Server {
     }
 }
 
-/// Makes the cluster if there is none, then brings its server up or adopts the one that runs. Ok gives the socket's folder;
-/// the server is in `slot`, and there already while it starts, so that whoever gives up waiting can end it.
+/// Initializes the cluster if needed, starts or adopts its server, and returns the socket directory. `slot` is set
+/// before the server is ready, so that a caller that cancels can stop it.
 pub(super) async fn bring_up(folders: &Folders, slot: &mut Option<Server>) -> Result<PathBuf, EmbeddedError> {
     let cluster = folders.cluster();
     let binaries = if cluster.exists() { Binaries::of_cluster(&cluster)? } else { create(folders).await? };
@@ -73,7 +71,7 @@ pub(super) async fn bring_up(folders: &Folders, slot: &mut Option<Server>) -> Re
             }
             Running::Postmaster(pid) => {
                 if slot.as_ref().is_none_or(|server| server.pid != pid) {
-                    tracing::info!(pid = pid.as_raw_nonzero().get(), "PostgreSQL runs already; it is adopted");
+                    tracing::info!(pid = pid.as_raw_nonzero().get(), "adopting a running PostgreSQL server");
                     *slot = Some(Server { pid, child: None });
                 }
                 // A postmaster that is just starting has not written it yet.
@@ -109,7 +107,7 @@ pub(super) async fn bring_up(folders: &Folders, slot: &mut Option<Server>) -> Re
 async fn create(folders: &Folders) -> Result<Binaries, EmbeddedError> {
     let binaries = Binaries::newest()?;
     let made = folders.new_cluster()?;
-    tracing::info!(data = %folders.data().display(), "a PostgreSQL cluster is made");
+    tracing::info!(data = %folders.data().display(), "initializing a PostgreSQL cluster");
     let program = binaries.program("initdb");
     let mut initdb = command(folders, &program);
     initdb
@@ -133,10 +131,10 @@ fn spawn(folders: &Folders, binaries: &Binaries, socket: &Path, log: std::fs::Fi
     let mut postgres = command(folders, &program);
     postgres.arg("-D").arg(folders.cluster()).arg("-k").arg(socket);
     postgres.args(["-c", "listen_addresses=", "-c", "port=5432", "-c", "unix_socket_permissions=0700"]);
-    // Its words go to our log and are read by us.
+    // Startup errors are read from the log.
     postgres.args(["-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C"]);
     postgres.args(["-c", "cluster_name=surehook"]);
-    // A group of its own: Ctrl-C in the terminal is for surehook, which ends the server when its own work is done.
+    // A separate process group keeps Ctrl-C from stopping the server before surehook has finished.
     postgres.process_group(0);
     let errors = log.try_clone().map_err(EmbeddedError::file("share", folders.log()))?;
     let child = postgres.stdout(log).stderr(errors).spawn();
@@ -149,7 +147,7 @@ fn command(folders: &Folders, program: &Path) -> Command {
     command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("LC_ALL", "C");
     command.current_dir("/").stdin(Stdio::null());
     if let Some(account) = folders.account() {
-        // The standard library also gives up root's further groups.
+        // The standard library also drops root's supplementary groups.
         command.uid(account.user).gid(account.group);
     }
     command
@@ -171,7 +169,7 @@ async fn until_ready(folders: &Folders, slot: &mut Option<Server>, socket: &Path
         }
         match look {
             Look::Ready => return Ok(Started::Ready),
-            // Left by somebody who asked it to end and to wait for sessions that may never end.
+            // A smart shutdown could wait for clients forever, so make it a fast one.
             Look::Ending if !hurried => {
                 processes::signal(server.pid, Signal::INT);
                 hurried = true;
@@ -192,15 +190,15 @@ enum Orphans {
     Some,
 }
 
-/// Ends what a killed postmaster has left behind. Their shared memory is lost with it, so they can do nothing useful any
-/// more, and the next server recovers from the log whatever they were doing.
+/// Terminates the backends of a killed postmaster. Their shared memory is lost, and the next server recovers from the
+/// WAL.
 fn end_orphans(cluster: &Path, since: Duration) -> Result<Orphans, EmbeddedError> {
     let orphans = processes::of_cluster(cluster);
     if orphans.is_empty() {
         return Ok(Orphans::None);
     }
     if since > LEFTOVERS_WITHIN {
-        // To start beside them would be to share the files with them.
+        // A new server would share the data files with them.
         let pids = orphans.iter().map(|pid| pid.as_raw_nonzero().get()).collect();
         return Err(EmbeddedError::Orphans { cluster: cluster.to_owned(), pids });
     }
@@ -211,7 +209,7 @@ fn end_orphans(cluster: &Path, since: Duration) -> Result<Orphans, EmbeddedError
     Ok(Orphans::Some)
 }
 
-/// Ends the server of the cluster, whoever started it. Ok: it does not run any more (perhaps it did not before).
+/// Stops the cluster's server if it is running, whichever process started it.
 pub(super) async fn end(folders: &Folders, slot: &mut Option<Server>) -> Result<(), EmbeddedError> {
     let cluster = folders.cluster();
     let mut server = match (slot.take(), processes::running(&cluster)) {
@@ -230,14 +228,14 @@ pub(super) async fn end(folders: &Folders, slot: &mut Option<Server>) -> Result<
             }
             between_looks().await;
         }
-        tracing::warn!(pid = server.pid.as_raw_nonzero().get(), ?signal, "PostgreSQL takes long to end");
+        tracing::warn!(pid = server.pid.as_raw_nonzero().get(), ?signal, "timed out waiting for PostgreSQL to stop");
     }
     let pid = server.pid.as_raw_nonzero().get();
     *slot = Some(server);
     Err(EmbeddedError::Stop { cluster, pid })
 }
 
-/// Asks the server to end, and does not wait for it. One that was just started may not have said yet that it runs.
+/// Requests a shutdown without waiting. A server that has just started may not have written its pid file yet.
 pub(super) fn ask_to_end(folders: &Folders, started: Option<&Server>) {
     match (started.filter(|server| server.child.is_some()), processes::running(&folders.cluster())) {
         (Some(Server { pid, .. }), _) => processes::signal(*pid, Signal::INT),
@@ -246,7 +244,7 @@ pub(super) fn ask_to_end(folders: &Folders, started: Option<&Server>) {
     }
 }
 
-/// What the log says beyond `before`, at most its end.
+/// The end of the log, starting no earlier than the offset `before`.
 fn last_words(log: &Path, before: u64) -> String {
     let read = || {
         let mut file = std::fs::File::open(log)?;
@@ -256,5 +254,5 @@ fn last_words(log: &Path, before: u64) -> String {
         file.read_to_end(&mut words)?;
         Ok::<_, std::io::Error>(String::from_utf8_lossy(&words).trim().to_owned())
     };
-    read().unwrap_or_else(|error| format!("(the log cannot be read: {error})"))
+    read().unwrap_or_else(|error| format!("(cannot read the log: {error})"))
 }

@@ -1,5 +1,4 @@
-//! The folder of a build on disk: its lock, its log, its input and its result. May touch files below the receiver's
-//! data directory only.
+//! A build's directory: its lock, log, payload and result.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
@@ -12,29 +11,29 @@ use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// How a run ended, as the runner leaves it in the folder.
+/// The result file that a runner writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RunResult {
-    /// That of the build, so that a result of another build in a folder of the same number is not taken for it.
+    /// Distinguishes this build from an earlier one with the same number.
     pub(super) run_key: Uuid,
-    /// Which start it was.
+    /// The attempt number, starting at 1.
     pub(super) attempt: i32,
     /// The command's exit code.
     pub(super) exit_code: Option<i32>,
-    /// The signal that ended it.
+    /// The signal that terminated the command.
     pub(super) exit_signal: Option<i32>,
-    /// It was ended because it ran too long.
+    /// Whether the command exceeded the timeout.
     pub(super) timed_out: bool,
     /// How long it ran, in milliseconds.
     pub(super) duration_ms: u64,
-    /// What a person should know.
+    /// An explanation of the outcome.
     pub(super) note: Option<String>,
 }
 
-/// What became of [`BuildFolder::lock`] and [`lock_file`].
+/// The result of trying a lock.
 #[derive(Debug)]
 pub(super) enum Locking {
-    /// Ours, as long as this file, or a copy of it in a child process, is open.
+    /// Held while this file, or a child process's copy of it, is open.
     Held(File),
     /// Another process has it.
     HeldByOther,
@@ -52,7 +51,6 @@ impl BuildFolder {
         Self { path: path.into() }
     }
 
-    /// Where it is.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -67,7 +65,7 @@ impl BuildFolder {
         self.path.join("payload.json")
     }
 
-    /// What belongs to the command: it may remove all of it.
+    /// The command's scratch directory, which it may remove.
     pub(super) fn work(&self) -> PathBuf {
         self.path.join("work")
     }
@@ -81,14 +79,14 @@ impl BuildFolder {
         self.path.join("result")
     }
 
-    /// Takes the lock if it is free; makes the folder if it is missing.
+    /// Tries to take the lock, creating the directory if needed.
     pub(super) fn lock(&self) -> io::Result<Locking> {
         create_private(&self.path)?;
         lock_file(&self.lock_path())
     }
 
-    /// Makes the folder ready for a run. A first run finds nothing of an earlier build of the same number, which a
-    /// database that was made anew can lead to; a further run goes on in the same log. Call with the lock held.
+    /// Prepares the directory for an attempt and opens the log. A first attempt clears old files, because a recreated
+    /// database reuses build numbers. Later attempts append to the log. The caller holds the lock.
     pub(super) fn prepare(&self, attempt: i32, payload: &[u8]) -> io::Result<File> {
         if attempt == 1 {
             for stale in [self.result(), self.log()] {
@@ -107,7 +105,7 @@ impl BuildFolder {
         OpenOptions::new().append(true).create(true).mode(0o600).open(self.log())
     }
 
-    /// What cannot be removed, because it belongs to another account, is put aside.
+    /// Renames the directory if it holds files that this user cannot remove.
     fn clear_work(&self) -> io::Result<()> {
         let work = self.work();
         if std::fs::remove_dir_all(&work).is_err() && std::fs::symlink_metadata(&work).is_ok() {
@@ -116,7 +114,7 @@ impl BuildFolder {
         Ok(())
     }
 
-    /// Leaves the result. Ok: it is on disk, whole, and stays there if the machine stops now.
+    /// Writes the result atomically and durably.
     pub(super) fn write_result(&self, result: &RunResult) -> io::Result<()> {
         let unfinished = self.path.join("result.unfinished");
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
@@ -126,8 +124,7 @@ impl BuildFolder {
         File::open(&self.path)?.sync_all()
     }
 
-    /// The result of the build `run_key` and how long ago it was written, by this machine's clock. Ok(None): there is
-    /// none, or it is another build's.
+    /// Reads the result of the build `run_key` and its age by the local clock. Another build's result is ignored.
     pub(super) fn read_result(&self, run_key: Uuid) -> io::Result<Option<(RunResult, Duration)>> {
         let file = match File::open(self.result()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -140,14 +137,14 @@ impl BuildFolder {
             }
             Ok(_) => Ok(None),
             Err(error) => {
-                tracing::warn!(folder = %self.path.display(), %error, "the result of a build cannot be read; it will run again");
+                tracing::warn!(folder = %self.path.display(), %error, "invalid build result; the build will run again");
                 Ok(None)
             }
         }
     }
 }
 
-/// Takes the lock on a file, made if it is missing, unless another process has it.
+/// Tries to lock a file, creating it if needed.
 pub(super) fn lock_file(path: &Path) -> io::Result<Locking> {
     let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
     Ok(match rustix::fs::flock(file.as_fd(), FlockOperation::NonBlockingLockExclusive) {
@@ -157,7 +154,7 @@ pub(super) fn lock_file(path: &Path) -> io::Result<Locking> {
     })
 }
 
-/// Makes a folder, and those above it, that only its owner may look into: payloads and logs are nobody else's business.
+/// Creates a directory and its parents with mode 0700, because payloads and logs are confidential.
 pub(super) fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }

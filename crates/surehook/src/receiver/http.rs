@@ -1,4 +1,4 @@
-//! The receiver's HTTP server: reads a delivery, checks it, records it, answers. Nothing is built here.
+//! The receiver's HTTP server: verifies and records deliveries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,18 +24,18 @@ use crate::model::filter::is_review_ref;
 use crate::receiver::store::{self, NewBuild, Recorded};
 use crate::routing::preview::PING_EVENT;
 
-/// The whole body must be there within.
+/// The time allowed for reading a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The database must answer within; shorter than the deadline of a sender, so that he learns why.
+/// Shorter than the sender's timeout, so that the sender sees the reason for a failure.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
-/// What of a body over the limit is read and thrown away: a sender hears the answer only if he may finish.
+/// How much of an oversized body is discarded. A sender reads the response only after it has finished writing.
 const DRAIN_BYTES_MAX: usize = 64 * 1024 * 1024;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// What is in flight at shutdown must end within.
+/// The time allowed for in-flight requests at shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 const RETRY_AFTER_S: &str = "2";
 
-/// Serves until shutdown, then answers what is in flight.
+/// Serves until shutdown, then finishes in-flight requests.
 pub(super) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
     let shutdown = shared.shutdown.clone();
     let router = Router::new().fallback(deliver).with_state(shared);
@@ -45,13 +45,13 @@ pub(super) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
 async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     if head.method != Method::POST {
-        let mut answer = refuse(StatusCode::METHOD_NOT_ALLOWED, "deliveries are POSTed");
+        let mut answer = refuse(StatusCode::METHOD_NOT_ALLOWED, "the method must be POST");
         answer.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
         return answer;
     }
     // Bounds the bodies in memory.
     let Ok(_permit) = shared.requests.acquire().await else {
-        return away("the receiver stops");
+        return away("the receiver is shutting down");
     };
     let body = match tokio::time::timeout(BODY_TIMEOUT, read(body, shared.body_bytes_max)).await {
         Ok(Read::Whole(body)) => body,
@@ -59,17 +59,17 @@ async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Respons
             let reason = format!("the body is longer than {} bytes", shared.body_bytes_max);
             return refuse(StatusCode::PAYLOAD_TOO_LARGE, &reason);
         }
-        Ok(Read::Broken) => return refuse(StatusCode::BAD_REQUEST, "the body broke off"),
-        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "the body did not come in time"),
+        Ok(Read::Broken) => return refuse(StatusCode::BAD_REQUEST, "the body is incomplete"),
+        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
     };
     if !is_json(&head.headers) {
-        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "deliveries are application/json");
+        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/json");
     }
     let headers = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
     let verified = match shared.verifier.verify(headers, &body, now_s()) {
         Ok(verified) => verified,
         Err(reason) => {
-            tracing::warn!(%reason, "a delivery was refused");
+            tracing::warn!(%reason, "delivery rejected");
             return refuse(StatusCode::UNAUTHORIZED, &reason.to_string());
         }
     };
@@ -89,7 +89,7 @@ async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Respons
         },
         Err(_) if is_ping(&head.headers, &body) => answer(StatusCode::OK, json!({ "status": "pong" })),
         Err(error) => {
-            tracing::warn!(webhook_id = verified.webhook_id, %error, "a delivery cannot start a build");
+            tracing::warn!(webhook_id = verified.webhook_id, %error, "delivery rejected: invalid payload");
             refuse(StatusCode::BAD_REQUEST, &error.to_string())
         }
     }
@@ -134,29 +134,29 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
         }
         Ok(Ok(Recorded::Seen { build_id, same_body })) => {
             let message = if same_body {
-                "this delivery was accepted before; nothing was started"
+                "this delivery was already accepted; no build was started"
             } else {
-                "this id came before with another body; nothing was started"
+                "this id was already accepted with another body; no build was started"
             };
-            tracing::info!(webhook_id, build_id, same_body, "delivery seen before");
+            tracing::info!(webhook_id, build_id, same_body, "duplicate delivery ignored");
             let body = json!({ "status": "seen", "build": build_id, "same_body": same_body, "message": message });
             ([(X_WEBHOOK_DUPLICATE, "true")], answer(StatusCode::CONFLICT, body)).into_response()
         }
-        // Read-only, full, locked: that passes. Only what is wrong with the delivery itself is refused.
+        // A read-only, full or locked database is temporary, so ask for a retry.
         Ok(Err(error)) if !error.is_about_values() => {
             tracing::warn!(
                 webhook_id,
                 error = &error as &dyn std::error::Error,
-                "the database does not take deliveries now"
+                "cannot record a delivery; asking the sender to retry"
             );
             away("the receiver cannot record deliveries now")
         }
         Ok(Err(error)) => {
-            tracing::error!(webhook_id, error = &error as &dyn std::error::Error, "a delivery cannot be recorded");
+            tracing::error!(webhook_id, error = &error as &dyn std::error::Error, "cannot record a delivery");
             refuse(StatusCode::INTERNAL_SERVER_ERROR, "the delivery cannot be recorded")
         }
         Err(_) => {
-            tracing::warn!(webhook_id, "the database does not answer");
+            tracing::warn!(webhook_id, "timed out recording a delivery");
             away("the receiver cannot record deliveries now")
         }
     }
@@ -168,7 +168,7 @@ enum Read {
     Broken,
 }
 
-/// Reads a body up to the limit; what is over is thrown away.
+/// Reads a body, or discards it if it exceeds the limit.
 async fn read(mut body: Body, bytes_max: usize) -> Read {
     let too_long = |length: u64| usize::try_from(length).map_or(true, |length| length > bytes_max);
     if too_long(http_body::Body::size_hint(&body).lower()) {
@@ -209,8 +209,8 @@ fn is_json(headers: &HeaderMap) -> bool {
     media_type.trim_ascii().eq_ignore_ascii_case(b"application/json")
 }
 
-/// The age of a delivery is judged by this machine's clock: the database may be elsewhere, or away.
-#[expect(clippy::disallowed_methods, reason = "the window of a signature is about the receiver's own clock")]
+/// Uses the local clock, because the database may be remote or unavailable.
+#[expect(clippy::disallowed_methods, reason = "a signature's age is measured by the receiver's clock")]
 fn now_s() -> i64 {
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX)

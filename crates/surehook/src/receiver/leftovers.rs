@@ -1,11 +1,11 @@
-//! Ends what a build left running. May read `/proc` and send signals.
+//! Kills the processes that a build left running.
 //!
-//! Processes are known by the run key in their environment, which children inherit even when they move to a session of
-//! their own. A process that hides its environment, or clears it, is not found.
+//! They are identified by the run key in their environment, which children inherit even in a new session. A process
+//! that hides or clears its environment is not found.
 
 use uuid::Uuid;
 
-/// Ends by force every process of the run but the caller, and returns when no more is seen, or after a few rounds.
+/// Kills every process of the run except the caller. Repeats until none is found, up to a limit.
 #[cfg(target_os = "linux")]
 pub(super) fn end_all(run_key: Uuid) {
     use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -20,7 +20,7 @@ pub(super) fn end_all(run_key: Uuid) {
         for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
             let Some(number) = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else { continue };
             let Some(pid) = Pid::from_raw(number).filter(|_| number.unsigned_abs() != own_pid) else { continue };
-            // Opened before the look, so that the signal cannot reach another process that got the number meanwhile.
+            // Open the pidfd first, so that the signal cannot reach a process that reuses the id.
             let Ok(process) = pidfd_open(pid, PidfdFlags::empty()) else { continue };
             let Ok(environment) = std::fs::read(entry.path().join("environ")) else { continue };
             if environment.split(|byte| *byte == 0).any(|variable| variable == mark.as_bytes()) {
@@ -28,7 +28,7 @@ pub(super) fn end_all(run_key: Uuid) {
                 seen += 1;
             }
         }
-        // One that forked while we looked is found in the next round.
+        // The next round finds processes that forked during this one.
         if seen == 0 {
             return;
         }
@@ -36,6 +36,6 @@ pub(super) fn end_all(run_key: Uuid) {
     }
 }
 
-/// Elsewhere there is no way to find them.
+/// Other systems have no `/proc` to search.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn end_all(_run_key: Uuid) {}

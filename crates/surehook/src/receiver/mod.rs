@@ -1,8 +1,8 @@
-//! The idempotent receiver: records each delivery once, then runs a command for it, and keeps log and exit code.
+//! The idempotent receiver: records each delivery once, runs a command for it, and keeps the log and exit code.
 //!
-//! Over HTTP it answers 202 when a delivery and its build are committed in the table `inbox_builds`, and 409 for one
-//! that was seen. The supervisor takes queued builds, bounded in number and one at a time per repository, and runs each
-//! under a [`runner`] of its own that outlives the receiver.
+//! It responds with 202 once a delivery and its build are committed to `inbox_builds`, and with 409 to a duplicate. The
+//! supervisor starts a limited number of queued builds, one per repository at a time. Each runs under a [`runner`]
+//! process that outlives the receiver.
 
 mod folder;
 mod http;
@@ -33,69 +33,69 @@ use self::folder::{Locking, create_private, lock_file};
 use self::runner::RunnerCommand;
 use crate::model::filter::RefFilter;
 
-/// Bodies over 5 MiB are refused, unless set otherwise.
+/// The default limit for a request body.
 pub const BODY_BYTES_MAX: usize = 5 * 1024 * 1024;
-/// Builds at once, unless set otherwise.
+/// The default number of concurrent builds.
 pub const JOBS: usize = 2;
-/// A build whose log grows over 1 GiB is ended, unless set otherwise.
+/// The default limit for a build's log.
 pub const LOG_BYTES_MAX: u64 = 1 << 30;
 /// Requests whose bodies are held in memory at once.
 const REQUESTS_MAX: usize = 64;
 
-/// How a receiver is set up.
+/// The settings of a receiver.
 #[derive(Debug)]
 pub struct ReceiverSettings {
-    /// Where deliveries come in.
+    /// Accepts deliveries.
     pub listener: TcpListener,
-    /// The receiver's own database; its schema is brought up to date at start.
+    /// The receiver's database, which is migrated at startup.
     pub database: Database,
-    /// Builds lie in `receive/` below it.
+    /// Builds are stored in its `receive/` subdirectory.
     pub data_dir: PathBuf,
-    /// A delivery signed by either is believed.
+    /// A delivery must be signed with one of these.
     pub secrets: Secrets,
-    /// What `sh -c` runs for each push, in the receiver's working directory.
+    /// The command that `sh -c` runs for each push, in the receiver's working directory.
     pub exec: OsString,
-    /// Builds at once, at least 1; those of one repository always run one after another.
+    /// The number of concurrent builds, at least 1. Builds of one repository always run in order.
     pub jobs: usize,
     /// See [`Verifier::accept_untimed`].
     pub accept_untimed: bool,
-    /// Longer bodies are refused.
+    /// Larger bodies are rejected.
     pub body_bytes_max: usize,
-    /// A build that runs longer is ended.
+    /// A build that runs longer is terminated.
     pub timeout: Option<Duration>,
-    /// A build whose log grows longer is ended.
+    /// A build whose log grows larger is terminated.
     pub log_bytes_max: u64,
     /// How a runner is started.
     pub runner: RunnerCommand,
 }
 
-/// Why there is no receiver.
+/// Why a receiver failed to start or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiverError {
     /// The data directory cannot be used.
     #[error("the receiver cannot use {path}")]
     Folder {
-        /// Which file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// Another receiver works there.
-    #[error("another receiver works in {0}")]
+    /// Another receiver is using the data directory.
+    #[error("another receiver is running in {0}")]
     AlreadyRunning(PathBuf),
-    /// The schema cannot be brought up to date.
-    #[error("the receiver's database cannot be used")]
+    /// The database could not be migrated or read.
+    #[error("cannot use the receiver's database")]
     Database(#[from] DatabaseError),
     /// The listener has no address.
-    #[error("the receiver's address cannot be read")]
+    #[error("cannot determine the receiver's address")]
     Address(#[source] io::Error),
-    /// A part of the receiver panicked.
-    #[error("a part of the receiver broke down")]
+    /// A task panicked.
+    #[error("a receiver task panicked")]
     Broken(#[source] tokio::task::JoinError),
 }
 
-/// What the parts of a receiver share.
+/// State shared by the HTTP server and the supervisor.
 struct Shared {
     database: Database,
     verifier: Verifier,
@@ -106,18 +106,18 @@ struct Shared {
     body_bytes_max: usize,
     timeout: Option<Duration>,
     log_bytes_max: u64,
-    /// The folder of the builds' folders, absolute.
+    /// The absolute path of the parent of all build directories.
     builds: PathBuf,
     receiver_id: Uuid,
     requests: Semaphore,
     queued: Notify,
     shutdown: CancellationToken,
-    /// Held as long as anything of the receiver lives.
+    /// Excludes other receivers until every task has ended.
     _lock: File,
 }
 
-/// A running receiver. Dropping it stops it on the spot, as a crash would; builds that run go on, and the next receiver
-/// on the same data directory takes them up.
+/// A running receiver. Dropping it stops it immediately. Running builds continue, and the next receiver with the same
+/// data directory adopts them.
 pub struct Receiver {
     address: SocketAddr,
     tasks: JoinSet<()>,
@@ -125,8 +125,8 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Starts a receiver: when it returns, the schema is there and deliveries are answered. Cancelling `shutdown` stops
-    /// it: nothing new is taken, what is in flight is answered, builds that run are left running.
+    /// Migrates the database and starts accepting deliveries. Cancelling `shutdown` finishes in-flight requests and
+    /// stops the receiver. Running builds continue.
     pub async fn start(settings: ReceiverSettings, shutdown: CancellationToken) -> Result<Self, ReceiverError> {
         Self::start_filtered(settings, RefFilter::default(), shutdown).await
     }
@@ -144,8 +144,8 @@ impl Receiver {
         if !elsewhere.is_empty() {
             tracing::warn!(
                 builds = ?elsewhere,
-                "these run at another receiver, and later ones of their repositories wait for them; if it is gone for good with its \
-                 data directory: surehook receive requeue BUILD"
+                "builds running on another receiver block later builds of their repositories; if that receiver's data \
+                 directory is lost, run: surehook receive requeue BUILD"
             );
         }
         let shared = Arc::new(Shared {
@@ -162,7 +162,7 @@ impl Receiver {
             receiver_id,
             requests: Semaphore::new(REQUESTS_MAX),
             queued: Notify::new(),
-            // A child: it is also cancelled here when a part breaks down, which is not the caller's shutdown.
+            // A task's panic cancels this token, and must not cancel the caller's.
             shutdown: shutdown.child_token(),
             _lock: lock,
         });
@@ -173,12 +173,12 @@ impl Receiver {
         Ok(Self { address, tasks, shutdown })
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Waits until it has stopped. Err: a part broke down, and the others were stopped.
+    /// Waits until the receiver has stopped. If a task panics, stops the others and returns an error.
     pub async fn join(mut self) -> Result<(), ReceiverError> {
         let mut outcome = Ok(());
         while let Some(ended) = self.tasks.join_next().await {
@@ -191,7 +191,7 @@ impl Receiver {
     }
 }
 
-/// Makes `<data>/receive`, takes its lock, and reads the receiver's id there, or makes one.
+/// Creates and locks `<data>/receive`, and reads or creates the receiver's id.
 fn open_folder(data_dir: &Path) -> Result<(PathBuf, File, Uuid), ReceiverError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
@@ -209,7 +209,7 @@ fn open_folder(data_dir: &Path) -> Result<(PathBuf, File, Uuid), ReceiverError> 
     Ok((root, lock, receiver_id))
 }
 
-/// The id of the receiver of a data directory; None if there was none yet.
+/// The id of the data directory's receiver, or `None` if none has run there.
 pub fn receiver_id(data_dir: &Path) -> Option<Uuid> {
     std::fs::read_to_string(data_dir.join("receive/receiver-id")).ok()?.trim().parse().ok()
 }

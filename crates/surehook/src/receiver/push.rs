@@ -1,4 +1,4 @@
-//! Reads what a delivery says of a push, and turns it into environment variables for the command. Pure.
+//! Parses a push payload into environment variables for the build command.
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -9,9 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-/// A longer value is cut: Linux starts no program with a variable over 128 KiB. The standard input has it whole.
+/// Longer values are truncated, because Linux rejects a variable over 128 KiB. Standard input has the full payload.
 const VALUE_BYTES_MAX: usize = 32 * 1024;
-/// A longer text is cut in the database's columns, which are for people.
+/// Longer text is truncated in the columns that are stored for display.
 const COLUMN_BYTES_MAX: usize = 1024;
 
 /// Why a body cannot start a build.
@@ -20,19 +20,19 @@ pub(super) enum PushError {
     /// The body is not UTF-8.
     #[error("the body is not UTF-8")]
     NotUtf8(#[source] std::str::Utf8Error),
-    /// The body is no JSON object with the fields of a push.
-    #[error("the body is not the JSON of a push: {0}")]
+    /// The body is not a JSON object with the fields of a push.
+    #[error("the body is not a push payload: {0}")]
     NotAPush(#[source] serde_json::Error),
-    /// `before` or `after` is no object id.
+    /// `before` or `after` is not an object id.
     #[error("{0} is not an object id (40 or 64 lower-case hex digits)")]
     NotAnObjectId(&'static str),
 }
 
-/// What the receiver reads of the body. `ref`, `before` and `after` must be there; the native format has the others too,
-/// and the formats of forges have some of them.
+/// The payload fields that the receiver uses. Only `ref`, `before` and `after` are required: forge formats lack some of
+/// the others.
 #[derive(Debug, Deserialize)]
 pub(super) struct Push {
-    /// The ref that moved, rendered as UTF-8.
+    /// The updated ref, as UTF-8.
     #[serde(rename = "ref")]
     pub(super) ref_name: String,
     /// Object id before; zeros if the ref is new.
@@ -79,7 +79,7 @@ struct HeadCommit {
 }
 
 impl Push {
-    /// Parses a body. A byte-order mark before the JSON is passed over.
+    /// Parses a body, skipping a byte-order mark.
     pub(super) fn parse(body: &[u8]) -> Result<Self, PushError> {
         let text = std::str::from_utf8(body).map_err(PushError::NotUtf8)?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -112,13 +112,13 @@ impl Push {
         self.head_commit.as_ref().map(|commit| commit.id.as_str()).filter(|id| is_object_id(id))
     }
 
-    /// What builds of one repository have in common.
+    /// The key by which builds are ordered.
     pub(super) fn repository_key(&self) -> String {
         let key = self.repository_id().or_else(|| self.repository_name().map(Into::into)).unwrap_or_default();
         column(&key).into_owned()
     }
 
-    /// The variables by which the command learns of the push. What is not known is not set.
+    /// The environment variables that describe the push. Unknown values are left unset.
     ///
     /// Control characters, NUL and line breaks among them, become U+FFFD, so each value is one line. `SUREHOOK_REF`,
     /// `SUREHOOK_BRANCH` and `SUREHOOK_TAG` are the exact bytes of the name, which need not be UTF-8.
@@ -166,7 +166,7 @@ impl Push {
         }
     }
 
-    /// git allows no control characters in the name of a ref, so bytes that contain some are not believed.
+    /// Git forbids control characters in ref names, so a `ref_base64` that contains any is ignored.
     fn ref_bytes(&self) -> Vec<u8> {
         self.ref_base64
             .as_ref()
@@ -188,7 +188,7 @@ fn one_line(text: &str) -> String {
     cut(text, VALUE_BYTES_MAX).chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
-/// PostgreSQL's text holds no NUL.
+/// PostgreSQL's `text` cannot contain NUL.
 fn column(text: &str) -> Cow<'_, str> {
     let text = cut(text, COLUMN_BYTES_MAX);
     if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() }

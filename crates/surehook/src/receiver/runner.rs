@@ -1,10 +1,9 @@
-//! Runs the command of one build in a process of its own that outlives the receiver. Starts processes: the runner, and
-//! within it the command. The runner itself touches nothing but the folder of its build.
+//! Runs one build's command under a separate process, the runner, which outlives the receiver.
 //!
-//! The lock on the folder tells whether a runner lives. The receiver takes it *before* it starts the runner and hands it
-//! over as the runner's standard input, so there is no moment in which a build runs and its lock is free. The command
-//! gets another standard input: a process that it leaves behind does not hold the lock.
-#![expect(clippy::disallowed_methods, reason = "this is the door for the processes of builds")]
+//! The lock on the build's directory shows whether a runner is alive. The receiver takes it *before* starting the
+//! runner and passes it as standard input, so it is never free while a build runs. The command gets a different
+//! standard input, so processes that it leaves behind do not hold the lock.
+#![expect(clippy::disallowed_methods, reason = "starts build processes")]
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -23,16 +22,16 @@ use uuid::Uuid;
 use super::folder::{BuildFolder, RunResult};
 use super::leftovers;
 
-/// Between the request to end and the end by force.
+/// The time between SIGTERM and SIGKILL.
 const TERMINATE_GRACE: Duration = Duration::from_secs(10);
-/// How often the length of the log is looked at.
+/// How often the log's size is checked.
 const LOG_LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Before a result is written again for which there was no room.
+/// The delay between attempts to write the result to a full disk.
 const RESULT_AGAIN: Duration = Duration::from_secs(1);
 /// See [`hesitate`].
 const SHUTDOWN_HESITATION: Duration = Duration::from_millis(500);
 
-/// The variable by which the processes of a build are known.
+/// The environment variable that identifies a build's processes.
 pub(super) const RUN_KEY: &str = "SUREHOOK_RUN_KEY";
 
 /// How the receiver starts a runner: a program that calls [`main`] with [`RunnerArgs`] parsed from what follows
@@ -41,7 +40,7 @@ pub(super) const RUN_KEY: &str = "SUREHOOK_RUN_KEY";
 pub struct RunnerCommand {
     /// The program, normally this one.
     pub program: PathBuf,
-    /// What comes before the runner's own arguments.
+    /// Arguments that precede the runner's own.
     pub arguments: Vec<OsString>,
 }
 
@@ -63,24 +62,24 @@ pub struct RunnerArgs {
     /// The folder of the build.
     #[arg(long)]
     folder: PathBuf,
-    /// What the result repeats.
+    /// Identifies the build in its result.
     #[arg(long)]
     run_key: Uuid,
-    /// Which start of this build it is, from 1.
+    /// The attempt number, starting at 1.
     #[arg(long)]
     attempt: i32,
-    /// End the command after this many milliseconds.
+    /// Terminate the command after this many milliseconds.
     #[arg(long)]
     timeout_ms: Option<u64>,
-    /// End the command when its log is longer than this.
+    /// Terminate the command when its log exceeds this size.
     #[arg(long)]
     log_bytes_max: u64,
-    /// What `sh -c` gets.
+    /// The command for `sh -c`.
     #[arg(long)]
     exec: OsString,
 }
 
-/// What one start of a build needs.
+/// The inputs of one build attempt.
 #[derive(Debug)]
 pub(super) struct Start<'b> {
     pub(super) folder: &'b BuildFolder,
@@ -93,9 +92,9 @@ pub(super) struct Start<'b> {
     pub(super) log_bytes_max: u64,
 }
 
-/// Starts a runner, which takes the lock over. Err: nothing runs, and the lock is free.
+/// Starts a runner, which inherits the lock. After an error nothing is running and the lock is free.
 ///
-/// The command inherits the receiver's environment but for `SUREHOOK_*`, which could hold secrets of the receiver.
+/// The command inherits the receiver's environment except `SUREHOOK_*`, which may contain secrets.
 pub(super) fn start(runner: &RunnerCommand, start: Start<'_>, lock: File) -> io::Result<tokio::process::Child> {
     if start.attempt > 1 {
         leftovers::end_all(start.run_key);
@@ -121,26 +120,25 @@ pub(super) fn start(runner: &RunnerCommand, start: Start<'_>, lock: File) -> io:
     tokio::process::Command::from(command).spawn()
 }
 
-/// The runner: runs the command, leaves its result in the folder, and ends; the lock goes with it. What goes wrong is
-/// written to the standard error, which is the log of the build. Success means that a result was left.
+/// The runner's entry point: runs the command and writes its result. Errors go to standard error, which is the build's
+/// log. Success means that a result was written.
 pub fn main(args: RunnerArgs) -> ExitCode {
     match run(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&format!("the build cannot be run: {error}"));
+            say(&format!("cannot run the build: {error}"));
             ExitCode::FAILURE
         }
     }
 }
 
 fn run(args: &RunnerArgs) -> io::Result<()> {
-    // A session of its own: the end of the receiver's terminal, and Ctrl-C there, do not reach the build. It fails only
-    // if this process leads one already.
+    // A new session shields the build from the terminal's SIGHUP and Ctrl-C. This fails only in a session leader.
     let _ = rustix::process::setsid();
     let folder = BuildFolder::new(&args.folder);
     demand_lock(&folder)?;
     if args.attempt > 1 {
-        say(&format!("attempt {}: the runner of the one before vanished without a result", args.attempt));
+        say(&format!("attempt {}: the previous runner exited without a result", args.attempt));
     }
     point("runner.begun");
     let begun = Instant::now();
@@ -164,11 +162,11 @@ fn run(args: &RunnerArgs) -> io::Result<()> {
             result.note = end.reason.map(|reason| reason.note(args));
         }
         Err(error) if error.kind() == ErrorKind::NotFound || error.kind() == ErrorKind::ArgumentListTooLong => {
-            say(&format!("sh cannot be started: {error}"));
+            say(&format!("cannot start sh: {error}"));
             result.exit_code = Some(127);
-            result.note = Some(format!("sh cannot be started: {error}"));
+            result.note = Some(format!("cannot start sh: {error}"));
         }
-        // Anything else, such as a full process table, passes: without a result the build is run again.
+        // Other errors, such as a full process table, are temporary. Without a result the build runs again.
         Err(error) => return Err(error),
     }
     result.duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -176,7 +174,7 @@ fn run(args: &RunnerArgs) -> io::Result<()> {
         hesitate(result.exit_signal);
     }
     point("runner.command_ended");
-    // On a full disk it waits for room: without its result the build would run again.
+    // Wait for disk space, because without a result the build would run again.
     while let Err(error) = folder.write_result(&result) {
         if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
             return Err(error);
@@ -187,17 +185,17 @@ fn run(args: &RunnerArgs) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes a line into the log of the build, if it takes one: the disk may be full.
+/// Writes to the build's log. Errors are ignored, because the disk may be full.
 fn say(words: &str) {
     let _ = writeln!(io::stderr(), "surehook: {words}");
 }
 
-/// The standard input must be the locked file of the folder: else somebody started the runner by hand.
+/// Checks that standard input is the build's lock file, which rules out a runner started by hand.
 fn demand_lock(folder: &BuildFolder) -> io::Result<()> {
     let given = rustix::fs::fstat(io::stdin().as_fd())?;
     let wanted = rustix::fs::stat(folder.lock_path())?;
     if (given.st_dev, given.st_ino) != (wanted.st_dev, wanted.st_ino) {
-        return Err(io::Error::other("a runner is started by `surehook receive`, with the lock of its build"));
+        return Err(io::Error::other("only `surehook receive` can start a runner"));
     }
     Ok(())
 }
@@ -212,9 +210,9 @@ impl EndReason {
     fn note(self, args: &RunnerArgs) -> String {
         match self {
             Self::Timeout => {
-                format!("ended after {} ms, the longest time allowed", args.timeout_ms.unwrap_or_default())
+                format!("timed out after {} ms", args.timeout_ms.unwrap_or_default())
             }
-            Self::LogTooLong => format!("ended because its log grew over {} bytes", args.log_bytes_max),
+            Self::LogTooLong => format!("terminated because its log exceeded {} bytes", args.log_bytes_max),
         }
     }
 }
@@ -224,7 +222,7 @@ struct End {
     reason: Option<EndReason>,
 }
 
-/// Waits for the command, and ends it when it has run too long or written too much.
+/// Waits for the command, and terminates it if it exceeds the timeout or the log limit.
 fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFolder) -> io::Result<End> {
     let group = Pid::from_child(&child);
     let deadline = args.timeout_ms.map(|timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
@@ -240,7 +238,7 @@ fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFo
             match end.recv_timeout(wait) {
                 Ok(status) => return Ok(End { status: status?, reason }),
                 Err(RecvTimeoutError::Disconnected) => {
-                    return Err(io::Error::other("the command cannot be waited for"));
+                    return Err(io::Error::other("cannot wait for the command"));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
             }
@@ -267,9 +265,8 @@ fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFo
     })
 }
 
-/// A machine that goes down ends the command and this runner at about the same time. The build is then interrupted, not
-/// finished, and must run again; so before a command that was ended from outside is called finished, the runner gives
-/// its own signal the time to arrive.
+/// A system shutdown signals the command and the runner at about the same time, and the interrupted build must run
+/// again. So the runner waits briefly for its own signal before it records a signalled command as finished.
 fn hesitate(exit_signal: Option<i32>) {
     let from_outside = [Signal::TERM, Signal::KILL, Signal::HUP, Signal::INT, Signal::QUIT];
     if exit_signal.is_some_and(|number| from_outside.iter().any(|signal| signal.as_raw() == number)) {

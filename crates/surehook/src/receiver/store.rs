@@ -1,5 +1,5 @@
-//! The table `inbox_builds`: deliveries that the receiver believed, and the builds that they start.
-#![expect(clippy::disallowed_methods, reason = "this is a door for SQL")]
+//! SQL for `inbox_builds`: verified deliveries and their builds.
+#![expect(clippy::disallowed_methods, reason = "holds the receiver's SQL")]
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
@@ -13,26 +13,26 @@ use surehook_webhook::BodyHash;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-/// The schema of the receiver, in a database of its own.
+/// The receiver's migrations.
 pub const INBOX: &[Migration] =
     &[Migration { name: "20261202_inbox", sql: include_str!("../../migrations/20261202_inbox.sql") }];
 
-/// A delivery that was believed, as it is recorded. Texts must not contain NUL.
+/// A verified delivery. Text fields must not contain NUL.
 #[derive(Clone, Copy, Debug)]
 pub struct NewBuild<'d> {
     /// The idempotency key.
     pub webhook_id: &'d str,
     /// SHA-256 of `payload`.
     pub body_hash: &'d BodyHash,
-    /// The body as it came.
+    /// The unmodified request body.
     pub payload: &'d [u8],
-    /// The event that it tells of.
+    /// The id of the event.
     pub event_id: Option<&'d str>,
     /// Builds with the same key run one after another.
     pub repository_key: &'d str,
     /// The name of the repository.
     pub repository: Option<&'d str>,
-    /// The ref that moved.
+    /// The updated ref.
     pub ref_name: &'d str,
     /// Object id before, in lower-case hex.
     pub before: &'d str,
@@ -42,7 +42,7 @@ pub struct NewBuild<'d> {
     pub commit: Option<&'d str>,
 }
 
-/// What became of [`record`].
+/// The result of [`record`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recorded {
     /// The first delivery of this id: its build is queued.
@@ -50,21 +50,21 @@ pub enum Recorded {
         /// The number of the build.
         build_id: i64,
     },
-    /// The id came before; nothing was changed.
+    /// A duplicate id. Nothing was changed.
     Seen {
-        /// The build that it started then.
+        /// The build of the first delivery.
         build_id: i64,
         /// Whether the bytes are the same.
         same_body: bool,
     },
 }
 
-/// Records a delivery and queues its build, in one statement. Ok: committed, and of any number of concurrent calls with
-/// one id exactly one got `New`. Err: nothing is recorded, unless the answer of the database was lost; may be repeated.
+/// Records a delivery and queues its build atomically. Exactly one of any concurrent calls with the same id returns
+/// `New`. After an error the row may have been committed; the call is safe to repeat.
 pub async fn record(database: &Database, build: &NewBuild<'_>) -> Result<Recorded, DatabaseError> {
     let session = database.session().await?;
     loop {
-        // The look before the insert keeps repeats from using up numbers; the insert decides.
+        // NOT EXISTS keeps duplicates from consuming build numbers. ON CONFLICT decides races.
         let inserted = session
             .query_opt(
                 "INSERT INTO inbox_builds (webhook_id, body_hash, payload, event_id, repository_key, repository, ref, before_sha, after_sha, commit_sha)
@@ -87,7 +87,7 @@ pub async fn record(database: &Database, build: &NewBuild<'_>) -> Result<Recorde
                 &[&build.webhook_id, &build.body_hash.as_slice()],
             )
             .await?;
-        // No row: somebody removed it just now, so this delivery is the first again.
+        // If the row has just been deleted, insert it again.
         if let Some(row) = seen {
             return Ok(Recorded::Seen { build_id: row.get(0), same_body: row.get(1) });
         }
@@ -99,9 +99,9 @@ pub async fn record(database: &Database, build: &NewBuild<'_>) -> Result<Recorde
 pub struct RunningBuild {
     /// Its number.
     pub build_id: i64,
-    /// What its processes and its result are known by.
+    /// Identifies its processes and its result.
     pub run_key: Uuid,
-    /// Which start this is, from 1.
+    /// The attempt number, starting at 1.
     pub attempt: i32,
     /// The idempotency key of its delivery.
     pub webhook_id: String,
@@ -121,8 +121,8 @@ impl RunningBuild {
     }
 }
 
-/// Takes the oldest queued build whose repository has none before it and none running. `builds` is the absolute path of
-/// the folder in which the receiver keeps the folders of its builds. Ok(None): there is none to take now.
+/// Claims the oldest queued build whose repository has no earlier or running build, if any. `builds` is the absolute
+/// path of the parent of the build directories.
 pub async fn claim(
     database: &Database,
     receiver_id: Uuid,
@@ -134,8 +134,7 @@ pub async fn claim(
     Ok(row.as_ref().map(RunningBuild::read))
 }
 
-/// The heads are found by hopping over the index from one repository to the next, so a long queue of one repository
-/// costs nothing.
+/// A loose index scan finds each repository's first build, so queue length does not affect the cost.
 const CLAIM: &str = "
     WITH RECURSIVE heads AS (
         (SELECT repository_key, build_id, state FROM inbox_builds
@@ -171,16 +170,16 @@ pub async fn running(database: &Database, receiver_id: Uuid) -> Result<Vec<Runni
     Ok(rows.iter().map(RunningBuild::read).collect())
 }
 
-/// What became of a change to a running build.
+/// The result of updating a running build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changed {
-    /// It is as asked.
+    /// The build was updated.
     Done,
     /// The build was not in the state that the caller saw; nothing was changed.
     NotRunning,
 }
 
-/// Counts one more start of a build whose runner vanished: `attempt` is the new number. May be repeated.
+/// Records another attempt after a runner exited without a result. `attempt` is the new number. Idempotent.
 pub async fn run_again(database: &Database, build_id: i64, attempt: i32) -> Result<Changed, DatabaseError> {
     let session = database.session().await?;
     let changed = session
@@ -196,9 +195,9 @@ pub async fn run_again(database: &Database, build_id: i64, attempt: i32) -> Resu
 /// How the command of a build ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// By itself, with this code.
+    /// It exited with this code.
     Code(i32),
-    /// By this signal.
+    /// This signal terminated it.
     Signal(i32),
 }
 
@@ -207,17 +206,17 @@ pub enum Exit {
 pub struct Outcome {
     /// How the command ended.
     pub exit: Exit,
-    /// It was ended because it ran too long.
+    /// Whether it exceeded the timeout.
     pub timed_out: bool,
     /// How long it ran.
     pub duration: Duration,
-    /// How long ago it ended: the receiver may have been away.
+    /// The time since it finished, which is long if the receiver was down.
     pub ended_ago: Duration,
-    /// What a person should know.
+    /// An explanation of the outcome.
     pub note: Option<String>,
 }
 
-/// Records how a build ended. May be repeated: the first outcome stays.
+/// Records a build's outcome. Repeated calls keep the first one.
 pub async fn finish(database: &Database, build_id: i64, outcome: &Outcome) -> Result<Changed, DatabaseError> {
     let (code, signal) = match outcome.exit {
         Exit::Code(code) => (Some(code), None),
@@ -245,7 +244,7 @@ pub async fn finish(database: &Database, build_id: i64, outcome: &Outcome) -> Re
     Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
 }
 
-/// Gives a build up, with the reason. May be repeated.
+/// Marks a build as lost, with the reason. Idempotent.
 pub async fn lose(database: &Database, build_id: i64, note: &str) -> Result<Changed, DatabaseError> {
     let session = database.session().await?;
     let changed = session
@@ -258,7 +257,7 @@ pub async fn lose(database: &Database, build_id: i64, note: &str) -> Result<Chan
     Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
 }
 
-/// Builds that run at other receivers, by what this database says, oldest first.
+/// Up to 100 builds that are recorded as running on other receivers, oldest first.
 pub async fn elsewhere(database: &Database, receiver_id: Uuid) -> Result<Vec<i64>, DatabaseError> {
     let sql =
         "SELECT build_id FROM inbox_builds WHERE state = 'running' AND receiver_id <> $1 ORDER BY build_id LIMIT 100";
@@ -266,7 +265,8 @@ pub async fn elsewhere(database: &Database, receiver_id: Uuid) -> Result<Vec<i64
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
-/// Queues a build again that runs at another receiver than this one, which is gone for good with its folder. May be repeated.
+/// Requeues a build that is recorded as running on a receiver other than `here`. Use this only if that receiver's data
+/// directory is lost. Idempotent.
 pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<Changed, DatabaseError> {
     let session = database.session().await?;
     let changed = session
@@ -280,7 +280,7 @@ pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<C
     Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
 }
 
-/// A build as it is shown to people.
+/// A build and its outcome.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Build {
     /// Its number.
@@ -289,19 +289,19 @@ pub struct Build {
     pub state: String,
     /// Exit code of the command; 0 is success.
     pub exit_code: Option<i32>,
-    /// The signal that ended the command.
+    /// The signal that terminated the command.
     pub exit_signal: Option<i32>,
-    /// It was ended because it ran too long.
+    /// Whether it exceeded the timeout.
     pub timed_out: bool,
-    /// How often it was started.
+    /// The number of attempts started.
     pub attempt: i32,
     /// The idempotency key of its delivery.
     pub webhook_id: String,
-    /// The event that the delivery tells of.
+    /// The id of the event.
     pub event_id: Option<String>,
     /// The name of the repository.
     pub repository: Option<String>,
-    /// The ref that moved.
+    /// The updated ref.
     #[serde(rename = "ref")]
     pub ref_name: String,
     /// Object id before the push.
@@ -318,9 +318,9 @@ pub struct Build {
     pub finished_at: Option<Timestamp>,
     /// How long the command ran, in milliseconds.
     pub duration_ms: Option<i64>,
-    /// What a person should know of the outcome.
+    /// An explanation of the outcome.
     pub note: Option<String>,
-    /// Where its output is, on the machine of the receiver; `None` while it is queued.
+    /// The path of its log on the receiver's machine, once it has started.
     pub log: Option<PathBuf>,
 }
 
@@ -400,7 +400,7 @@ mod tests {
         assert!(rows.map(Result::unwrap).max().is_some_and(|rows_max| rows_max < 10), "{plan}");
         drop(session);
         let taken = claim(&database, Uuid::new_v4(), Path::new("/builds")).await.unwrap();
-        // EXPLAIN ANALYZE has taken the first of the queue, so nothing more of that repository is to be had.
+        // EXPLAIN ANALYZE claimed the first build, which blocks the rest of that repository's queue.
         assert!(taken.is_none(), "{taken:?}");
     }
 }

@@ -1,8 +1,7 @@
-//! Takes queued builds, starts their runners and records how they ended. Knows the database through `store::inbox`, and
-//! runners through their folder's lock.
+//! Claims queued builds, starts their runners and records their outcomes.
 //!
-//! A build is followed from its lock alone, so it does not matter who started its runner: after a restart the receiver
-//! follows those that it finds. Lock held: wait. Free, with a result: record it. Free, without: start it again.
+//! A build is monitored only through its lock, so a restarted receiver can adopt it. While the lock is held, the
+//! supervisor waits. Once it is free, the supervisor records the result, or restarts the build if there is none.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,15 +18,15 @@ use super::push::Push;
 use super::runner;
 use crate::receiver::store::{self, Changed, Exit, Outcome, RunningBuild};
 
-/// A build whose runner vanished this often is lost: perhaps it is what kills them.
+/// A build that loses this many runners is abandoned, because it may be killing them.
 const ATTEMPTS_MAX: i32 = 5;
-/// The queue is looked at that often even if nobody rings.
+/// How often the queue is polled without a notification.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How often the lock of a runner is looked at that is not our child.
+/// How often an adopted runner's lock is polled.
 const LOCK_LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often it looks for builds that run and that nobody follows: a claim that was given up may be committed long after that.
+/// How often to check for unmonitored builds. A claim that timed out may still commit much later.
 const ADOPT_EVERY: Duration = Duration::from_secs(10);
-/// Between two tries at what the machine or the database refused.
+/// The delay before retrying a failed system call or statement.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time that one statement may take.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +37,7 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
     let mut tasks: JoinSet<i64> = JoinSet::new();
     let (mut adoption_due, mut adopted_at) = (true, Instant::now());
     while !shared.shutdown.is_cancelled() {
-        // Registered before the look, so that a build that is queued during it is not slept over.
+        // Register before polling, so that a build queued meanwhile is not missed.
         let queued = shared.queued.notified();
         if adoption_due || adopted_at.elapsed() > ADOPT_EVERY {
             adoption_due = adopt(&shared, &mut followed, &mut tasks).await.is_err();
@@ -52,7 +51,7 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
                     tasks.spawn(follow(Arc::clone(&shared), build, Begin::Start));
                 }
                 Claim::NothingToTake => break,
-                // A build may have been taken, and the answer was lost on its way.
+                // The claim may have committed although its response was lost.
                 Claim::Unknown => adoption_due = true,
             }
         }
@@ -65,8 +64,8 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
                     followed.remove(&build_id);
                 }
                 Err(error) => {
-                    // Which build it was is not known: whatever runs and is not followed any more is taken up again.
-                    tracing::error!(%error, "the follower of a build broke down; it is followed anew");
+                    // The affected build is unknown, so adopt all of them again.
+                    tracing::error!(%error, "a build monitor panicked; adopting running builds again");
                     tasks.abort_all();
                     while tasks.join_next().await.is_some() {}
                     followed.clear();
@@ -87,14 +86,14 @@ async fn adopt(
     let builds = match look.await {
         Ok(Ok(builds)) => builds,
         Ok(Err(error)) => {
-            tracing::warn!(error = &error as &dyn std::error::Error, "running builds cannot be looked up yet");
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot list running builds; will retry");
             return Err(error);
         }
-        Err(_) => return Err(DatabaseError::Unsuitable("the database does not answer".into())),
+        Err(_) => return Err(DatabaseError::Unsuitable("a database query timed out".into())),
     };
     for build in builds {
         if followed.insert(build.build_id) {
-            tracing::info!(build_id = build.build_id, attempt = build.attempt, "taking up a running build");
+            tracing::info!(build_id = build.build_id, attempt = build.attempt, "adopting a running build");
             tasks.spawn(follow(Arc::clone(shared), build, Begin::Adopt));
         }
     }
@@ -113,11 +112,11 @@ async fn claim(shared: &Shared) -> Claim {
         Ok(Ok(Some(build))) => Claim::Taken(build),
         Ok(Ok(None)) => Claim::NothingToTake,
         Ok(Err(error)) => {
-            tracing::warn!(error = &error as &dyn std::error::Error, "no build can be taken now");
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot claim a build; will retry");
             Claim::Unknown
         }
         Err(_) => {
-            tracing::warn!("the database does not answer");
+            tracing::warn!("a database query timed out");
             Claim::Unknown
         }
     }
@@ -127,11 +126,11 @@ async fn claim(shared: &Shared) -> Claim {
 enum Begin {
     /// Claimed just now: no runner was started yet.
     Start,
-    /// A runner may be there.
+    /// A runner may already exist.
     Adopt,
 }
 
-/// Sees one build through to its end; gives its number back. Returns early at shutdown.
+/// Monitors a build until it finishes or the receiver shuts down, and returns its number.
 async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i64 {
     let folder = BuildFolder::new(shared.builds.join(build.build_id.to_string()));
     let mut child = None;
@@ -149,7 +148,7 @@ async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i
                     Next::Leave => break,
                 },
                 Err(error) => {
-                    tracing::warn!(build_id = build.build_id, %error, "the result of a build cannot be read now");
+                    tracing::warn!(build_id = build.build_id, %error, "cannot read a build's result; will retry");
                     pause(&shared, PAUSE).await;
                     continue;
                 }
@@ -163,7 +162,7 @@ async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i
                 start = false;
             }
             Err(error) => {
-                tracing::error!(build_id = build.build_id, %error, "a build cannot be started; it is tried again");
+                tracing::error!(build_id = build.build_id, %error, "cannot start a build; will retry");
                 pause(&shared, PAUSE).await;
             }
         }
@@ -171,7 +170,7 @@ async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i
     build.build_id
 }
 
-/// Waits until no runner lives, and takes its lock. None: shutdown came first.
+/// Waits for the runner to exit and takes its lock. Returns `None` at shutdown.
 async fn wait_for_lock(shared: &Shared, folder: &BuildFolder, child: Option<Child>) -> Option<std::fs::File> {
     if let Some(mut child) = child {
         tokio::select! {
@@ -184,7 +183,7 @@ async fn wait_for_lock(shared: &Shared, folder: &BuildFolder, child: Option<Chil
             Ok(Locking::Held(lock)) => return Some(lock),
             Ok(Locking::HeldByOther) => pause(shared, LOCK_LOOK_EVERY).await,
             Err(error) => {
-                tracing::error!(folder = %folder.path().display(), %error, "the folder of a build cannot be locked");
+                tracing::error!(folder = %folder.path().display(), %error, "cannot lock a build's directory");
                 pause(shared, PAUSE).await;
             }
         }
@@ -202,7 +201,7 @@ async fn start_runner(
         Ok(push) => push.environment(),
         // It could be parsed when it was recorded, so another version of this program recorded it.
         Err(error) => {
-            tracing::error!(build_id = build.build_id, %error, "the variables of a build cannot be derived");
+            tracing::error!(build_id = build.build_id, %error, "cannot derive a build's environment variables");
             Vec::new()
         }
     };
@@ -234,18 +233,18 @@ enum Next {
     Leave,
 }
 
-/// The runner is gone and has left nothing: the build starts again, unless that has happened too often.
+/// Handles a runner that exited without a result: restarts the build, up to the attempt limit.
 async fn count_vanished(shared: &Shared, build: &mut RunningBuild) -> Next {
     if build.attempt >= ATTEMPTS_MAX {
-        tracing::error!(build_id = build.build_id, "build lost: its runner vanished {ATTEMPTS_MAX} times");
-        let note = format!("its runner vanished without a result {ATTEMPTS_MAX} times; it is not run again");
+        tracing::error!(build_id = build.build_id, "build lost: its runner died {ATTEMPTS_MAX} times");
+        let note = format!("abandoned after its runner exited without a result {ATTEMPTS_MAX} times");
         until_done(shared, || store::lose(&shared.database, build.build_id, &note)).await;
         return Next::Leave;
     }
-    // Longer from start to start, so that what ends the runners has time to pass.
+    // Back off, in case the cause is temporary.
     pause(shared, PAUSE * (1 << (build.attempt - 1).clamp(0, 4))).await;
     let attempt = build.attempt + 1;
-    tracing::warn!(build_id = build.build_id, attempt, "the runner of a build vanished; it is run again");
+    tracing::warn!(build_id = build.build_id, attempt, "a runner exited without a result; restarting the build");
     match until_done(shared, || store::run_again(&shared.database, build.build_id, attempt)).await {
         Some(Changed::Done) => {
             build.attempt = attempt;
@@ -278,7 +277,7 @@ async fn record_end(shared: &Shared, build: &RunningBuild, result: RunResult, en
     point("run.recorded");
 }
 
-/// Repeats a statement until the database has taken it. None: shutdown came first; the next start finds the same.
+/// Retries a statement until it succeeds. Returns `None` at shutdown; the next start repeats the work.
 async fn until_done<T, F>(shared: &Shared, mut statement: impl FnMut() -> F) -> Option<T>
 where
     F: Future<Output = Result<T, DatabaseError>>,
@@ -287,9 +286,9 @@ where
         match tokio::time::timeout(STATEMENT_TIMEOUT, statement()).await {
             Ok(Ok(done)) => return Some(done),
             Ok(Err(error)) => {
-                tracing::warn!(error = &error as &dyn std::error::Error, "a build cannot be recorded yet");
+                tracing::warn!(error = &error as &dyn std::error::Error, "cannot update a build; will retry");
             }
-            Err(_) => tracing::warn!("the database does not answer"),
+            Err(_) => tracing::warn!("a database query timed out"),
         }
         pause(shared, PAUSE).await;
     }

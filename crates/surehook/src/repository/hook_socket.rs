@@ -1,8 +1,7 @@
-//! The doorbell of imported repositories: a datagram socket on which a hook names the repository whose refs have moved.
-//! Makes, rings and removes that socket; `serve/doorbell.rs` listens.
+//! The hook socket: a datagram socket through which an imported repository's hook notifies the server of a push.
 //!
-//! A ring carries nothing but an id, is never answered, and may get lost: the scan finds what no ring told of. So the hook
-//! waits for nobody, and the one who rings can do no more than have a repository looked at.
+//! A notification contains only a repository id, gets no response and may be lost, because the periodic scan finds the
+//! same changes. So the hook never blocks, and a sender can do no more than trigger a scan.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -14,30 +13,30 @@ use std::time::{Duration, Instant};
 use rustix::process::geteuid;
 use uuid::Uuid;
 
-/// The longest path that a socket can have: 108 bytes with the zero at the end.
+/// `sun_path` holds 108 bytes, including the terminating NUL.
 const PATH_BYTES_MAX: usize = 107;
-/// How long a ring waits for room in the queue of a busy server.
+/// How long a notification waits for space in a busy server's queue.
 const RING_WAIT_MAX: Duration = Duration::from_millis(200);
 const RING_AGAIN: Duration = Duration::from_millis(10);
 
-/// Where the doorbell of a storage is. The hook has this path written in it, so it depends on nothing that a restart changes.
+/// The path of a storage's hook socket. Hooks contain this path, so it must not change across restarts.
 ///
-/// The owners of the repositories must be able to reach it. Root's is in `/run`, since nobody else may pass the data directory.
-/// Any other account can follow only its own repositories, and has it in the data directory, where nobody else can ring.
+/// Repository owners must be able to reach it. Root's socket is in `/run`, because other users cannot enter the data
+/// directory. Any other user can import only their own repositories, so their socket stays private.
 pub fn socket_path(storage_root: &Path, storage_id: Uuid) -> PathBuf {
     let name = format!("{}.bell", storage_id.simple());
     if geteuid().is_root() {
         return Path::new("/run/surehook").join(name);
     }
     let beside = storage_root.with_file_name("doorbell");
-    // Room for what the name has at the end while it is made.
+    // Leaves room for the suffix of the temporary name.
     if beside.as_os_str().as_bytes().len() + 12 <= PATH_BYTES_MAX {
         return beside;
     }
     PathBuf::from(format!("/tmp/surehook-{}", geteuid().as_raw())).join(name)
 }
 
-/// A socket that is listened on. It goes when this is dropped.
+/// A bound hook socket. Dropping it removes the socket file.
 #[derive(Debug)]
 pub struct Bell {
     socket: UnixDatagram,
@@ -46,7 +45,7 @@ pub struct Bell {
 }
 
 impl Bell {
-    /// Makes the socket, in the place of one that an earlier process left.
+    /// Binds the socket, replacing any that an earlier process left.
     pub fn hang(path: &Path) -> io::Result<Self> {
         let shared = geteuid().is_root();
         if let Some(folder) = path.parent() {
@@ -55,7 +54,7 @@ impl Bell {
                 remove_dead_bells(folder);
             }
         }
-        // Under another name first: whoever finds the socket at its place may ring.
+        // Bind under a temporary name, so that the socket appears with its final permissions.
         let mut fresh = path.as_os_str().to_owned();
         fresh.push(format!(".{}", std::process::id()));
         let fresh = PathBuf::from(fresh);
@@ -69,12 +68,12 @@ impl Bell {
         Ok(Self { socket, path: path.to_owned(), inode })
     }
 
-    /// The socket itself, which does not block.
+    /// A non-blocking handle to the socket.
     pub fn socket(&self) -> io::Result<UnixDatagram> {
         self.socket.try_clone()
     }
 
-    /// Where it is.
+    /// The path of the socket.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -82,15 +81,15 @@ impl Bell {
 
 impl Drop for Bell {
     fn drop(&mut self) {
-        // Not the one of a server that has taken the place meanwhile.
+        // Another server may have replaced the socket.
         if std::fs::symlink_metadata(&self.path).is_ok_and(|there| there.ino() == self.inode) {
             let _ = std::fs::remove_file(&self.path);
         }
     }
 }
 
-/// Says that refs of this repository have moved. Ok: the server has it in its queue. Err: nobody listens, or it is too busy.
-/// Either way it takes moments.
+/// Notifies the server that a repository's refs have changed. Fails within 200 ms if no server is listening or its
+/// queue is full.
 pub fn ring(socket: &Path, repository_id: Uuid) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
@@ -106,17 +105,17 @@ pub fn ring(socket: &Path, repository_id: Uuid) -> io::Result<()> {
     }
 }
 
-/// What a ring says; `None` if it says nothing that we understand.
+/// Parses a notification into a repository id.
 pub fn parse_ring(bytes: &[u8]) -> Option<Uuid> {
     Uuid::parse_str(std::str::from_utf8(bytes).ok()?.trim_end()).ok()
 }
 
-/// The data directory is there; a folder for sockets is made, and must be ours alone to write.
+/// Creates the socket's directory if needed, and checks that other users cannot write to it.
 fn make_folder(folder: &Path, shared: bool) -> io::Result<()> {
     if !folder.exists() {
         let mode = if shared { 0o755 } else { 0o700 };
         match std::fs::DirBuilder::new().mode(mode).create(folder) {
-            // Whatever the umask takes away.
+            // Override the umask.
             Ok(()) => std::fs::set_permissions(folder, std::fs::Permissions::from_mode(mode))?,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error),
@@ -127,10 +126,10 @@ fn make_folder(folder: &Path, shared: bool) -> io::Result<()> {
     if found.is_dir() && (!folder.starts_with("/tmp") || found.uid() == geteuid().as_raw()) && !writable_by_all {
         return Ok(());
     }
-    Err(io::Error::other(format!("{} is no folder that only we may write to", folder.display())))
+    Err(io::Error::other(format!("{} must be a directory that other users cannot write to", folder.display())))
 }
 
-/// A server that was killed leaves its socket, and its data may never be served again. What cannot be removed does no harm.
+/// Removes the sockets of killed servers, which may never restart. Failures are harmless.
 fn remove_dead_bells(folder: &Path) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -167,7 +166,7 @@ mod tests {
         let mut bytes = [0; 64];
         let read = bell.socket().unwrap().recv(&mut bytes).unwrap();
         assert_eq!(parse_ring(&bytes[..read]), Some(id));
-        // Nobody reads: the queue fills up, and the one who rings goes on all the same.
+        // Without a reader the queue fills up, but the sender does not block.
         let full = (0..100_000).find_map(|_| ring(&path, id).err()).expect("the queue has an end");
         assert_eq!(full.kind(), io::ErrorKind::WouldBlock);
         drop(bell);

@@ -1,11 +1,11 @@
-//! Small reads for people: names to ids, names to choose from, and what `doctor` looks at.
+//! Read-only lookups: repository names, storages and health.
 
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-/// The repository of a name: the one that has it now, else the newest that had it. None: nobody ever had it.
+/// The id of the repository that has this name, or else of the newest one that had it.
 pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uuid>, DatabaseError> {
     let session = database.session().await?;
     let row = session
@@ -18,7 +18,7 @@ pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uui
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
-/// Names of repositories by id, for endpoints of one repository.
+/// The ids and names of up to 10,000 repositories, by name.
 pub async fn repository_names(database: &Database) -> Result<Vec<(Uuid, String)>, DatabaseError> {
     let session = database.session().await?;
     let rows = session
@@ -30,7 +30,7 @@ pub async fn repository_names(database: &Database) -> Result<Vec<(Uuid, String)>
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-/// A repository that is half made or half removed.
+/// A repository whose creation or deletion was interrupted.
 #[derive(Clone, Debug)]
 pub struct Unfinished {
     /// Its name.
@@ -39,7 +39,7 @@ pub struct Unfinished {
     pub state: String,
 }
 
-/// Repositories whose creation or removal has not come to its end for 10 minutes, by name.
+/// Repositories that have been `creating` or `deleting` for over 10 minutes, by name.
 pub async fn unfinished_repositories(database: &Database) -> Result<Vec<Unfinished>, DatabaseError> {
     let session = database.session().await?;
     let rows = session
@@ -52,16 +52,16 @@ pub async fn unfinished_repositories(database: &Database) -> Result<Vec<Unfinish
     rows.iter().map(|row| Ok(Unfinished { name: row.try_get(0)?, state: row.try_get(1)? })).collect()
 }
 
-/// A folder that holds repositories.
+/// A directory that holds repositories.
 #[derive(Clone, Debug)]
 pub struct Storage {
-    /// Its id, also written in the folder.
+    /// Its id, also stored in the directory.
     pub storage_id: Uuid,
     /// The node that serves it.
     pub node: String,
-    /// Where it is on that node.
+    /// Its path on that node.
     pub root: Vec<u8>,
-    /// How many repositories lie in it.
+    /// The number of repositories in it.
     pub repositories: i64,
 }
 
@@ -88,12 +88,12 @@ pub async fn storages(database: &Database) -> Result<Vec<Storage>, DatabaseError
         .collect()
 }
 
-/// The state of the database, as `doctor` judges it.
+/// The state of the database, as `doctor` checks it.
 #[derive(Clone, Debug)]
 pub struct Health {
     /// Version of the server.
     pub server_version: String,
-    /// The newest step of the schema.
+    /// The newest applied migration.
     pub schema_version: Option<String>,
     /// Names of paused endpoints.
     pub endpoints_paused: Vec<String>,
@@ -103,13 +103,13 @@ pub struct Health {
     pub pending: i64,
     /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
     pub oldest_pending_at: Option<Timestamp>,
-    /// Lanes that stopped at a dead head.
+    /// Lanes blocked by a dead letter.
     pub lanes_blocked: i64,
-    /// Whole weeks for which partitions lie ahead.
+    /// The number of future weeks that have partitions.
     pub weeks_ahead: i32,
-    /// Workers whose heartbeat moved in the last 15 s.
+    /// Workers with a heartbeat in the last 15 s.
     pub workers: i64,
-    /// The age of the oldest open transaction of anybody, in seconds.
+    /// The age of the oldest open transaction in the database, in seconds.
     pub oldest_transaction_s: f64,
     /// Now, by the database's clock.
     pub now: Timestamp,

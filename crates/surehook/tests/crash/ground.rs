@@ -257,7 +257,7 @@ impl Ground {
     pub(crate) fn repeats(&self) -> BTreeMap<String, usize> {
         let log = std::fs::read_to_string(self.world.data().join("log")).unwrap_or_default();
         let mut repeats = BTreeMap::new();
-        for line in log.lines().filter(|line| line.contains("delivery seen before")) {
+        for line in log.lines().filter(|line| line.contains("duplicate delivery ignored")) {
             assert!(line.contains("same_body=true"), "{line}");
             let id = line.split('"').nth(1).unwrap();
             *repeats.entry(id.to_owned()).or_default() += 1;

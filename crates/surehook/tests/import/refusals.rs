@@ -49,9 +49,9 @@ async fn a_second_registration() {
     let (bare, _, _) = there.with_a_commit("app.git").await;
     let (other, _) = (there.bare("other.git").await, there.world.run(&["repo", "create", "taken"]));
     let said = there.refused(other.path(), &["--name", "taken"]).await;
-    assert!(said.contains("there is a repository taken already") && said.contains("--name"), "{said}");
+    assert!(said.contains("repository taken already exists") && said.contains("--name"), "{said}");
     let said = there.refused(other.path(), &["--name", "no good"]).await;
-    assert!(said.contains("is no name for a repository"), "{said}");
+    assert!(said.contains("is not a valid repository name"), "{said}");
     there.import(&bare, &[]);
     let link = there.path("link.git");
     std::os::unix::fs::symlink(bare.path(), &link).unwrap();
@@ -61,23 +61,23 @@ async fn a_second_registration() {
         [(bare.path(), &[][..]), (bare.path(), &["--name", "b"]), (&link, &[]), (&again, &["--name", "c"])]
     {
         let said = there.refused(path, more).await;
-        assert!(said.contains("is imported already, as app"), "{path:?}: {said}");
+        assert!(said.contains("is already imported as app"), "{path:?}: {said}");
     }
     let copy = there.path("copy.git");
     let copied = std::process::Command::new("cp").arg("-a").args([bare.path(), &copy]).status().unwrap();
     assert!(copied.success());
     let said = there.refused(&copy, &["--name", "d"]).await;
-    assert!(said.contains("carries the id of app") && said.contains("--unset surehook.repositoryId"), "{said}");
+    assert!(said.contains("has the same id as app") && said.contains("--unset surehook.repositoryId"), "{said}");
     there.world.git.at(&copy).ok(["config", "--unset", "surehook.repositoryId"]).await;
     there.import(&there.world.git.at(&copy), &["--name", "d"]);
     other.ok(["config", "surehook.repositoryId", "6f9619ff-8b86-d011-b42d-00c04fc964ff"]).await;
     let said = there.refused(other.path(), &[]).await;
-    assert!(said.contains("of another surehook"), "{said}");
+    assert!(said.contains("by another surehook"), "{said}");
     let hosted = there.world.data().join("repositories/taken.git");
     let said = there.refused(&hosted, &["--name", "e"]).await;
-    assert!(said.contains("hosts itself"), "{said}");
+    assert!(said.contains("directory of hosted repositories"), "{said}");
     let (problem, _) = there.fails(&["repo", "detach", "taken"]);
-    assert!(problem.contains("was not imported"), "{problem}");
+    assert!(problem.contains("not imported"), "{problem}");
     let (problem, advice) = there.fails(&["repo", "delete", "app", "--yes"]);
     assert!(problem.contains("was imported") && advice.contains("repo detach app"), "{problem} {advice}");
 }
@@ -103,7 +103,7 @@ async fn what_was_interrupted_can_be_repeated_or_undone() {
         let half = there.world.sql.execute("UPDATE repositories SET state = $1", &[&state]).await.unwrap();
         assert_eq!(half, 1);
         let said = there.refused(bare.path(), &["--name", "other"]).await;
-        assert!(said.contains("half imported or half detached") && said.contains("repo detach app"), "{said}");
+        assert!(said.contains("was interrupted") && said.contains("repo detach app"), "{said}");
         // A start leaves it alone: what lies elsewhere is not its to finish.
         drop(there.world.serve());
         assert_eq!(there.world.json(&["repo", "show", "app"])["state"], state);

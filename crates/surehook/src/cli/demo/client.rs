@@ -1,5 +1,5 @@
-//! What the person in the demo does: a commit and a push with the git of this machine; and what their CI runs.
-#![expect(clippy::disallowed_methods, reason = "here git acts for the person at the terminal, as they would type it")]
+//! The demo's user and CI job: commits, pushes and builds with the installed git.
+#![expect(clippy::disallowed_methods, reason = "runs git as a user would")]
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -10,15 +10,14 @@ use secrecy::{ExposeSecret, SecretString};
 
 use crate::cli::CliError;
 
-/// The script that the demo's commit brings, and that its CI runs.
+/// The build script in the demo's commit.
 const BUILD_SCRIPT: &str = "#!/bin/sh\nset -eu\necho \"building commit $(git rev-parse --short HEAD) of $SUREHOOK_REPOSITORY ($SUREHOOK_REF)\"\n\
      test -f hello.txt\necho \"tests passed: $(cat hello.txt)\"\n";
 
-/// How git comes to the repository. The password stands in a file that only this account can read: on a command line every account of this
-/// machine could.
+/// Git credentials. The password is in a private file, because other users can read command lines.
 pub(super) struct Login {
     url: String,
-    /// What git is told of that file.
+    /// The `credential.helper` value that reads the file.
     helper: String,
 }
 
@@ -29,7 +28,7 @@ impl Login {
         name: &str,
         password: &SecretString,
     ) -> Result<Self, CliError> {
-        // git looks for it from where it works.
+        // Git runs in another working directory.
         let file = &std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         let line = format!("http://demo:{}@{server}\n", password.expose_secret());
         let written = std::fs::create_dir_all(file.parent().unwrap_or(file)).and_then(|()| {
@@ -37,14 +36,14 @@ impl Login {
             open.create(true).write(true).truncate(true).mode(0o600).open(file)?.write_all(line.as_bytes())
         });
         written.map_err(|error| {
-            CliError::new(format!("{} cannot be written: {error}.", file.display()), "Name another place with --data.")
+            CliError::new(format!("Cannot write {}: {error}.", file.display()), "Choose another directory with --data.")
         })?;
         let helper = format!("store --file={}", quoted(file));
         Ok(Self { url: format!("http://demo@{server}/{name}.git"), helper })
     }
 }
 
-/// What the receiver runs: a clean clone, the pushed commit, its own build script.
+/// The receiver's command: clones the repository, checks out the pushed commit and runs its build script.
 pub(super) fn build_command(login: &Login) -> String {
     let helper = format!("credential.helper={}", login.helper);
     format!(
@@ -55,12 +54,12 @@ pub(super) fn build_command(login: &Login) -> String {
     )
 }
 
-/// Makes a working copy with one commit, ready to be pushed; returns the commit.
+/// Creates a working copy with one commit, and returns the commit's id.
 pub(super) async fn commit(work: &Path, login: &Login) -> Result<String, CliError> {
     let failed = |error: std::io::Error| {
         CliError::new(
-            format!("The working copy {} cannot be made: {error}.", work.display()),
-            "Name another place with --data.",
+            format!("Cannot create the working copy {}: {error}.", work.display()),
+            "Choose another directory with --data.",
         )
     };
     // Left over from a repository of the same name that was deleted since.
@@ -73,7 +72,7 @@ pub(super) async fn commit(work: &Path, login: &Login) -> Result<String, CliErro
         ("user.name", "Demo"),
         ("user.email", "demo@example.com"),
         ("commit.gpgsign", "false"),
-        // None of the person's own: they would keep the demo's password.
+        // Disable the user's helpers, which would store the demo's password.
         ("credential.helper", ""),
         ("credential.helper", &login.helper),
     ];
@@ -84,11 +83,11 @@ pub(super) async fn commit(work: &Path, login: &Login) -> Result<String, CliErro
     std::fs::write(work.join("hello.txt"), "hello, surehook\n").map_err(failed)?;
     std::fs::write(work.join("build.sh"), BUILD_SCRIPT).map_err(failed)?;
     git(work, &["add", "hello.txt", "build.sh"]).await?;
-    git(work, &["commit", "--quiet", "--message=Say hello, and how to build it"]).await?;
+    git(work, &["commit", "--quiet", "--message=Add a greeting and a build script"]).await?;
     git(work, &["rev-parse", "HEAD"]).await
 }
 
-/// Pushes the working copy's branch. Ok: git said that the push was accepted.
+/// Pushes the working copy's branch.
 pub(super) async fn push(work: &Path) -> Result<(), CliError> {
     git(work, &["push", "--quiet", "--set-upstream", "origin", "main"]).await?;
     Ok(())
@@ -103,17 +102,20 @@ async fn git(work: &Path, arguments: &[&str]) -> Result<String, CliError> {
         .output()
         .await
         .map_err(|error| {
-            CliError::new(format!("git cannot be run: {error}."), "Install git (Debian, Ubuntu: apt-get install git).")
+            CliError::new(format!("Cannot run git: {error}."), "Install git (Debian, Ubuntu: apt-get install git).")
         })?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         let problem = format!("git {} failed: {}", arguments[0], said.trim().replace('\n', "; "));
-        return Err(CliError::new(problem, "`surehook doctor` looks closer."));
+        return Err(CliError::new(
+            problem,
+            "Check your git configuration, and set SUREHOOK_LOG=info to see the server's log.",
+        ));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// A path as it can be typed.
+/// Quotes a path for the shell.
 pub(super) fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);

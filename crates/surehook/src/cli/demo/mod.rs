@@ -1,5 +1,5 @@
-//! `surehook demo`: a server, a receiver and a fresh repository; one push by the real git, followed to the finished build
-//! and told as a timeline. Everything is real: the same server, receiver and git as in use.
+//! `surehook demo`: starts a real server and receiver, pushes to a new repository, and prints a timeline up to the
+//! finished build.
 
 mod client;
 mod timeline;
@@ -32,12 +32,12 @@ use crate::repository::hosted::{HostingError, Storage};
 use crate::server::{ServeSettings, Server};
 use crate::store::tokens::{self, NewToken};
 
-/// Where the server of the demo listens if nobody else does.
+/// The demo's address, if it is free.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8080);
-/// A build that is not there after this time is not coming.
+/// How long to wait for the build.
 const BUILD_WITHIN: Duration = Duration::from_secs(60);
 
-/// Runs the demo; with `once` it ends after the build, with exit code 0 only if the build really ran.
+/// Runs the demo. With `once` it exits after the build. The exit code is 0 only if the build succeeded.
 pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> Result<ExitCode, CliError> {
     let mut globals = globals.clone();
     let data = globals.data.take().unwrap_or_else(|| crate::config::default_data_dir().join("demo"));
@@ -74,8 +74,8 @@ pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> 
 
 fn where_database_is(globals: &Globals, data: &Path) -> String {
     match &globals.database_url {
-        Some(_) => "the one of --database-url".into(),
-        None => format!("starting its own in {}", data.display()),
+        Some(_) => "connecting to --database-url".into(),
+        None => format!("starting the embedded server in {}", data.display()),
     }
 }
 
@@ -129,9 +129,9 @@ impl Demo {
         print!("{}", story.tell(pushed_at, accepted_at, &commit));
         let built = story.is_built();
         if built {
-            println!("\nThe push was built: exactly one build, because of one webhook, because of one transaction.");
+            println!("\nThe push was built: one transaction, one webhook, exactly one build.");
         } else {
-            println!("\nThe build did not run to its end. `surehook doctor` and `surehook delivery list` say more.");
+            println!("\nThe build failed or did not finish. For details, run the demo with SUREHOOK_LOG=info.");
         }
         if !once {
             println!("\n{}", what_to_type(&work, data));
@@ -139,24 +139,24 @@ impl Demo {
         Ok((if built { ExitCode::SUCCESS } else { ExitCode::FAILURE }, Some(demo)))
     }
 
-    /// The endpoint goes with its receiver: a later push to this repository must not wait for one that is gone.
+    /// Also removes the endpoint, so that later pushes are not queued for a receiver that no longer exists.
     async fn stop(&mut self, database: &Database) {
         let removed = endpoints::remove(database, &self.endpoint).await;
         let revoked = tokens::revoke(database, self.token_id).await;
         if let (Err(error), _) = (&removed, &revoked) {
-            tracing::warn!(%error, "the endpoint of the demo stays behind");
+            tracing::warn!(%error, "cannot remove the demo's endpoint");
         }
         self.receiver_stop.cancel();
         if let Some(receiver) = self.receiver.take()
             && let Err(error) = receiver.join().await
         {
-            tracing::warn!(%error, "the receiver did not end as it should");
+            tracing::warn!(%error, "the receiver did not stop cleanly");
         }
         self.server.stop().await;
     }
 }
 
-/// On the usual port if it is free and somebody will look at it, else on any.
+/// An interactive demo uses the default port if it is free.
 async fn start_server(database: &Database, data: &Path, once: bool) -> Result<Server, CliError> {
     let any = SocketAddr::from((LISTEN.ip(), 0));
     let is_free = || std::net::TcpListener::bind(LISTEN).is_ok();
@@ -187,7 +187,7 @@ async fn create_repository(storage: &Storage) -> Result<(RepoName, Uuid), CliErr
 fn new_secret() -> Result<(Secret, SecretString), CliError> {
     let mut random = [0; 32];
     getrandom::fill(&mut random).map_err(|error| {
-        CliError::new(format!("No random numbers are to be had: {error}."), "Look at /dev/urandom.")
+        CliError::new(format!("Cannot generate a secret: {error}."), "Check that /dev/urandom is readable.")
     })?;
     let secret = Secret::generate(random);
     let text = SecretString::from(secret.expose_text().to_owned());
@@ -202,7 +202,7 @@ async fn start_receiver(
     stop: CancellationToken,
 ) -> Result<Receiver, CliError> {
     let broken =
-        |error: String| CliError::new(format!("The receiver cannot start: {error}."), "Is another demo running?");
+        |error: String| CliError::new(format!("The receiver cannot start: {error}."), "Stop any other running demo.");
     let listener = TcpListener::bind((LISTEN.ip(), 0)).await.map_err(|error| broken(error.to_string()))?;
     let settings = ReceiverSettings {
         listener,
@@ -244,8 +244,8 @@ fn what_to_type(work: &Path, data: &Path) -> String {
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("surehook"));
     let program = client::quoted(&program);
     format!(
-        "Now push yourself, in another terminal:\n\n    cd {work}\n    git commit --allow-empty -m 'my own push' && git push\n\n\
-         and look:\n\n    {program} --data {data} delivery list\n    {program} --data {data} receive list\n\n\
-         Ctrl-C ends the demo."
+        "Push a commit of your own from another terminal:\n\n    cd {work}\n    git commit --allow-empty -m 'my own push' && git push\n\n\
+         Then inspect the delivery and the build:\n\n    {program} --data {data} delivery list\n    {program} --data {data} receive list\n\n\
+         Press Ctrl-C to stop the demo."
     )
 }

@@ -1,4 +1,4 @@
-//! Follows one push through the tables and tells it with its times: what a person would want to have seen.
+//! Follows the demo's push through the database and renders its timeline.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,9 @@ use uuid::Uuid;
 use crate::cli::CliError;
 use crate::receiver::store::{self, Build};
 
-/// Between two looks at the tables.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// What became of the push.
+/// The progress of the push.
 #[derive(Debug, Default)]
 pub(super) struct Story {
     event: Option<operate::Event>,
@@ -22,7 +21,7 @@ pub(super) struct Story {
     build: Option<Build>,
 }
 
-/// Follows the newest event of a repository until its build has ended, at most for `within`.
+/// Polls a repository's newest event until its build has finished or `within` has passed.
 pub(super) async fn follow(
     outbox: &Database,
     inbox_database: &Database,
@@ -58,7 +57,7 @@ async fn look(outbox: &Database, inbox_database: &Database, repository_id: Uuid)
 }
 
 impl Story {
-    /// The build has ended and the sender knows that the webhook arrived.
+    /// Whether the build has finished and the delivery is recorded.
     fn is_over(&self) -> bool {
         let delivered = self.delivery.as_ref().is_some_and(|delivery| delivery.published_at.is_some());
         delivered && self.build.as_ref().is_some_and(|build| build.finished_at.is_some())
@@ -69,12 +68,12 @@ impl Story {
         self.is_over() && self.build.as_ref().is_some_and(|build| build.exit_code == Some(0))
     }
 
-    /// The timeline, from the moment before the push on. All times are the database's.
+    /// Renders the timeline from the start of the push. All times come from the database's clock.
     pub(super) fn tell(&self, begun: Timestamp, accepted: Timestamp, commit: &str) -> String {
-        let mut lines: Vec<(f64, String)> = vec![(0.0, "git push begins".into())];
+        let mut lines: Vec<(f64, String)> = vec![(0.0, "git push started".into())];
         let since = |moment: Timestamp| moment.duration_since(begun).as_secs_f64();
         let short = &commit[..12.min(commit.len())];
-        lines.push((since(accepted), format!("push accepted: main is at {short}, git push says ok")));
+        lines.push((since(accepted), format!("push accepted: main is at {short}")));
         if let Some(event) = &self.event {
             let words = format!("transaction committed: event {} and its delivery", event.event_id);
             lines.push((since(event.created_at), words));
@@ -83,27 +82,27 @@ impl Story {
             let key = self.delivery.as_ref().map(|delivery| delivery.delivery_id.to_string()).unwrap_or_default();
             lines.push((since(attempt.started_at), format!("POST, X-Webhook-Id {key}, attempt {}", attempt.attempt)));
             let answer = match attempt.status_code {
-                Some(code) => format!("the receiver answers {code}"),
-                None => format!("no answer: {}", attempt.error.as_deref().unwrap_or("unknown")),
+                Some(code) => format!("receiver responded with {code}"),
+                None => format!("no response: {}", attempt.error.as_deref().unwrap_or("unknown")),
             };
             lines.push((since(attempt.started_at) + f64::from(attempt.duration_ms) / 1000.0, answer));
         }
         if let Some(build) = &self.build {
             if let Some(started_at) = build.started_at {
-                lines.push((since(started_at), format!("build {} starts", build.build_id)));
+                lines.push((since(started_at), format!("build {} started", build.build_id)));
             }
             if let Some(finished_at) = build.finished_at {
                 let code = build.exit_code.map_or("no exit code".into(), |code| format!("exit code {code}"));
                 lines.push((since(finished_at), format!("build {} finished: {code}", build.build_id)));
             }
         }
-        // The sort is stable: what shares a moment stays in the order of cause and effect.
+        // A stable sort keeps simultaneous entries in causal order.
         lines.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         let told: String = lines.iter().map(|(at, words)| format!("  {:>8.3} s  {words}\n", at.max(0.0))).collect();
         format!("{told}{}", self.log())
     }
 
-    /// What the build printed.
+    /// The first lines of the build's log.
     fn log(&self) -> String {
         let log = self.build.as_ref().and_then(|build| build.log.as_ref()).and_then(|path| std::fs::read(path).ok());
         let text = log.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();

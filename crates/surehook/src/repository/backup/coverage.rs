@@ -11,7 +11,7 @@ use crate::store::repositories::{self, Origin, Repository};
 
 /// The registered storages, if `root` is none of them. Empty if it is one, or if none is registered yet.
 pub(crate) async fn storages_elsewhere(database: &Database, root: &Path) -> Result<Vec<Storage>, DatabaseError> {
-    // Whoever opens an unreadable storage reports that more precisely.
+    // Opening an unreadable storage reports a more precise error.
     let Ok(id) = read_id(root) else { return Ok(Vec::new()) };
     let storages = lookup::storages(database).await?;
     Ok(if storages.iter().any(|storage| Some(storage.storage_id) == id) { Vec::new() } else { storages })

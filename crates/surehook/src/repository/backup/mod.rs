@@ -1,9 +1,8 @@
-//! Copies the repositories of a storage while git works in them, and back. Touches these folders alone.
+//! Copies a storage's repositories while they are in use.
 //!
-//! A copy of a repository in use must not have a ref whose objects it lacks. Git writes objects first and refs last, so the
-//! copy goes the other way: loose refs, then packed ones (a ref that is just being packed is in one of them), then the logs,
-//! then everything else. What comes in meanwhile is more than the refs need. Upkeep, which removes things, is kept out by the
-//! lock of the repository.
+//! The copy must never contain a ref without its objects. Git writes objects first and refs last, so the copy uses the
+//! reverse order: loose refs, packed refs (a ref that is being packed is in one or the other), reflogs, then everything
+//! else. Objects that arrive meanwhile are harmless. The repository's lock keeps maintenance from deleting files.
 
 pub(crate) mod coverage;
 
@@ -14,26 +13,26 @@ use std::time::Duration;
 
 use crate::git::lock::{self, LOCK_FILE, Locked};
 
-/// In this order, before everything else.
+/// Copied first, in this order.
 const FIRST: [&str; 3] = ["refs", "packed-refs", "logs"];
-/// How long upkeep of a repository is waited for.
+/// How long to wait for a repository's maintenance to finish.
 const UPKEEP_WAIT_MAX: Duration = Duration::from_secs(600);
 
-/// What was copied.
+/// Totals of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Copied {
-    /// Repositories.
+    /// The number of repositories.
     pub repositories: u64,
-    /// Their files, and what lies beside them.
+    /// The number of files, including those outside repositories.
     pub files: u64,
-    /// Bytes in them.
+    /// The total size of the files.
     pub bytes: u64,
 }
 
-/// Copies a storage in use to the new folder `to`. Err: the copy is worth nothing.
+/// Copies a storage that may be in use to the new directory `to`. After an error the copy is unusable.
 pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
     let mut copied = Copied::default();
-    // There is none before the first repository.
+    // The directory does not exist until the first repository is created.
     let root = from.canonicalize().unwrap_or_else(|_| from.to_owned());
     let mut folders = vec![(from.to_owned(), to.to_owned())];
     while let Some((from, to)) = folders.pop() {
@@ -45,7 +44,7 @@ pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
             } else if path.join("HEAD").exists() && path.join("objects").is_dir() {
                 copied.repository(path, target).await?;
             } else if !entry.file_name().as_encoded_bytes().starts_with(b".") {
-                // Folders with a dot hold what is being made or removed.
+                // Hidden directories hold repositories that are being created or deleted.
                 folders.push((path, target));
             }
         }
@@ -59,7 +58,7 @@ impl Copied {
         let Locked::Held(lock) = lock::shared(&from, UPKEEP_WAIT_MAX).await? else {
             return Err(io::Error::new(
                 ErrorKind::ResourceBusy,
-                format!("the upkeep of {} does not end", from.display()),
+                format!("timed out waiting for maintenance of {}", from.display()),
             ));
         };
         let mut copied = *self;
@@ -85,7 +84,7 @@ impl Copied {
         Ok(())
     }
 
-    /// A file, or a folder with all that is in it; nothing if it is not there.
+    /// Copies a file or a directory tree, if it exists.
     fn any(&mut self, root: &Path, from: &Path, to: &Path) -> io::Result<()> {
         if !is_folder(from, root) {
             return self.file(from, to);
@@ -98,7 +97,7 @@ impl Copied {
     }
 
     fn file(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        // A lock belongs to a git that works there now. In the copy it would block its ref for ever.
+        // A lock belongs to a running git process. In the copy it would block its ref forever.
         if from.extension().is_some_and(|extension| extension == "lock") {
             return Ok(());
         }
@@ -115,15 +114,15 @@ impl Copied {
                 self.bytes += bytes;
                 Ok(())
             }
-            // Removed or renamed since it was listed: a temporary file, or a ref that is in the packed ones now.
+            // Removed or renamed since it was listed: a temporary file, or a ref that has been packed.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         }
     }
 }
 
-/// Whether it is a folder, or a link to one elsewhere, on another volume perhaps: that is served like one. A link to a folder that is copied
-/// anyway stays one, and leads where it led.
+/// Whether `path` is a directory or a link to one outside `root`, such as on another volume. A link to a directory that
+/// is copied anyway stays a link.
 fn is_folder(path: &Path, root: &Path) -> bool {
     match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_symlink() => path
@@ -141,7 +140,7 @@ fn entries(folder: &Path) -> io::Result<Vec<DirEntry>> {
     }
 }
 
-/// Cuts off a last line of a log that was copied while it was written: git would go on in the middle of it.
+/// Truncates a partially written last line of each reflog, because git would append to it.
 fn end_lines(log: &Path) -> io::Result<()> {
     if log.is_dir() {
         return entries(log)?.iter().try_for_each(|entry| end_lines(&entry.path()));

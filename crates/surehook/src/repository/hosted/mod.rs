@@ -1,5 +1,5 @@
-//! The hosted repositories of this machine: made and removed on disk and in the database together, so that whatever
-//! interrupts it, the next start finds which half is missing and finishes it.
+//! Creates and deletes hosted repositories on disk and in the database. The next startup completes an interrupted
+//! operation.
 
 mod branch;
 mod drain;
@@ -29,28 +29,28 @@ use crate::git::name::RepoName;
 use crate::git::owner;
 use crate::store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
 
-/// Why a repository could not be made or removed.
+/// Why a repository could not be created or deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum HostingError {
-    /// The folder of the repositories cannot be used.
-    #[error("the folder of the repositories, {path}, cannot be used: {source}")]
+    /// The storage directory is inaccessible.
+    #[error("cannot use the repository directory {path}: {source}")]
     Folder {
-        /// Which folder.
+        /// The directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It is not the folder that it should be.
-    #[error("the folder of the repositories is in doubt: {0}")]
+    /// The directory is not the registered storage, for example because its volume is not mounted.
+    #[error("the repository storage is unavailable: {0}")]
     InDoubt(String),
-    /// There is one of that name.
-    #[error("there is a repository {0} already")]
+    /// Another repository has this name.
+    #[error("repository {0} already exists")]
     NameTaken(RepoName),
-    /// It was not made by surehook.
-    #[error("{0} was imported; surehook does not delete what it has not made")]
+    /// The repository is imported, not hosted.
+    #[error("{0} is imported, and surehook deletes only repositories that it hosts")]
     Imported(String),
-    /// It lies elsewhere.
-    #[error("{name} does not lie in {root}")]
+    /// The repository belongs to another storage.
+    #[error("{name} is not in {root}")]
     Elsewhere {
         /// The repository.
         name: String,
@@ -58,17 +58,17 @@ pub enum HostingError {
         root: PathBuf,
     },
     /// The disk or git failed.
-    #[error("the repository on disk could not be changed")]
+    #[error("cannot change the repository on disk")]
     Disk(#[from] HostedError),
     /// The database failed.
-    #[error("the database failed")]
+    #[error("database error")]
     Database(#[from] DatabaseError),
 }
 
-/// The storage below the data directory of this machine.
+/// The directory of hosted repositories in a data directory.
 #[derive(Clone, Debug)]
 pub struct Storage {
-    /// Its id, also written in the folder.
+    /// The storage's id, which is also stored in the directory.
     pub storage_id: Uuid,
     /// The absolute path.
     pub root: PathBuf,
@@ -76,10 +76,10 @@ pub struct Storage {
     database: Database,
 }
 
-/// How long a creation waits for a start-up that has the storage to itself.
+/// How long to wait for a starting server to release the storage.
 const STARTUP_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// What start-up finished of what had been interrupted.
+/// The numbers of interrupted operations completed at startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Finished {
     /// Creations.
@@ -89,11 +89,10 @@ pub struct Finished {
 }
 
 impl Storage {
-    /// Opens the storage in the data directory, making the folder at the first time, and registers it as this node's.
+    /// Opens the storage in the data directory, creating it if needed, and registers it for this node.
     ///
-    /// Where repositories of this node should lie and the folder is not there, empty or another one, nothing is made or
-    /// registered: so an unmounted volume looks. The storage is then the one that should be there, and [`Self::check`]
-    /// fails until it is.
+    /// If a storage is registered at this path but the directory is missing, empty or unknown, its volume is probably
+    /// not mounted. Nothing is then created or registered, and [`Self::check`] fails until the storage is back.
     pub async fn open(data: &Path, database: &Database) -> Result<Self, HostingError> {
         let root = data.join("repositories");
         let unusable = |source: std::io::Error| HostingError::Folder { path: root.clone(), source };
@@ -117,7 +116,7 @@ impl Storage {
             }
         }
         let is_new = !root.exists();
-        // What is private must not be readable by every account of this machine.
+        // Repositories must not be readable by other users.
         std::fs::create_dir_all(data).map_err(unusable)?;
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&root).map_err(unusable)?;
         let absolute = root.canonicalize().map_err(unusable)?;
@@ -139,12 +138,12 @@ impl Storage {
         Self { hosted: HostedRepositories::new(self.root.clone(), git), ..self }
     }
 
-    /// Whether the folder is the storage that it should be. Err says in words what is there instead.
+    /// Checks that the directory is the registered storage. The error describes the mismatch.
     pub fn check(&self) -> Result<(), String> {
         storage::check(&self.root, self.storage_id)
     }
 
-    /// Makes an empty repository: on disk under a temporary name, then the row, then its place.
+    /// Creates an empty repository: initializes it under a temporary name, inserts its row, then moves it into place.
     pub async fn create(&self, name: &RepoName, object_format: ObjectFormat) -> Result<Uuid, HostingError> {
         let _working = self.working().await?;
         let id = Uuid::new_v4();
@@ -161,7 +160,7 @@ impl Storage {
         match repositories::insert_creating(&self.database, &new).await {
             Ok(Inserted::Created) => {}
             refused => {
-                // Should this fail too, start-up discards what no row tells of.
+                // If this fails too, startup discards directories that have no row.
                 let _ = self.hosted.discard(made).await;
                 return Err(match refused {
                     Err(error) => error.into(),
@@ -179,8 +178,8 @@ impl Storage {
         Ok(id)
     }
 
-    /// Removes a repository: the row first, so that nobody is let in any more; then its directory moves to the
-    /// trash, from which a server purges it after seven days. May be repeated.
+    /// Deletes a repository. The row changes first, which blocks access. The directory then moves to the trash, from
+    /// which a server purges it after seven days. Idempotent.
     pub async fn delete(&self, repository: &Repository) -> Result<(), HostingError> {
         if repository.origin == Origin::Imported {
             return Err(HostingError::Imported(repository.name.clone()));
@@ -198,7 +197,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Held while something is half done on purpose, so that a start-up does not take it for left over.
+    /// Takes the lock that keeps a starting server from treating a running operation as interrupted.
     async fn working(&self) -> Result<Locked, HostingError> {
         self.check().map_err(HostingError::InDoubt)?;
         let failed = |source| HostingError::Folder { path: self.root.clone(), source };
@@ -213,8 +212,8 @@ impl Storage {
         Ok(())
     }
 
-    /// Finishes what an interrupted process left half done, unless a creation or deletion is under way: then what is
-    /// half done may be its work, and waits for the next start.
+    /// Completes interrupted operations. Does nothing while a creation or deletion is running, because its intermediate
+    /// state looks the same.
     pub async fn finish_leftovers(&self) -> Result<Finished, HostingError> {
         let mut finished = Finished::default();
         if self.check().is_err() {
@@ -242,9 +241,9 @@ impl Storage {
         }
         for row in repositories::list_of_storage(&self.database, self.storage_id).await? {
             match row.state {
-                // What lies elsewhere is not ours to move or remove; whoever began repeats the command.
+                // Imported repositories belong to their owners, who repeat the command.
                 _ if row.origin == Origin::Imported => {}
-                // The folder is at its place already: only the last word was missing.
+                // The directory is in place, and only the row's update is missing.
                 RepositoryState::Creating => {
                     let path = row.git_dir(&self.root);
                     if self.hosted.read_id(&path).await.ok().flatten() == Some(row.repository_id) {
@@ -262,7 +261,7 @@ impl Storage {
         Ok(finished)
     }
 
-    /// Whether there is a repository now that there was not before.
+    /// Returns whether the repository was created.
     async fn finish_creation(&self, new: NewOnDisk) -> Result<bool, HostingError> {
         let row = repositories::find_by_id(&self.database, new.id()).await?;
         let Some(row) = row.filter(|row| row.state == RepositoryState::Creating) else {
@@ -276,12 +275,12 @@ impl Storage {
     }
 }
 
-/// What the disk refuses of one repository keeps no other from being served: it stays half done until the next start.
+/// Logs a disk error, so that one repository does not keep the others from being served.
 fn passed_over(id: Uuid, done: Result<bool, HostingError>) -> Result<bool, HostingError> {
     match done {
         Err(HostingError::Disk(error)) => {
             let error = &error as &dyn std::error::Error;
-            tracing::error!(repository_id = %id, error, "a repository that was half made or half deleted stays so; the next start tries again");
+            tracing::error!(repository_id = %id, error, "cannot complete an interrupted creation or deletion; will retry at the next start");
             Ok(false)
         }
         done => done,

@@ -1,5 +1,5 @@
-//! Repositories that live elsewhere: registered and let go again, on disk and in the database together. What is interrupted
-//! can be repeated; what is refused leaves nothing behind.
+//! Imports and detaches repositories that another program hosts. An interrupted operation can be repeated, and a
+//! rejected one changes nothing.
 
 mod resume;
 
@@ -24,106 +24,106 @@ use crate::store::repositories::{self, Inserted, NewRepository, Origin, Reposito
 /// The files that capture writes into a repository.
 const MARK_FILES: &[&str] = &[HIGH_WATER_FILE, RESERVATION_FILE];
 
-/// Why a repository was not imported, or not let go.
+/// Why a repository could not be imported or detached.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// What is on disk cannot be followed.
+    /// The repository on disk is unsuitable or inaccessible.
     #[error(transparent)]
     Disk(#[from] ImportedError),
-    /// Its file name is no name for a repository.
-    #[error("{name:?} is no name for a repository: {reason}")]
+    /// The given or derived name is invalid.
+    #[error("{name:?} is not a valid repository name: {reason}")]
     Name {
-        /// What was tried as its name.
+        /// The rejected name.
         name: String,
-        /// Why it is none.
+        /// Why it is invalid.
         reason: NameError,
     },
     /// Another repository has that name.
-    #[error("there is a repository {0} already")]
+    #[error("repository {0} already exists")]
     NameTaken(String),
-    /// It is followed already.
-    #[error("{path} is imported already, as {name}")]
+    /// The repository is already imported.
+    #[error("{path} is already imported as {name}")]
     Already {
-        /// Where it lies.
+        /// Its path.
         path: PathBuf,
         /// Its name.
         name: String,
     },
-    /// It carries the id of another one: it is a copy.
-    #[error("{path} carries the id of {name}, which lies at {elsewhere}")]
+    /// The repository is a copy of a registered one and has the same id.
+    #[error("{path} has the same id as {name}, which is at {elsewhere}")]
     Copy {
-        /// Where it lies.
+        /// The path of the copy.
         path: PathBuf,
-        /// The repository that has the id.
+        /// The name of the original.
         name: String,
-        /// Where that one lies.
+        /// The path of the original.
         elsewhere: String,
     },
-    /// It carries an id that this database does not know.
-    #[error("{path} carries the id {id} of another surehook, which may be following it")]
+    /// The repository has an id that this database does not know.
+    #[error("{path} was imported by another surehook installation (id {id})")]
     Foreign {
-        /// Where it lies.
+        /// Its path.
         path: PathBuf,
         /// The id.
         id: Uuid,
     },
-    /// An import or a detachment of it was interrupted.
-    #[error("{name} is half imported or half detached")]
+    /// An earlier import or detach was interrupted.
+    #[error("an earlier import or detach of {name} was interrupted")]
     HalfDone {
         /// Its name.
         name: String,
     },
-    /// It lies in the storage of the hosted ones.
-    #[error("{0} lies among the repositories that surehook hosts itself")]
+    /// The path is inside the storage of hosted repositories.
+    #[error("{0} is inside the directory of hosted repositories")]
     Hosted(PathBuf),
-    /// It was not imported.
-    #[error("{0} was not imported; surehook hosts it itself")]
+    /// The repository is hosted, not imported.
+    #[error("{0} is hosted by surehook, not imported")]
     NotImported(String),
-    /// It is followed by another machine, or from another data directory.
-    #[error("{0} is not followed from this data directory")]
+    /// The repository was imported on another machine or with another data directory.
+    #[error("{0} was imported with another data directory")]
     Elsewhere(String),
-    /// This program cannot say where it is.
-    #[error("the path of this program cannot be found out")]
+    /// The executable's path, which the hook needs, is unknown.
+    #[error("cannot determine the path of the surehook executable")]
     Program(#[source] std::io::Error),
-    /// The refs could not be read or told.
-    #[error("the refs could not be taken over")]
+    /// The refs could not be read or recorded.
+    #[error("cannot record the repository's refs")]
     Refs(#[from] AnnounceError),
     /// The database failed.
-    #[error("the database failed")]
+    #[error("database error")]
     Database(#[from] DatabaseError),
 }
 
-/// What an import did.
+/// The result of an import.
 #[derive(Clone, Debug)]
 pub struct Imported {
-    /// Its id from now on.
+    /// The repository's id.
     pub repository_id: Uuid,
     /// Its name.
     pub name: String,
-    /// Where it lies, without links.
+    /// Its canonical path.
     pub path: PathBuf,
-    /// Whose it is.
+    /// The user who owns it.
     pub owner: Owner,
-    /// The refs that it had.
+    /// The number of refs found.
     pub refs: u64,
-    /// How many events tell of them.
+    /// The number of events recorded.
     pub events: usize,
-    /// What became of the hook.
+    /// The result of installing the hook.
     pub hook: Hook,
 }
 
 /// Imports into one storage and detaches from it.
 #[derive(Debug)]
 pub struct Importer<'a> {
-    /// The storage whose `serve` follows what is imported.
+    /// The storage whose server watches the imported repositories.
     pub storage: &'a Storage,
     /// The database.
     pub database: &'a Database,
 }
 
 impl Importer<'_> {
-    /// Registers the bare repository at `path`, under its file name if no name is given. With [`Baseline::Told`] its present
-    /// refs are told as created. Err: nothing has changed, unless the error says that it is half done.
+    /// Registers the bare repository at `path`, by default under its directory name. [`Baseline::Told`] records a
+    /// creation event for each existing ref. After an error other than [`ImportError::HalfDone`], nothing has changed.
     ///
     /// A repository that was moved or detached keeps its id, and therefore its endpoints.
     pub async fn import(&self, path: &Path, name: Option<&str>, baseline: Baseline) -> Result<Imported, ImportError> {
@@ -173,7 +173,7 @@ impl Importer<'_> {
                 match (released, forgotten) {
                     (Ok(()), Ok(())) => {}
                     (disk, database) => {
-                        tracing::warn!(repository = %name, ?disk, ?database, "a failed import could not be undone whole");
+                        tracing::warn!(repository = %name, ?disk, ?database, "cannot undo a failed import");
                     }
                 }
                 Err(error)
@@ -181,7 +181,7 @@ impl Importer<'_> {
         }
     }
 
-    /// Lets an imported repository go: everything that was changed in it is undone, and its history stays. May be repeated.
+    /// Stops watching an imported repository and undoes the import's changes to it. Its events are kept. Idempotent.
     pub async fn detach(&self, repository: &Repository) -> Result<(), ImportError> {
         let name = || repository.name.clone();
         if repository.origin != Origin::Imported {
@@ -193,7 +193,7 @@ impl Importer<'_> {
         let id = repository.repository_id;
         let path = repository.git_dir(&self.storage.root);
         let git = Git::new(GitSettings::default());
-        // Whatever lies there now under another id is not ours to change; if nothing does, there is nothing to undo.
+        // The path may now be empty, or hold another repository that must not be changed.
         let carried = match git.config_value(&path, crate::git::hosted::ID_KEY).await {
             Ok(carried) => carried.and_then(|carried| Uuid::parse_str(&carried).ok()),
             Err(_) if !path.join("config").exists() => None,
@@ -204,7 +204,7 @@ impl Importer<'_> {
             Some(carried) if carried == id => Some(ImportedRepository::known(&git, path, format)?),
             _ => None,
         };
-        // From here on nothing is announced, so that no mark is written after it was removed.
+        // Stop capture first, so that it does not write the mark files again after they are removed.
         repositories::mark_deleting(self.database, id).await?;
         if let Some(ours) = ours {
             ours.release(MARK_FILES).await?;
@@ -219,7 +219,7 @@ impl Importer<'_> {
         Ok(Ringer { program, socket })
     }
 
-    /// The id under which an interrupted import of the same began; an error if it is registered, or must not be.
+    /// Returns the id of an interrupted import to continue. Fails if the repository is registered or cannot be.
     async fn registered(&self, found: &ImportedRepository, name: &RepoName) -> Result<Option<Uuid>, ImportError> {
         let path = || found.path.clone();
         if found.path.starts_with(&self.storage.root) {
@@ -265,7 +265,7 @@ impl Importer<'_> {
         }
     }
 
-    /// Logs are switched on before the refs are read: what moves in between has its line.
+    /// Enables reflogs before reading the refs, so that an update in between is logged.
     async fn take_over(
         &self,
         found: &ImportedRepository,
@@ -280,10 +280,10 @@ impl Importer<'_> {
         repositories::mark_active(self.database, id).await?;
         let events = match baseline {
             Baseline::Silent => 0,
-            // Its `serve` would do the same within a minute; who asked for it wants to see it.
+            // The server would capture them within a minute, but the caller reports the count.
             Baseline::Told => announcer.announce(id).await.map_or_else(
                 |error| {
-                    tracing::warn!(%error, "the refs are told by the next scan");
+                    tracing::warn!(%error, "the next scan will capture the refs");
                     0
                 },
                 |announced| announced.events,

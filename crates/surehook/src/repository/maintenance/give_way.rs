@@ -1,15 +1,15 @@
-//! Upkeep gives way to pushes: whoever is about to push to a repository asks, and the upkeep that works there ends soon.
+//! Lets a push interrupt the maintenance of its repository.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-/// Where upkeep works now. Cloning shares it.
+/// Tracks the repository under maintenance. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct GiveWay(Arc<Mutex<Option<(Uuid, CancellationToken)>>>);
 
-/// Upkeep works here until this is dropped.
+/// Marks a repository as under maintenance until dropped.
 #[derive(Debug)]
 pub struct Working {
     owner: GiveWay,
@@ -17,7 +17,7 @@ pub struct Working {
 }
 
 impl GiveWay {
-    /// Asks upkeep to leave this repository. It may be working elsewhere, or nowhere.
+    /// Interrupts maintenance if it is running in this repository.
     pub fn ask(&self, repository_id: Uuid) {
         if let Some((id, asked)) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner)
             && *id == repository_id
@@ -26,7 +26,7 @@ impl GiveWay {
         }
     }
 
-    /// Says that upkeep works in this repository now; one at a time.
+    /// Marks this repository as the one under maintenance.
     pub fn begin(&self, repository_id: Uuid) -> Working {
         let asked = CancellationToken::new();
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((repository_id, asked.clone()));
@@ -35,7 +35,7 @@ impl GiveWay {
 }
 
 impl Working {
-    /// Cancelled when a push asks.
+    /// Cancelled when a push arrives.
     pub fn asked(&self) -> &CancellationToken {
         &self.asked
     }

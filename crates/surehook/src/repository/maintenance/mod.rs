@@ -1,8 +1,9 @@
-//! The upkeep of hosted repositories, which git itself is told not to do: what killed gits left is removed, refs and
-//! objects are packed, what nothing reaches any more goes, and so do old lines of logs.
+//! Maintains hosted repositories in place of git's automatic gc: removes stale locks and temporary files, packs refs
+//! and objects, prunes unreachable objects and trims reflogs.
 //!
-//! One repository at a time, under its exclusive lock, so never during a push; a push that comes is given way to. Each step
-//! may be killed at any moment: git writes packs and refs beside the old ones first. Imported repositories are not touched.
+//! It handles one repository at a time under its exclusive lock, so never during a push, and yields when a push
+//! arrives. Any step can be killed safely, because git writes new packs and refs before it removes old ones. Imported
+//! repositories are not maintained.
 
 mod give_way;
 mod plan;
@@ -30,19 +31,19 @@ use crate::store::repositories::{self, Origin, Repository, RepositoryState};
 pub use give_way::GiveWay;
 pub use plan::{STAMP_FILE, Task};
 
-/// How a piece of upkeep ended.
+/// The outcome of a maintenance task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It is done.
+    /// The task completed.
     Done,
-    /// A push came; it is tried again at the next turn.
+    /// A push interrupted the task. The next pass retries it.
     GaveWay,
-    /// It failed; it is tried again at the next turn.
+    /// The task failed. The next pass retries it.
     Failed,
 }
 
 impl Ended {
-    /// All of them.
+    /// Every outcome.
     pub const ALL: [Self; 3] = [Self::Done, Self::GaveWay, Self::Failed];
 
     /// Its name in logs and metrics.
@@ -55,28 +56,28 @@ impl Ended {
     }
 }
 
-/// Is told of each piece of upkeep.
+/// Called after each maintenance task.
 pub type Observer = Arc<dyn Fn(Task, Ended) + Send + Sync>;
 
-/// The upkeep of one storage.
+/// Maintains the repositories of one storage.
 pub struct Upkeep {
-    /// Says what there is.
+    /// The database that lists the repositories.
     pub database: Database,
     /// The storage.
     pub storage_id: Uuid,
-    /// Where it lies.
+    /// The storage's path.
     pub storage_root: PathBuf,
-    /// Does the packing.
+    /// Runs the git commands.
     pub git: Git,
     /// The thresholds.
     pub config: UpkeepConfig,
-    /// Through which pushes ask it to leave.
+    /// Lets pushes interrupt maintenance.
     pub give_way: GiveWay,
-    /// Is told of each piece of upkeep.
+    /// Called after each task.
     pub observer: Observer,
 }
 
-/// Why a piece of upkeep failed.
+/// Why a maintenance task failed.
 #[derive(Debug, thiserror::Error)]
 enum UpkeepError {
     #[error(transparent)]
@@ -88,14 +89,14 @@ enum UpkeepError {
 }
 
 impl Upkeep {
-    /// Keeps them up until stopped: at once, and then at intervals.
+    /// Runs a pass immediately, and then at intervals until stopped.
     pub async fn run(&self, every: Duration, stop: CancellationToken) {
         loop {
             tokio::select! {
                 outcome = self.turn() => if let Err(error) = outcome {
-                    tracing::warn!(error = &error as &dyn std::error::Error, "upkeep could not begin; it runs again");
+                    tracing::warn!(error = &error as &dyn std::error::Error, "cannot start repository maintenance; will retry");
                 },
-                // What it is about may be abandoned at any moment.
+                // A pass is safe to cancel at any point.
                 () = stop.cancelled() => return,
             }
             tokio::select! {
@@ -105,7 +106,7 @@ impl Upkeep {
         }
     }
 
-    /// Looks at each repository once. Err: they could not be listed.
+    /// Runs one pass over all repositories. Fails only if they cannot be listed.
     pub async fn turn(&self) -> Result<(), DatabaseError> {
         for repository in repositories::list_of_storage(&self.database, self.storage_id).await? {
             if repository.origin == Origin::Hosted && repository.state == RepositoryState::Active {
@@ -118,19 +119,19 @@ impl Upkeep {
     async fn keep_up(&self, repository: &Repository) {
         let git_dir = repository.git_dir(&self.storage_root);
         let (id, looked) = (repository.repository_id, git_dir.clone());
-        // Nothing is touched of a repository that lies in its place. Announce says what is wrong with it.
+        // Another repository may be at this path. Capture reports that.
         let is_itself = tokio::task::spawn_blocking(move || folder::open(&looked, id).is_ok()).await;
         if !is_itself.unwrap_or(false) {
             return;
         }
         if let Err(error) = stale::clean(&git_dir).await {
-            tracing::warn!(repository = %repository.name, %error, "what killed gits left could not be removed");
+            tracing::warn!(repository = %repository.name, %error, "cannot remove stale git locks and temporary files");
         }
         let counted = git_dir.clone();
         let tasks = match blocking(move || plan::count(&counted)).await {
             Ok(counts) => plan::plan(&counts, &self.config),
             Err(error) => {
-                tracing::warn!(repository = %repository.name, %error, "what it needs could not be counted");
+                tracing::warn!(repository = %repository.name, %error, "cannot inspect the repository for maintenance");
                 return;
             }
         };
@@ -139,16 +140,18 @@ impl Upkeep {
         }
         match lock::exclusive_now(&git_dir) {
             Ok(Locked::Held(alone)) => self.work(repository, &git_dir, &tasks, &alone).await,
-            // A push is under way: at the next turn, then.
+            // A push is running. The next pass retries.
             Ok(Locked::Busy) => {}
-            Err(error) => tracing::warn!(repository = %repository.name, %error, "it could not be locked for upkeep"),
+            Err(error) => {
+                tracing::warn!(repository = %repository.name, %error, "cannot lock the repository for maintenance")
+            }
         }
     }
 
     async fn work(&self, repository: &Repository, git_dir: &Path, tasks: &[Task], alone: &OwnedFd) {
         let working = self.give_way.begin(repository.repository_id);
         if let Err(error) = stale::clean_temporary(git_dir, alone) {
-            tracing::warn!(repository = %repository.name, %error, "what killed gits left could not be removed");
+            tracing::warn!(repository = %repository.name, %error, "cannot remove stale git locks and temporary files");
         }
         for task in tasks {
             let begun = Instant::now();
@@ -161,14 +164,14 @@ impl Upkeep {
             let (name, task) = (&repository.name, task.as_str());
             let duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
             match outcome {
-                Ok(Ended::Done) => tracing::info!(repository = %name, task, duration_ms, "upkeep done"),
+                Ok(Ended::Done) => tracing::info!(repository = %name, task, duration_ms, "maintenance finished"),
                 Ok(_) => {
-                    tracing::info!(repository = %name, task, duration_ms, "upkeep gave way to a push");
+                    tracing::info!(repository = %name, task, duration_ms, "maintenance yielded to a push");
                     return;
                 }
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
-                    tracing::warn!(repository = %name, task, duration_ms, error, "upkeep failed; it runs again");
+                    tracing::warn!(repository = %name, task, duration_ms, error, "maintenance failed; will retry");
                     return;
                 }
             }
@@ -187,7 +190,7 @@ impl Upkeep {
             Task::TrimLogs => return self.trim_logs(repository, git_dir, asked).await,
             Task::PackRefs => &[GitUpkeep::PackRefs][..],
             Task::Repack => &[GitUpkeep::Repack],
-            // Loose objects go into a pack first, so that all of them are as old as it.
+            // Pack loose objects first, so that they take on the age of the pack.
             Task::RepackAll => {
                 &[GitUpkeep::Repack, GitUpkeep::RepackAll { unreachable_days }, GitUpkeep::Prune { unreachable_days }]
             }
@@ -239,7 +242,7 @@ impl Upkeep {
         })
         .await?;
         if bytes > 0 {
-            tracing::info!(repository = %repository.name, bytes, "old lines of logs are gone");
+            tracing::info!(repository = %repository.name, bytes, "trimmed reflogs");
         }
         Ok(ended)
     }

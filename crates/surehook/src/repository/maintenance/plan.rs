@@ -1,4 +1,5 @@
-//! What a repository needs: counts what lies in it, and compares with the thresholds. Writes nothing but times. Blocking.
+//! Chooses a repository's maintenance tasks by comparing file counts with thresholds. Blocks, and writes only
+//! timestamps.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,27 +8,27 @@ use std::time::{Duration, SystemTime};
 
 use crate::config::file::UpkeepConfig;
 
-/// Its modification time says when the repository was last gone through as a whole.
+/// The modification time of this file records the last full repack.
 pub const STAMP_FILE: &str = "surehook-upkeep";
-/// Object ids are spread evenly: one of 256 folders tells for all.
+/// Object ids are uniformly distributed, so one of the 256 directories is a fair sample.
 const SAMPLE_FOLDER: &str = "objects/17";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A piece of upkeep.
+/// A maintenance task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Old, told lines of the logs go.
+    /// Removes old reflog entries that have been captured.
     TrimLogs,
-    /// Loose refs become one file.
+    /// Packs loose refs.
     PackRefs,
-    /// Small packs and loose objects become fewer, larger packs.
+    /// Combines small packs and loose objects into larger packs.
     Repack,
-    /// Everything becomes one pack; what nothing reaches any more is set apart, and goes when it is old.
+    /// Repacks everything. Unreachable objects move to a cruft pack until they expire.
     RepackAll,
 }
 
 impl Task {
-    /// All of them.
+    /// Every task.
     pub const ALL: [Self; 4] = [Self::TrimLogs, Self::PackRefs, Self::Repack, Self::RepackAll];
 
     /// Its name in logs and metrics.
@@ -41,7 +42,7 @@ impl Task {
     }
 }
 
-/// What lies in a repository.
+/// A repository's file counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Counts {
     /// Loose refs.
@@ -50,13 +51,13 @@ pub(super) struct Counts {
     pub packs: usize,
     /// Loose objects, estimated from a sample.
     pub loose_objects: usize,
-    /// How long ago it was gone through as a whole; `None`: never.
+    /// The time since the last full repack, if there was one.
     pub whole_ago: Option<Duration>,
-    /// Whether objects came since, or some wait to become old enough to go.
+    /// Whether objects have been added since, or are waiting to expire.
     pub changed_since: bool,
 }
 
-/// Counts. A repository that was never gone through counts as having been so now: the first time is after the interval.
+/// Counts files. A repository without a stamp gets one now, so its first full repack comes after a whole interval.
 pub(super) fn count(git_dir: &Path) -> io::Result<Counts> {
     let stamp = git_dir.join(STAMP_FILE);
     let whole_at = match fs::metadata(&stamp) {
@@ -85,13 +86,13 @@ pub(super) fn count(git_dir: &Path) -> io::Result<Counts> {
     })
 }
 
-/// Says that the repository was gone through as a whole now.
+/// Records that a full repack has just finished.
 pub(super) fn set_stamp(git_dir: &Path) -> io::Result<()> {
     fs::write(git_dir.join(STAMP_FILE), "")
 }
 
-/// git counts from the age of a pack to when objects go that nothing reaches, not from when nothing reached them any more. So packs in which
-/// they are not set apart yet count as new.
+/// Touches every pack except cruft packs. Git expires an object by the age of its pack, not by how long it has been
+/// unreachable.
 pub(super) fn renew_packs(git_dir: &Path) -> io::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "git compares the times of files with this machine's clock")]
     let now = SystemTime::now();
@@ -101,9 +102,9 @@ pub(super) fn renew_packs(git_dir: &Path) -> io::Result<()> {
             continue;
         }
         match File::open(&path).and_then(|file| file.set_modified(now)) {
-            // Somebody else's, who worked there by hand: it goes by its age.
+            // Another user created this pack by hand, so it keeps its age.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                tracing::warn!(pack = %path.display(), "a pack belongs to another account");
+                tracing::warn!(pack = %path.display(), "cannot touch a pack that another user owns");
             }
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -112,7 +113,7 @@ pub(super) fn renew_packs(git_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Pure: what is to be done, in this order.
+/// The tasks that are due, in execution order.
 pub(super) fn plan(counts: &Counts, config: &UpkeepConfig) -> Vec<Task> {
     let whole_every = DAY * u32::from(config.whole_every_days);
     let whole = counts.changed_since && counts.whole_ago.is_some_and(|ago| ago >= whole_every);
@@ -132,7 +133,7 @@ pub(super) fn plan(counts: &Counts, config: &UpkeepConfig) -> Vec<Task> {
     tasks
 }
 
-/// When something was last put into or taken out of the folders of objects.
+/// The latest modification time of the object directories.
 fn newest_change(objects: &Path) -> io::Result<Option<SystemTime>> {
     let mut newest = None;
     for entry in read_dir(objects)? {
@@ -153,7 +154,7 @@ fn count_files(folder: &Path) -> io::Result<usize> {
     Ok(count)
 }
 
-/// What is in a folder; nothing if it is not there.
+/// Lists a directory. A missing one is empty.
 fn read_dir(folder: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
     match fs::read_dir(folder) {
         Ok(entries) => Ok(Some(entries).into_iter().flatten()),
