@@ -1,11 +1,10 @@
-//! Measures what a claim costs PostgreSQL, in time and in pages touched, while more and more waits and lies behind: 1,000, 100,000
-//! and 10,000,000 deliveries that wait, and 1,000 behind 10,000,000 published. Each claim takes 50 lanes with 500 deliveries, the
-//! databases take turns, and between two claims there is the same pause for all. Figures: docs/performance.md.
+//! Measures the time and pages that a claim costs with 1,000, 100,000 and 10,000,000 pending deliveries, and with 1,000
+//! pending after 10,000,000 delivered. Each claim takes 50 lanes with 500 deliveries. The databases alternate, with
+//! equal pauses between claims. Results are in docs/performance.md.
 //!
-//! `cargo run --release -p surehook-outbox --example measure_backlog` takes about ten minutes, 20 GB of disk and 16 of memory; with a
-//! smaller number as its argument it takes that instead of 10,000,000. It starts its own PostgreSQL, with fsync on and its files
-//! on a disk, and ends it.
-#![expect(clippy::disallowed_methods, reason = "a measurement speaks SQL")]
+//! `cargo run --release -p surehook-outbox --example measure_backlog` needs about ten minutes, 20 GB of disk and 16 GB
+//! of memory. An optional argument replaces 10,000,000. It runs its own PostgreSQL on disk, with fsync on.
+#![expect(clippy::disallowed_methods, reason = "a measurement runs SQL")]
 
 use std::error::Error;
 
@@ -25,11 +24,11 @@ const FEW: i64 = 1_000;
 
 const ENDPOINTS: usize = 10;
 const DELIVERIES_OF_A_LANE: i64 = 10;
-/// What one claim takes of each endpoint.
+/// Lanes per endpoint in one claim.
 const LANES_OF_AN_ENDPOINT: usize = 5;
 const ROUNDS: usize = 201;
 
-/// Lanes take turns in the tables, as producers leave them that serve many: what a lane delivers lies apart.
+/// The lanes' rows are interleaved, as real producers leave them.
 const ADD_LANES: &str = "
     WITH lanes AS (
         INSERT INTO outbox_lanes (endpoint_id, ordering_key, last_seq, ready_at)
@@ -40,7 +39,7 @@ const ADD_LANES: &str = "
     )
     INSERT INTO outbox_lane_keys (lane_id, endpoint_id, ordering_key) SELECT lane_id, endpoint_id, ordering_key FROM lanes";
 
-/// The delivery with this number in each lane that waits.
+/// Adds the delivery with this sequence number to each pending lane.
 const ADD_DELIVERIES: &str = "
     WITH events AS (
         INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, created_at)
@@ -51,16 +50,16 @@ const ADD_DELIVERIES: &str = "
     INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
     SELECT lane_id, $1, gen_random_uuid(), event_id, created_at, place, 'Happened', lane_id::text, created_at FROM events";
 
-/// As a worker gives lanes back: behind all others.
+/// Releases lanes to the end of the queue, as a worker does.
 const GIVE_BACK: &str =
     "UPDATE outbox_lanes SET owner = NULL, leased_until = NULL, ready_at = now() WHERE lane_id = ANY ($1)";
 
-/// Has the tables and indexes in the memory of the machine: else a claim tells how fast the disk is.
+/// Loads the tables and indexes into the page cache, so that disk speed is not measured.
 const READ_ALL: &str = "
     CREATE EXTENSION pg_prewarm;
     SELECT sum(pg_prewarm(oid, 'read')) FROM pg_class WHERE relname ~ '^outbox_(lanes|events|deliveries)' AND relkind IN ('r', 'i')";
 
-/// What all claims in a database took so far. Only a claim skips what is locked.
+/// The total cost of claims in a database. Only claims use SKIP LOCKED.
 const SPENT: &str = "
     SELECT coalesce(sum(total_exec_time), 0)::float8,
            coalesce(sum(shared_blks_hit + shared_blks_read), 0)::float8
@@ -106,7 +105,7 @@ async fn main() -> Result<()> {
         claimers.rotate_left(first);
         for (claimer, _, times, pages) in &mut claimers {
             let (ms, touched) = claimer.claim(&admin).await?;
-            // Everything that is touched for the first time is touched before it counts.
+            // The first round is a warm-up.
             if round > 0 {
                 times.push(ms);
                 pages.push(touched);
@@ -127,7 +126,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// The least, the median and the greatest.
+/// The minimum, median and maximum.
 fn spread(figures: &[f64]) -> [f64; 3] {
     let mut sorted = figures.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -140,7 +139,7 @@ async fn add_endpoints(sql: &Client) -> Result<()> {
     Ok(())
 }
 
-/// So many wait that did not before, ten on each lane.
+/// Adds pending deliveries, ten per lane.
 async fn fill(sql: &Client, deliveries: i64, keys: &str) -> Result<()> {
     eprintln!("filling in {deliveries}");
     sql.execute(ADD_LANES, &[&(deliveries / DELIVERIES_OF_A_LANE), &keys, &DELIVERIES_OF_A_LANE]).await?;
@@ -152,7 +151,7 @@ async fn fill(sql: &Client, deliveries: i64, keys: &str) -> Result<()> {
     Ok(())
 }
 
-/// Who claims in one database, with the session of a worker.
+/// Claims from one database with a worker's connection settings.
 struct Claimer {
     name: &'static str,
     session: Session,
@@ -171,7 +170,7 @@ impl Claimer {
         Ok(Self { name, session, quotas })
     }
 
-    /// One claim, and all is given back: its time in PostgreSQL in milliseconds, and the pages that it touched.
+    /// Claims and releases once. Returns the server time in milliseconds and the pages touched.
     async fn claim(&self, admin: &Client) -> Result<(f64, f64)> {
         let (ms_before, pages_before) = self.spent(admin).await?;
         let not_before = Timestamp::now() - SignedDuration::from_hours(24);

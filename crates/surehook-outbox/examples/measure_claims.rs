@@ -1,9 +1,9 @@
-//! Measures what a POST inside the claiming transaction costs, against surehook's worker, in one run on one PostgreSQL; how
-//! soon another worker takes over; and what NOTIFY in the producer's transaction costs. Figures: docs/measurements.md.
+//! Compares the worker with one that POSTs inside its claiming transaction. Also measures takeover time and the cost of
+//! NOTIFY in the producer's transaction. Results are in docs/measurements.md.
 //!
-//! `cargo run -p surehook-outbox --example measure_claims` takes about six minutes. It starts its own PostgreSQL, with
-//! fsync on and its files on a disk, and ends everything that it started.
-#![expect(clippy::disallowed_methods, reason = "a measurement speaks SQL, starts tasks and a worker process to kill")]
+//! `cargo run -p surehook-outbox --example measure_claims` takes about six minutes. It runs its own PostgreSQL on disk,
+//! with fsync on.
+#![expect(clippy::disallowed_methods, reason = "a measurement runs SQL, starts tasks and a worker process to kill")]
 
 #[path = "measure/notify.rs"]
 mod notify;
@@ -29,7 +29,7 @@ const KEYS: usize = 20;
 const WATCH_AT_LEAST: Duration = Duration::from_secs(30);
 const WATCH_AT_MOST: Duration = Duration::from_secs(300);
 const DEADLINE: Duration = Duration::from_secs(2);
-/// How the sessions of the worker under test are called.
+/// The `application_name` of the worker under test.
 pub(crate) const WORKER: &str = "worker";
 
 #[tokio::main]
@@ -37,7 +37,7 @@ async fn main() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => measure().await,
-        // The process that is to be killed: this program once more.
+        // The program starts itself as the worker process to be killed.
         ["plain-worker", url] => plain::work(url, takeover::DEADLINE).await,
         ["surehook-worker", url] => {
             let _worker = start(&Database::connect(url, WORKER, 8)?, Wake::default());
@@ -62,7 +62,7 @@ async fn measure() -> Result<()> {
     notify::measure(&cluster.url("notify")).await
 }
 
-/// What one worker did.
+/// The measurements of one worker.
 struct Outcome {
     latencies: Vec<Duration>,
     open_share: f64,
@@ -72,7 +72,7 @@ struct Outcome {
 fn tell(name: &str, mut outcome: Outcome) {
     outcome.latencies.sort_unstable();
     let at = |share: f64| -> String {
-        // What never arrived counts as the longest of all.
+        // Events that never arrived rank as the slowest.
         let place = (share * (EVENTS - 1) as f64).round() as usize;
         outcome.latencies.get(place).map_or("never".into(), |latency| format!("{:.3}", latency.as_secs_f64()))
     };
@@ -109,8 +109,7 @@ async fn run(
     Ok(Outcome { latencies, open_share, open_longest })
 }
 
-/// Looks about 50 times a second whether the worker has a transaction open, and since when. A session that runs a single
-/// statement is in a transaction too: that is counted like any other.
+/// Samples the age of the worker's open transactions about 50 times a second, including single-statement ones.
 async fn watch(client: Client, done: impl Fn() -> bool) -> (f64, Duration) {
     let sql = "SELECT max(extract(epoch FROM clock_timestamp() - xact_start))::float8 FROM pg_stat_activity
                 WHERE datname = current_database() AND application_name = $1 AND xact_start IS NOT NULL";
@@ -164,7 +163,7 @@ async fn beside_a_hanging_one_surehook(url: &str) -> Result<Outcome> {
     outcome
 }
 
-/// This crate's worker with its defaults, but that requests under way are abandoned at its stop.
+/// Starts a worker with the default settings, but without a grace period.
 pub(crate) fn start(database: &Database, wake: Wake) -> Worker {
     let settings = WorkerSettings { grace: Duration::ZERO, ..WorkerSettings::default() };
     Worker::start(database.clone(), settings, wake)

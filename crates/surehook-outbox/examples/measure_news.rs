@@ -1,10 +1,10 @@
-//! Measures what the news for other processes costs those who enqueue: how long 200 transactions that are under way at once take to
-//! commit, without news, with news after the commit ([`surehook_outbox::worker::notifications`]), and with NOTIFY in each transaction; and how
-//! soon another process hears. Figures: docs/measurements.md.
+//! Measures the commit latency of 200 concurrent producers without notifications, with notifications after the commit
+//! ([`surehook_outbox::worker::notifications`]), and with NOTIFY in each transaction. Also measures how soon another
+//! process wakes. Results are in docs/measurements.md.
 //!
-//! `cargo run --release -p surehook-outbox --example measure_news` takes about two minutes. It starts its own PostgreSQL, with
-//! fsync on and its files on a disk, and ends it.
-#![expect(clippy::disallowed_methods, reason = "a measurement starts tasks and speaks SQL")]
+//! `cargo run --release -p surehook-outbox --example measure_news` takes about two minutes. It runs its own PostgreSQL
+//! on disk, with fsync on.
+#![expect(clippy::disallowed_methods, reason = "a measurement starts tasks and runs SQL")]
 
 use std::error::Error;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 const AT_ONCE: usize = 200;
-/// Transactions of each, one after the other.
+/// Sequential transactions per producer.
 const EACH: usize = 10;
 const ROUNDS: usize = 5;
 
@@ -49,13 +49,13 @@ async fn main() -> Result<()> {
     tokio::spawn(news::run(producer.clone(), told.clone(), None, stop.clone()));
     tokio::spawn(news::run(other, heard.clone(), None, stop.clone()));
 
-    // Everything that is touched for the first time is touched before it counts.
+    // Warm up.
     round(&producer, News::None, &told).await?;
     let mut latencies = [Vec::new(), Vec::new(), Vec::new()];
     let mut rates = [Vec::new(), Vec::new(), Vec::new()];
     for turn in 0..ROUNDS {
         for place in 0..WAYS.len() {
-            // In turn, and each of them first now and then: tables grow, and the machine has other things to do.
+            // Rotate the order, because the tables grow and background load varies.
             let way = (place + turn) % WAYS.len();
             let begun = Instant::now();
             latencies[way].extend(round(&producer, WAYS[way], &told).await?);
@@ -71,7 +71,7 @@ async fn main() -> Result<()> {
         let at = |share: f64| latencies[((latencies.len() - 1) as f64 * share) as usize].as_secs_f64() * 1000.0;
         println!("| {way:?} | {:.1} | {:.1} | {:.0} |", at(0.5), at(0.99), rates[ROUNDS / 2]);
     }
-    println!("\nHeard by another process after (median, p99 of 200, ms): {}", until_heard(&told, &heard).await);
+    println!("\nWake-up latency in another process (median, p99 of 200, ms): {}", until_heard(&told, &heard).await);
     stop.cancel();
     Ok(())
 }
@@ -86,7 +86,7 @@ async fn round(database: &Database, news: News, wake: &Wake) -> Result<Vec<Durat
                 let mut session = database.session().await?;
                 together.wait().await;
                 let mut latencies = Vec::with_capacity(EACH);
-                // A key of its own: what is compared is the commit, not the wait for each other's lanes.
+                // Separate keys keep lane contention out of the measurement.
                 let key = format!("key-{number}");
                 for _ in 0..EACH {
                     let begun = Instant::now();
@@ -113,11 +113,11 @@ async fn round(database: &Database, news: News, wake: &Wake) -> Result<Vec<Durat
     Ok(all)
 }
 
-/// From the wake-up here to the one there, one at a time.
+/// Measures the latency from a local wake-up to the remote one.
 async fn until_heard(told: &Wake, heard: &Wake) -> String {
     let mut latencies = Vec::new();
     for _ in 0..200 {
-        // What was told before has been heard; and the next is told no sooner than this.
+        // Drain earlier notifications and wait out the rate limit.
         while tokio::time::timeout(Duration::from_millis(50), heard.notified()).await.is_ok() {}
         let notified = heard.notified();
         let begun = Instant::now();

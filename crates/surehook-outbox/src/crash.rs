@@ -1,16 +1,16 @@
-//! Crash points: named steps at which a test stops a process, to kill it or what it depends on at exactly that step.
-//! Without the feature `crash-points`, which no release has, nothing of this is compiled. With it, may touch one folder.
+//! Crash points: named steps at which a test pauses a process, in order to kill it or a dependency exactly there. They
+//! are empty without the `crash-points` feature, which no release enables.
 //!
-//! A test arms a point by making a file of its name in the folder. Who comes by first takes it: the file is renamed to
-//! `NAME.reached` and says which process waits there. It goes on when that file is gone. If the file says `panic`, whoever
-//! comes by panics instead; if it says `panic always`, everybody who comes by does.
+//! A test arms a point by creating a file of that name in the watched directory. The first process to reach the point
+//! renames the file to `NAME.reached`, writes its pid to it, and waits until it is deleted. If the file contains
+//! `panic`, the first caller panics instead; with `panic always`, every caller does.
 
-/// A process comes by the step `name`: it goes on at once unless a test has armed the point.
+/// Marks the step `name`. Returns immediately unless a test has armed it.
 #[cfg(not(feature = "crash-points"))]
 #[inline]
 pub fn point(_name: &'static str) {}
 
-/// Whether a test looks on: then what is one statement is said in its steps.
+/// Whether crash points are enabled. Callers then split combined statements into separate steps.
 #[cfg(not(feature = "crash-points"))]
 #[inline]
 pub fn is_watched() -> bool {
@@ -28,18 +28,18 @@ mod armed {
 
     static FOLDER: OnceLock<PathBuf> = OnceLock::new();
 
-    /// From now on this process looks for armed points in `folder`.
+    /// Enables the crash points that are armed in `directory`.
     pub fn watch(folder: PathBuf) {
-        // The first one counts: a process is told once, when it starts.
+        // Only the first call, at startup, takes effect.
         let _ = FOLDER.set(folder);
     }
 
-    /// Whether a test looks on: then what is one statement is said in its steps.
+    /// Whether crash points are enabled. Callers then split combined statements into separate steps.
     pub fn is_watched() -> bool {
         FOLDER.get().is_some()
     }
 
-    /// A process comes by the step `name`: it goes on at once unless a test has armed the point.
+    /// Marks the step `name`. Returns immediately unless a test has armed it.
     pub fn point(name: &'static str) {
         let Some(folder) = FOLDER.get() else { return };
         let reached = folder.join(format!("{name}.reached"));
@@ -49,15 +49,15 @@ mod armed {
         match std::fs::read_to_string(&reached).as_deref() {
             Ok("panic") => {
                 let _ = std::fs::remove_file(&reached);
-                panic!("the crash point {name} asks for it");
+                panic!("panic requested at crash point {name}");
             }
             Ok("panic always") => {
                 let _ = std::fs::rename(&reached, folder.join(name));
-                panic!("the crash point {name} asks for it");
+                panic!("panic requested at crash point {name}");
             }
             _ => {}
         }
-        // Where there is a runtime its other tasks go on, as they would without this point.
+        // The runtime's other tasks must keep running, as they would without this point.
         if tokio::runtime::Handle::try_current().is_ok() {
             tokio::task::block_in_place(|| wait(&reached));
         } else {

@@ -64,7 +64,7 @@ pub struct Subscription {
     pub routing: Option<String>,
 }
 
-/// What an endpoint receives for an event.
+/// The result of routing one event to one endpoint.
 #[derive(Clone, Debug)]
 pub enum Decision {
     /// These webhooks, in order.

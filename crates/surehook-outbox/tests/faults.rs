@@ -43,7 +43,7 @@ async fn every_kind_of_failure_is_retried_and_told_in_words() {
         (Answer::status(504), "HTTP 504"),
         (Answer::Close, "closed"),
         (Answer::Reset, "reset"),
-        (Answer::Hang, "no answer within 300ms"),
+        (Answer::Hang, "no response within 300ms"),
         (Answer::HalfHead, ""),
         (Answer::Garbage, "invalid HTTP"),
     ] {
@@ -320,7 +320,7 @@ async fn what_cannot_be_sent_ends_in_the_dead_letter_queue_and_stops_nothing_els
         (r#"headers = '{"bad name": "x"}'"#, "header name"),
         (r#"headers = '{"x-y": "a\nb"}'"#, "value of header"),
         ("secret = 'é'", "secret"),
-        ("format = 'pagerduty'", "the body is no JSON object"),
+        ("format = 'pagerduty'", "the body is not a JSON object"),
     ] {
         let outbox = Outbox::new().await;
         let receiver = Receiver::accepting().await;
@@ -379,8 +379,8 @@ async fn who_cannot_be_reached_is_tried_again_and_was_sent_nothing() {
     let refusing = not_listening.local_addr().unwrap();
     let endpoints: [(&str, &str, &str); 4] = [
         // The label is too long for DNS, so the lookup fails without a query.
-        ("name", &format!("http://{}.invalid/", "x".repeat(64)), "looked up"),
-        ("network", &format!("http://{refusing}/"), &format!("no connection to {refusing}")),
+        ("name", &format!("http://{}.invalid/", "x".repeat(64)), "cannot resolve"),
+        ("network", &format!("http://{refusing}/"), &format!("cannot connect to {refusing}")),
         ("tls", &format!("https://{}/", plain.local_addr().unwrap()), "corrupt message"),
         ("silent", &format!("https://{}/", silent.local_addr().unwrap()), "no connection within 200ms"),
     ];

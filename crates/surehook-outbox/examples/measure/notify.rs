@@ -1,5 +1,5 @@
-//! What NOTIFY in the producer's transaction costs: PostgreSQL takes one lock for all of them, from before the commit record
-//! is written until it is on disk, so such commits go one by one.
+//! Measures the cost of NOTIFY in the producer's transaction. PostgreSQL holds a global lock until the commit record is
+//! flushed, which serializes such commits.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,21 +32,21 @@ pub(crate) async fn measure(url: &str) -> Result<()> {
     Ok(())
 }
 
-/// What a transaction does besides the NOTIFY.
+/// The work of a transaction besides NOTIFY.
 #[derive(Clone, Copy, Debug)]
 enum Work {
     /// One event for one endpoint.
     Enqueue,
-    /// One row and nothing else: as many commits as the machine can do.
+    /// A single insert, for the highest possible commit rate.
     Insert,
 }
 
 async fn compare(url: &Arc<str>, work: Work, commit: &'static str) -> Result<()> {
-    // Everything that is touched for the first time is touched before it counts.
+    // Warm up.
     rate(url, work, commit, "").await?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 0..ROUNDS {
-        // In turn, and each of them first every other time: tables grow, and the machine has other things to do.
+        // Alternate the order, because the tables grow and background load varies.
         if round % 2 == 0 {
             without.push(rate(url, work, commit, "").await?);
             with.push(rate(url, work, commit, "; NOTIFY outbox").await?);
@@ -77,7 +77,7 @@ async fn rate(url: &Arc<str>, work: Work, commit: &'static str, more: &'static s
                 client.batch_execute(&format!("SET synchronous_commit = {commit}")).await?;
                 let (begun, mut count) = (Instant::now(), 0u32);
                 while begun.elapsed() < FOR {
-                    // Keys of its own: what is compared is the commit, not the wait for each other's lanes.
+                    // Separate keys keep lane contention out of the measurement.
                     let key = format!("key-{session}-{}", count % 100);
                     let statement = match work {
                         Work::Enqueue => format!("SELECT outbox_enqueue('T', '{key}', '{{}}')"),

@@ -1,5 +1,5 @@
-//! The plainest worker: each second it claims ten rows, POSTs them inside the claiming transaction, and commits. It is given
-//! the kinder of the usual choices: a failed row waits longer each time and goes behind those that were due before it.
+//! A baseline worker: every second it claims ten rows, POSTs them inside the claiming transaction, and commits. For a
+//! fair comparison, failed rows back off and go to the end of the queue.
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ pub(crate) async fn work(url: &str, deadline: Duration) -> Result<()> {
     }
 }
 
-/// The sender wants to know all this; what counts here are the address and the deadline.
+/// Only the URL and the timeout matter here.
 fn target(url: String, timeout: Duration) -> Result<Target> {
     Ok(Target {
         endpoint_id: Uuid::nil(),

@@ -1,5 +1,5 @@
-//! How soon a second worker sends what a first one had in hand when it was killed, or when it stood still with all its
-//! connections open, as after a power cut or behind a broken network.
+//! Measures how soon a second worker resends a delivery after the first is killed, or freezes with its connections
+//! open, as after a power cut or a network partition.
 
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use surehook_testkit::receiver::{Answer, Receiver};
 
 use super::{Result, WORKER, add_endpoint, enqueue, plain, start};
 
-/// Long, so that neither the end of the attempt nor that of a lease is what brings the second try.
+/// Long enough that neither the request timeout nor the lease causes the second attempt.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 const WAIT_AT_MOST: Duration = Duration::from_secs(30);
 
 pub(crate) async fn measure(plain_url: &str, surehook_url: &str) -> Result<()> {
-    println!("\nA worker goes while its request is under way; until another one sends it again (three runs):\n");
+    println!("\nTime until another worker resends a request that was in flight (three runs):\n");
     println!("| worker | SIGKILL | SIGSTOP: the connections stay open |");
     println!("|---|---|---|");
     plain::create(&postgres::connect(plain_url).await).await?;
@@ -31,23 +31,23 @@ pub(crate) async fn measure(plain_url: &str, surehook_url: &str) -> Result<()> {
 async fn three(url: &str, surehook: bool, signal: &str) -> Result<String> {
     let mut times = Vec::new();
     for run in 0..3 {
-        // At another moment between two looks of the second worker each time: the worst case is to be among them.
+        // Vary the offset from the second worker's polls, to include the worst case.
         let head_start = Duration::from_millis(300 + 1200 * run);
         match once(url, surehook, signal, &format!("run{signal}-{run}"), head_start).await? {
             Some(time) => times.push(format!("{:.1} s", time.as_secs_f64())),
-            // Three times the same wait would teach nothing.
+            // Repeating a timeout adds no information.
             None => return Ok(format!("not within {} s", WAIT_AT_MOST.as_secs())),
         }
     }
     Ok(times.join(", "))
 }
 
-/// The worker process; ended for good with the value.
+/// A worker process that is killed on drop.
 struct Process(Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may be gone already, which is as good.
+        // It may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -67,7 +67,7 @@ async fn once(url: &str, surehook: bool, signal: &str, name: &str, head_start: D
     receiver.wait_for(1).await;
     let second = if surehook {
         let worker = start(&Database::connect(url, WORKER, 8)?, Wake::default());
-        // It has seen the first one alive before that one goes.
+        // The second worker must see the first one alive.
         wait_for_two_workers(&client).await;
         Second::Surehook(Box::new(worker))
     } else {
@@ -79,7 +79,7 @@ async fn once(url: &str, surehook: bool, signal: &str, name: &str, head_start: D
     Command::new("kill").args([signal, &first.0.id().to_string()]).status()?;
     let again =
         surehook_testkit::try_eventually(WAIT_AT_MOST, async || receiver.requests().get(1).map(|r| r.arrived)).await;
-    // The next run begins with nothing to do and nobody at work.
+    // Leave no work and no workers for the next run.
     drop(first);
     match second {
         Second::Surehook(worker) => {

@@ -1,5 +1,6 @@
-//! Opening a TCP connection to an endpoint: look the name up, refuse what is not public unless it is wanted, connect.
-//! The guard stands here, at connect time, so that a name cannot show one address to a check and another to the socket.
+//! Opens TCP connections to endpoints, and rejects private addresses unless they are allowed.
+//!
+//! The check happens at connect time, so that DNS cannot return one address to the check and another to the socket.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -17,47 +18,47 @@ use crate::model::address;
 /// How long one address is tried alone before the next joins the race (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Why no connection could be had.
+/// Why connecting failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The URL names no host.
-    #[error("the URL names no host")]
+    /// The URL has no host.
+    #[error("the URL has no host")]
     NoHost,
-    /// The name could not be looked up.
-    #[error("the name {host} could not be looked up: {source}")]
+    /// DNS resolution failed.
+    #[error("cannot resolve {host}: {source}")]
     Lookup {
-        /// The name.
+        /// The host name.
         host: String,
-        /// What the resolver said.
+        /// The resolver's error.
         source: std::io::Error,
     },
     /// The name has no address.
-    #[error("the name {0} has no address")]
+    #[error("cannot resolve {0}: no addresses found")]
     NoAddress(String),
     /// The address is not public, and the endpoint was not added with `--allow-private`.
     #[error(
-        "{host} leads to {address}, which is not a public address; allow it with: surehook endpoint set NAME --allow-private true"
+        "{host} resolves to {address}, which is not a public address; allow it with: surehook endpoint set NAME --allow-private true"
     )]
     NotPublic {
-        /// The name.
+        /// The host name.
         host: String,
-        /// Where it leads.
+        /// The address that it resolves to.
         address: std::net::IpAddr,
     },
-    /// Nobody answered there.
-    #[error("no connection to {address}: {source}")]
+    /// The TCP connection failed.
+    #[error("cannot connect to {address}: {source}")]
     Tcp {
         /// The last address tried.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
-/// Connects to endpoints; a tower service, as hyper wants it.
+/// A tower service that connects to endpoints, for use with hyper.
 #[derive(Clone, Copy, Debug)]
 pub struct Connector {
-    /// Let private and loopback addresses through.
+    /// Allows private and loopback addresses.
     pub allow_private: bool,
 }
 
@@ -83,14 +84,14 @@ async fn connect(uri: &Uri, allow_private: bool) -> Result<TcpStream, ConnectErr
     connect_to_one(host, found, allow_private).await
 }
 
-/// Connects to the first that answers of the addresses that the look-up found.
+/// Returns the first successful connection to any of the resolved addresses.
 async fn connect_to_one(
     host: &str,
     found: std::io::Result<Vec<SocketAddr>>,
     allow_private: bool,
 ) -> Result<TcpStream, ConnectError> {
     let addresses = found.map_err(|source| ConnectError::Lookup { host: host.to_owned(), source })?;
-    // One address that is not public is enough to refuse: which of several is used must not be a matter of luck.
+    // One private address rejects the host, so that the result does not depend on which address wins.
     if let Some(private) = addresses.iter().find(|address| !allow_private && !address::is_public(address.ip())) {
         return Err(ConnectError::NotPublic { host: host.to_owned(), address: private.ip() });
     }
@@ -105,7 +106,7 @@ async fn connect_to_one(
         };
         match finished {
             Some((_, Ok(stream))) => {
-                // Small requests must not wait for the acknowledgement of the one before.
+                // Small requests must not wait for the previous acknowledgement.
                 let _ = stream.set_nodelay(true);
                 return Ok(stream);
             }
@@ -140,12 +141,12 @@ mod tests {
     async fn a_look_up_that_brings_nothing_is_not_taken_for_a_private_address() {
         for allow_private in [false, true] {
             for (found, words) in [
-                (Err(Error::other("server failure")), "could not be looked up: server failure"),
-                (Err(ErrorKind::TimedOut.into()), "could not be looked up: timed out"),
-                (Ok(Vec::new()), "has no address"),
+                (Err(Error::other("server failure")), "server failure"),
+                (Err(ErrorKind::TimedOut.into()), "timed out"),
+                (Ok(Vec::new()), "no addresses found"),
             ] {
                 let error = connect_to_one("ci.example.com", found, allow_private).await.unwrap_err().to_string();
-                assert_eq!(error, format!("the name ci.example.com {words}"));
+                assert_eq!(error, format!("cannot resolve ci.example.com: {words}"));
             }
         }
     }

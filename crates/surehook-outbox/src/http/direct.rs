@@ -1,5 +1,5 @@
-//! A message that goes out past the outbox: from a watchdog, which must be heard while the database is away. Nothing is
-//! recorded and nothing is retried here; it is signed and sent like a delivery.
+//! Sends a signed message without the outbox, for a watchdog that must work while the database is unavailable. Nothing
+//! is recorded or retried.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::model::retry::{Answer, Conflict, Policy};
 use crate::model::target::Target;
 use crate::store::claim::Delivery;
 
-/// Where such a message goes.
+/// The destination of a direct message.
 #[derive(Clone)]
 pub struct Direct {
     /// Absolute URL.
     pub url: String,
-    /// Signs; the routing key where the format is PagerDuty's.
+    /// The signing secret, or the routing key for the PagerDuty format.
     pub secret: Secret,
     /// `native` or `pagerduty`.
     pub format: String,
-    /// Loopback and private addresses are wanted.
+    /// Allows private and loopback addresses.
     pub allow_private: bool,
     /// Deadline of one attempt.
     pub timeout: Duration,

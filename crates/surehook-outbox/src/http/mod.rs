@@ -1,7 +1,7 @@
-//! The only outbound socket: one signed POST, its answer or the lack of one, within a deadline.
+//! The outbound HTTP client: sends one signed POST within a deadline, and reuses connections.
 //!
-//! No redirects are followed, no proxy is taken from the environment, nothing is inflated, and at most
-//! [`RESPONSE_BYTES_MAX`] of an answer are read. Connections are reused.
+//! It follows no redirects, ignores proxy variables, decompresses nothing, and reads at most [`RESPONSE_BYTES_MAX`]
+//! bytes of a response.
 
 mod connect;
 pub(crate) mod credentials;
@@ -30,13 +30,13 @@ pub use connect::{ConnectError, Connector};
 pub use inspect::{Exchange, SentRequest};
 pub(crate) use route::{Route, rendering_error};
 
-/// How much of an answer is read and kept, in bytes.
+/// The maximum number of response body bytes that are read and stored.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
-/// How long the rest of an answer is waited for once its status is known.
+/// How long to wait for the response body once the status is known.
 const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The format of endpoints that are PagerDuty's.
+/// The format of PagerDuty endpoints.
 pub const PAGERDUTY: &str = "pagerduty";
 
 /// Sends deliveries. Cloning shares its connections.
@@ -45,18 +45,18 @@ pub struct Sender {
     pool: Arc<Pool>,
 }
 
-/// What came of one attempt.
+/// The result of one attempt.
 #[derive(Clone, Debug)]
 pub struct Sent {
-    /// What the retry rule looks at.
+    /// The input to the retry policy.
     pub answer: Answer,
-    /// The status, if an answer came.
+    /// The HTTP status, if there was a response.
     pub status_code: Option<u16>,
-    /// What went wrong, in words for a person; None for 2xx.
+    /// The error message; `None` for 2xx.
     pub error: Option<String>,
-    /// The first bytes of the answer.
+    /// The start of the response body.
     pub response_body: Option<Vec<u8>>,
-    /// When it began.
+    /// When the attempt started.
     pub started: Instant,
     /// How long it took.
     pub duration: Duration,
@@ -87,7 +87,7 @@ impl Sent {
     }
 }
 
-/// What is known about an attempt beyond [`Sent`].
+/// Facts about an attempt that [`Sent`] has no fields for.
 #[derive(Debug, Default)]
 pub(crate) struct Details {
     /// The response is a 409 that the receiver marked as a duplicate.
@@ -118,7 +118,7 @@ impl Sender {
         self.attempt(target, delivery, body, now_s).await.0
     }
 
-    /// Closes connections that were not needed for a while. To be called now and then.
+    /// Closes connections that have been idle for too long. Call it periodically.
     pub fn close_idle(&self) {
         self.pool.close_idle();
     }
@@ -144,7 +144,7 @@ impl Sender {
         let (head, body) = response.into_parts();
         let retry_after =
             head.headers.get(http::header::RETRY_AFTER).and_then(|v| parse_retry_after(v.as_bytes(), now_s));
-        // The status is the verdict. What is left of the deadline, and no more than a moment, goes to its words.
+        // The status decides the outcome, so the body gets only a short wait within the deadline.
         let wait = target.timeout.saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
         let (body, is_whole) = read_capped(body, &mut connection, wait).await;
         if is_whole {
@@ -164,7 +164,7 @@ fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &
         ExchangeError::Timeout { is_written: false } => (true, format!("the request was not read within {timeout:?}")),
         ExchangeError::Timeout { is_written: true } => {
             details.timed_out_waiting = true;
-            (true, format!("no answer within {timeout:?}"))
+            (true, format!("no response within {timeout:?}"))
         }
         ExchangeError::Malformed(status) => {
             details.is_truncated = true;
@@ -188,16 +188,16 @@ fn is_marked_duplicate(headers: &HeaderMap, body: &[u8]) -> bool {
         || serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|body| body["status"] == "seen")
 }
 
-/// PagerDuty knows its customers by a key in the body. It is a secret, so it is put in when the body is sent and not stored with it.
+/// Inserts PagerDuty's routing key. The key is a secret, so it is not stored with the body.
 fn with_routing_key(body: &Bytes, key: &str) -> Result<Bytes, String> {
     let mut fields: serde_json::Map<String, serde_json::Value> =
-        serde_json::from_slice(body).map_err(|error| format!("the body is no JSON object: {error}"))?;
+        serde_json::from_slice(body).map_err(|error| format!("the body is not a JSON object: {error}"))?;
     fields.insert("routing_key".into(), key.into());
-    serde_json::to_vec(&fields).map(Bytes::from).map_err(|error| format!("the body cannot be written: {error}"))
+    serde_json::to_vec(&fields).map(Bytes::from).map_err(|error| format!("cannot serialize the body: {error}"))
 }
 
-/// Reads until the end, the cap, the wait or a fault, whichever comes first, and says whether it was the end. A connection
-/// whose answer was not read to its end is closed by dropping it, never reused.
+/// Reads the body up to the size and time limits, and returns whether it is complete. After an incomplete body the
+/// connection must not be reused.
 async fn read_capped(mut body: Incoming, connection: &mut Connection, wait: Duration) -> (Vec<u8>, bool) {
     let mut kept = Vec::new();
     if body.is_end_stream() {
@@ -216,7 +216,7 @@ async fn read_capped(mut body: Incoming, connection: &mut Connection, wait: Dura
         }
         true
     };
-    // Running into the wait is no error: what came so far is kept.
+    // A timeout is not an error here: the partial body is kept.
     let is_whole = tokio::time::timeout(wait, connection.drive(reading)).await.unwrap_or(false);
     (kept, is_whole)
 }

@@ -1,7 +1,7 @@
-//! Connections to endpoints, kept for the next request. hyper speaks HTTP/1.1 on them; who keeps and who drives them is here.
+//! A pool of HTTP/1.1 keep-alive connections to endpoints.
 //!
-//! The task that makes a request also drives its connection, so an exchange wakes one task and no other. While a connection
-//! is idle nobody drives it: whether the receiver has closed it shows when it is taken out.
+//! The task that makes a request also drives its connection, so an exchange wakes only one task. Idle connections are
+//! not polled; a close by the receiver is detected at checkout.
 
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
@@ -26,22 +26,22 @@ use super::route::Origin;
 use super::traffic::{Observed, Traffic};
 use crate::tls;
 
-/// A connection that nobody needed for so long is closed.
+/// A connection that has been idle for this long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// An older connection is not reused, so that a busy endpoint follows DNS changes.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// The most TLS configurations cached for endpoints with their own certificates.
 const TLS_CONFIGS_MAX: usize = 64;
-/// Idle connections to one origin at most.
+/// The maximum number of idle connections per origin.
 const IDLE_PER_ORIGIN_MAX: usize = 256;
-/// Headers of an answer at most.
+/// The maximum number of response headers.
 const HEADERS_MAX: usize = 200;
 
 type Body = Full<Bytes>;
 type Stream = TokioIo<Observed<TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>>>;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why there was no answer.
+/// Why there was no response.
 #[derive(Debug)]
 pub(super) enum ExchangeError {
     /// There is no connection: nothing was sent.
@@ -102,7 +102,7 @@ impl Pool {
         Ok((connection.send(request, deadline).await?, connection))
     }
 
-    /// Keeps a connection whose answer was read to its end.
+    /// Returns a connection to the pool after its response was read completely.
     pub(super) async fn give_back(&self, origin: &Origin, mut connection: Box<Connection>) {
         if !connection.is_ready().await {
             return;
@@ -117,7 +117,7 @@ impl Pool {
         }
     }
 
-    /// Closes what nobody needed for long.
+    /// Closes expired idle connections.
     pub(super) fn close_idle(&self) {
         self.idle().retain(|_, kept| {
             kept.retain(|idle| idle.since.elapsed() < IDLE_MAX);
@@ -125,7 +125,7 @@ impl Pool {
         });
     }
 
-    /// The connection that was used last, of those that are still open.
+    /// Takes the most recently used connection that is still open.
     async fn take(&self, origin: &Origin) -> Option<Box<Connection>> {
         loop {
             let mut idle = self.idle().get_mut(origin)?.pop()?;
@@ -169,8 +169,8 @@ impl Pool {
     }
 }
 
-/// One connection: it makes progress only while one of its methods runs. Kept in a box: it is a few kilobytes, and goes from
-/// hand to hand at each request.
+/// A connection, which makes progress only while one of its methods runs. It is boxed because it takes a few kilobytes
+/// and moves with every request.
 pub(super) struct Connection {
     sender: http1::SendRequest<Body>,
     driver: http1::Connection<Stream, Body>,
@@ -197,7 +197,7 @@ impl Connection {
         })
     }
 
-    /// Runs `work` together with what moves the bytes.
+    /// Runs `work` while driving the connection's I/O.
     pub(super) async fn drive<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|cx| {
@@ -219,7 +219,7 @@ impl Connection {
         .await
     }
 
-    /// How it ended shows at the request.
+    /// The driver's error is ignored, because the request reports it.
     fn poll_driver(&mut self, cx: &mut Context<'_>) {
         if !self.has_ended && Pin::new(&mut self.driver).poll(cx).is_ready() {
             self.has_ended = true;

@@ -1,4 +1,4 @@
-//! How an endpoint is reached: what of its requests is the same each time, made once from its settings. Pure.
+//! Builds signed requests. The parts that depend only on the endpoint's settings are computed once.
 
 use std::sync::Arc;
 
@@ -32,12 +32,12 @@ pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {
     parse_headers(&delivery.headers).into_iter().find(|(name, _)| name == ERROR).map(|(_, message)| message)
 }
 
-/// Where connections lead, and who may share one.
+/// The pool key: requests with equal origins may share a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
     /// Scheme and authority.
     pub(super) uri: Uri,
-    /// Loopback and private addresses are wanted.
+    /// Allows private and loopback addresses.
     pub(super) allow_private: bool,
     /// PEM certificates trusted in addition to the system's. Endpoints that differ here never share a connection.
     pub(super) ca_certificates: Option<Arc<str>>,
@@ -50,7 +50,7 @@ impl std::hash::Hash for Origin {
     }
 }
 
-/// An endpoint, ready to be sent to.
+/// The parts that all requests to an endpoint have in common.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(super) origin: Origin,
@@ -63,14 +63,14 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// Err: what is wrong with the settings, in words for a person.
+    /// The error describes the invalid setting.
     pub(crate) fn new(target: &Target) -> Result<Self, String> {
         let (options, forge) = (target.options(), Forge::from_format(&target.format));
         let (url, url_credentials) = credentials::split(&target.url);
-        let uri: Uri = url.parse().map_err(|error| format!("the URL cannot be used: {error}"))?;
+        let uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let parts = uri.into_parts();
         let (Some(scheme), Some(authority)) = (parts.scheme, parts.authority) else {
-            return Err("the URL names no host".into());
+            return Err("the URL has no host".into());
         };
         let host = host_header(scheme.as_str(), &authority)?;
         let path = parts.path_and_query.unwrap_or_else(|| http::uri::PathAndQuery::from_static("/"));
@@ -85,7 +85,7 @@ impl Route {
         headers.insert(header::USER_AGENT, HeaderValue::from_static(user_agent));
         if let Some(credentials) = url_credentials.as_ref().or(options.credentials.as_ref()) {
             let mut value = HeaderValue::try_from(credentials::basic_auth(credentials))
-                .map_err(|error| format!("the credentials in the URL cannot be used: {error}"))?;
+                .map_err(|error| format!("invalid credentials in the URL: {error}"))?;
             value.set_sensitive(true);
             headers.insert(header::AUTHORIZATION, value);
         }
@@ -95,7 +95,7 @@ impl Route {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(envelope::APPLICATION_JSON));
         Ok(Self {
             origin: Origin {
-                uri: origin.map_err(|error| format!("the URL cannot be used: {error}"))?,
+                uri: origin.map_err(|error| format!("invalid URL: {error}"))?,
                 allow_private: target.allow_private,
                 ca_certificates: options.ca_certificates.clone(),
             },
@@ -152,7 +152,7 @@ fn rendered_path(path: &str) -> Result<Uri, String> {
     parsed.map(Uri::from).ok_or_else(|| "the rendered URL path must start with / and be percent-encoded".into())
 }
 
-/// The port is left out where it goes without saying.
+/// Omits the scheme's default port.
 fn host_header(scheme: &str, authority: &http::uri::Authority) -> Result<HeaderValue, String> {
     let usual = matches!((scheme, authority.port_u16()), ("http", Some(80)) | ("https", Some(443)) | (_, None));
     let host = if usual {
@@ -160,12 +160,12 @@ fn host_header(scheme: &str, authority: &http::uri::Authority) -> Result<HeaderV
     } else {
         format!("{}:{}", authority.host(), authority.port_u16().unwrap_or_default())
     };
-    host.parse().map_err(|error| format!("the URL cannot be used: {error}"))
+    host.parse().map_err(|error| format!("invalid URL: {error}"))
 }
 
 fn secrets(target: &Target) -> Result<Secrets, String> {
     match &target.secrets {
-        Err(error) => Err(format!("the secret of the endpoint cannot be used: {error}")),
+        Err(error) => Err(format!("the endpoint's secret is invalid: {error}")),
         Ok(secrets) => {
             let mut secrets = secrets.iter().cloned();
             let primary = secrets.next().ok_or("the endpoint has no secret")?;

@@ -1,5 +1,6 @@
-//! Retention: weeks that nobody needs any more go as whole partitions, what is not partitioned goes in small pages. Runs on a
-//! timer, one turn at a time in the whole cluster, safe to run twice and to be killed at any moment.
+//! Retention: drops expired weekly partitions and deletes from unpartitioned tables in small batches.
+//!
+//! Only one run is active across all processes. A run can be repeated or killed at any point.
 
 use std::time::{Duration, Instant};
 
@@ -14,14 +15,14 @@ use crate::store::retention::rows::{self, Page};
 use crate::store::retention::{self, Horizons, Partition, Taken, Week};
 use crate::store::{Database, DatabaseError, Session};
 
-/// How long rows are kept, and how often is looked.
+/// How long rows are kept, and how often retention runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionSettings {
-    /// What ended longer ago than this goes, in days; with the rest of its week.
+    /// Days to keep finished deliveries. They are dropped with their weekly partition.
     pub published_days: u16,
-    /// Answers of receivers go earlier than their attempts, in days.
+    /// Days to keep response bodies, which expire before their attempts.
     pub attempt_bodies_days: u16,
-    /// From one turn to the next.
+    /// The interval between runs.
     pub every: Duration,
 }
 
@@ -31,36 +32,36 @@ impl Default for RetentionSettings {
     }
 }
 
-/// What a turn did.
+/// The result of one retention run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Turn {
-    /// Another's was under way, so this one did nothing.
+    /// Another run was in progress, so this one did nothing.
     pub held_by_other: bool,
-    /// Partitions that are gone now.
+    /// Partitions that were dropped.
     pub dropped: Vec<String>,
-    /// Partitions that leave, but somebody holds a lock.
+    /// Partitions whose removal is blocked by a lock.
     pub busy: Vec<String>,
-    /// Weeks that are old enough and stay, because something of them is still needed.
+    /// Expired weeks that are kept because some of their rows are still needed.
     pub pinned: usize,
     /// Rows of other tables that were removed.
     pub rows: u64,
 }
 
-/// After a turn in which somebody held a lock.
+/// The delay after a run that failed or was blocked by a lock.
 const AGAIN: Duration = Duration::from_secs(60);
-/// How often in one turn is tried to get a lock, and how long is waited in between.
+/// Attempts to get a lock within one run.
 const TRIES: usize = 3;
 const BETWEEN_TRIES: Duration = Duration::from_secs(1);
-/// Lanes and dead letters of one statement.
+/// Rows per statement.
 const LANES_PAGE: i64 = 5_000;
 const LETTERS_PAGE: i64 = 1_000;
-/// Between two pages: the database has other work.
+/// A pause that leaves the database time for other work.
 const BETWEEN_PAGES: Duration = Duration::from_millis(10);
-/// How often the turn is renewed while it lasts.
+/// How often a run renews its lease.
 const RENEW_EVERY: Duration = Duration::from_secs(30);
 
-/// Removes what is old until stopped. A turn that fails is logged, noted in the database, and made again. `progress` is called at
-/// each step, so that a loop that stands still is noticed.
+/// Runs retention until stopped. A failed run is logged, recorded in the database and retried. `progress` is called at
+/// each step, so that a stall can be detected.
 pub async fn run(
     database: Database,
     settings: RetentionSettings,
@@ -75,7 +76,7 @@ pub async fn run(
                 if turn.busy.is_empty() { settings.every } else { settings.every.min(AGAIN) }
             }
             Err(error) => {
-                tracing::warn!(error = %error_chain(&error), "what is old could not be removed; it is tried again");
+                tracing::warn!(error = %error_chain(&error), "retention failed; retrying");
                 settings.every.min(AGAIN)
             }
         };
@@ -83,7 +84,7 @@ pub async fn run(
     }
 }
 
-/// Waits, and shows meanwhile that the loop is alive.
+/// Sleeps while reporting liveness.
 async fn pause(wait: Duration, stop: &CancellationToken, progress: &impl Fn()) {
     let until = Instant::now() + wait;
     while !stop.is_cancelled() && Instant::now() < until {
@@ -97,15 +98,15 @@ async fn pause(wait: Duration, stop: &CancellationToken, progress: &impl Fn()) {
 
 fn report(turn: &Turn) {
     if !turn.dropped.is_empty() {
-        tracing::info!(partitions = turn.dropped.join(", "), "removed weeks that are old and that nobody needs");
+        tracing::info!(partitions = turn.dropped.join(", "), "dropped expired partitions");
     }
     if !turn.busy.is_empty() {
         let partitions = turn.busy.join(", ");
-        tracing::info!(partitions, "old weeks leave, but somebody has read them in a transaction that is still open");
+        tracing::info!(partitions, "partition detach is blocked by an open transaction");
     }
 }
 
-/// One turn, or a part of it if it is stopped. Err: what was done until then is done; the next turn goes on.
+/// Runs retention once, ending early if stopped. After an error, completed steps remain and the next run continues.
 pub async fn turn(
     database: &Database,
     settings: RetentionSettings,
@@ -121,27 +122,27 @@ pub async fn turn(
     let result = working.work(&mut session).await;
     let finished = matches!(result, Ok(GoOn::Yes)) && working.turn.busy.is_empty();
     let words = result.as_ref().err().map(|error| error_chain(error));
-    // The session may be what broke.
+    // This also fails if the connection broke, so the first error takes precedence.
     let released = retention::release(&session, id, settings.published_days, finished, words.as_deref()).await;
     result?;
     released?;
     Ok(working.turn)
 }
 
-/// Whether a turn goes on, or was stopped, or overtaken by another.
+/// Whether a run continues. It ends when it is stopped or loses its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum GoOn {
     Yes,
     No,
 }
 
-/// What became of a partition.
+/// The result of removing a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Removed {
     Gone,
-    /// Somebody held a lock for too long.
+    /// Another transaction held a lock for too long.
     Busy,
-    /// The turn is over.
+    /// The run was interrupted.
     Stopped,
 }
 
@@ -154,7 +155,7 @@ struct Working<'a, Progress> {
     turn: Turn,
 }
 
-/// Leaves the function if the turn does not go on.
+/// Returns from the function if the run was interrupted.
 macro_rules! unless_over {
     ($working:expr, $session:expr) => {
         if $working.goes_on($session).await? == GoOn::No {
@@ -185,7 +186,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         self.rows(session, horizons).await
     }
 
-    /// Removes the weeks that are old and that nothing holds. From the tables in `busy` nothing can be detached now.
+    /// Removes expired, unpinned weeks. Nothing can currently be detached from the tables in `busy`.
     async fn weeks(
         &mut self,
         session: &mut Session,
@@ -209,7 +210,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
             let mut of_week: Vec<&Partition> = leaving.iter().copied().filter(|p| p.week == week).collect();
             of_week.sort_by_key(|partition| place_in_removal(&partition.parent));
             for partition in of_week {
-                // What comes after it in the week is still told of by it.
+                // The week's remaining partitions must stay too, because this one depends on them.
                 if busy.contains(&partition.parent) {
                     self.turn.busy.push(partition.name.clone());
                     break;
@@ -230,7 +231,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         Ok(GoOn::Yes)
     }
 
-    /// What holds these weeks. None: the turn is over.
+    /// Finds the rows that pin these weeks. Returns `None` if the run was interrupted.
     async fn pins(
         &mut self,
         session: &Session,
@@ -274,7 +275,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         Ok(Some(found))
     }
 
-    /// Detaches and drops one partition, or leaves it to the next turn if somebody holds a lock for long.
+    /// Detaches and drops one partition, or leaves it for the next run if it stays locked.
     async fn remove(&mut self, session: &mut Session, partition: &str) -> Result<Removed, DatabaseError> {
         let mut tries = 0;
         loop {
@@ -299,7 +300,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         }
     }
 
-    /// Removes idle lanes that have no deliveries any more, if a week of them was dropped.
+    /// Removes idle lanes without deliveries, if a partition of deliveries was dropped.
     async fn lanes(&mut self, session: &Session, horizons: Horizons) -> Result<GoOn, DatabaseError> {
         let Some(mut after) = rows::lanes_after(session).await? else { return Ok(GoOn::Yes) };
         while let Some(until) = pins::lanes_page(session, after, LANES_PAGE).await? {
@@ -312,7 +313,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         Ok(GoOn::Yes)
     }
 
-    /// Removes what is not partitioned, and the answers of receivers.
+    /// Removes expired response bodies and rows of unpartitioned tables.
     async fn rows(&mut self, session: &Session, horizons: Horizons) -> Result<GoOn, DatabaseError> {
         loop {
             let keys = rows::remove_keys(session, horizons.published).await?;
@@ -335,7 +336,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         Ok(GoOn::Yes)
     }
 
-    /// A moment for others; then whether this turn goes on.
+    /// Pauses briefly, renews the lease, and returns whether to continue.
     async fn goes_on(&mut self, session: &Session) -> Result<GoOn, DatabaseError> {
         (self.progress)();
         if self.stop.is_cancelled() {
@@ -352,7 +353,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
     }
 }
 
-/// Deliveries go before what they refer to, attempts last: how a delivery ended is there as long as the delivery.
+/// Deliveries are dropped before the rows they refer to. Attempts go last, so that a delivery never loses its outcome.
 fn place_in_removal(parent: &str) -> usize {
     ["outbox_deliveries", "outbox_bodies", "outbox_events", "outbox_attempts"]
         .iter()

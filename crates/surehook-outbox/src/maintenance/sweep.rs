@@ -1,5 +1,5 @@
-//! The sweep: keeps week partitions ahead, ends the work of removed endpoints, and frees what waits for a time that was a
-//! mistake. Runs on a timer, safe to run twice.
+//! The periodic sweep: creates upcoming partitions, cancels deliveries to removed endpoints, and resets implausible due
+//! times. It is idempotent.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::supervision::loops::Pulse;
 /// How often it runs.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// Sweeps until stopped. A failure is logged and tried again at the next turn.
+/// Sweeps every minute until stopped. A failure is logged and retried.
 pub async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
     while !stop.is_cancelled() {
         pulse.works();
         if let Err(error) = sweep(&database).await {
-            tracing::warn!(error = %error_chain(&error), "the sweep failed; it runs again in a minute");
+            tracing::warn!(error = %error_chain(&error), "the sweep failed; retrying in a minute");
         }
         pulse.rests();
         tokio::select! {
@@ -27,12 +27,12 @@ pub async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
     }
 }
 
-/// One turn.
+/// Sweeps once.
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     let session = database.session().await?;
     let made = upkeep::ensure_partitions(&session).await?;
     if made > 0 {
-        tracing::info!(partitions = made, "made storage for the weeks to come");
+        tracing::info!(partitions = made, "created upcoming partitions");
     }
     repeats::detect_restore(&session).await?;
     windows::sweep(&session).await?;
@@ -41,12 +41,12 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     if mended > 0 {
         tracing::warn!(
             lanes = mended,
-            "lanes waited for a time that no rule sets, as after the clock of the database was set back; they are due now"
+            "rescheduled lanes that were due too far in the future; the database clock may have been set back"
         );
     }
     let cancelled = upkeep::cancel_removed(&session, None).await?.deliveries;
     if cancelled > 0 {
-        tracing::info!(deliveries = cancelled, "cancelled what was still queued for removed endpoints");
+        tracing::info!(deliveries = cancelled, "cancelled pending deliveries to removed endpoints");
     }
     Ok(())
 }

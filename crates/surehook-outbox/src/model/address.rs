@@ -1,13 +1,13 @@
-//! Which addresses lie on the public internet. Pure: decides about addresses, never resolves or connects.
+//! Classifies IP addresses as public or private.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Whether `address` is a public unicast address, by the special-purpose registries of RFC 6890 and its updates.
+/// Whether `address` is a public unicast address, according to the special-purpose registries of RFC 6890 and its
+/// updates.
 ///
-/// Endpoints without `allow_private` are refused anything else: as a literal when they are saved, and again at each
-/// connect, when their name has been resolved. An IPv4-mapped IPv6 address is never public here, whatever it maps: no
-/// resolver needs to give one, and it is the classic way around such a check. NAT64 and 6to4 addresses are as public as
-/// the IPv4 address that they carry.
+/// Without `allow_private`, other addresses are rejected: literals when the endpoint is saved, and resolved names on
+/// every connect. IPv4-mapped IPv6 addresses are never public, because no resolver needs them and they are a common way
+/// to bypass such checks. NAT64 and 6to4 addresses are classified by the IPv4 address that they embed.
 pub fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(v4) => is_public_v4(v4),
@@ -46,7 +46,7 @@ fn is_public_v6(address: Ipv6Addr) -> bool {
     if s[0] == 0x2002 {
         return is_public_v4(embedded_v4(s[1], s[2])); // 6to4
     }
-    // Everything that is routed on the public internet lies in 2000::/3; the exceptions are taken out of that.
+    // All publicly routed addresses are in 2000::/3.
     let global_unicast = s[0] & 0xe000 == 0x2000;
     let protocol_assignments = s[0] == 0x2001 && s[1] < 0x0200; // Teredo and benchmarks among them
     let documentation = (s[0] == 0x2001 && s[1] == 0x0db8) || (s[0] == 0x3fff && s[1] < 0x1000);

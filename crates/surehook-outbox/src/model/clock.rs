@@ -1,25 +1,24 @@
-//! Database time between two looks at the database: its clock at the last look, plus monotonic time since.
-//! May read the monotonic clock; never the wall clock.
+//! Estimates database time from its last reading and the monotonic clock. Never reads the wall clock.
 
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-/// The database's clock, as far as this process knows it. Cloning shares it.
+/// An estimate of the database's clock. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct DatabaseClock {
     last_look: Arc<RwLock<Option<(Timestamp, Instant)>>>,
 }
 
 impl DatabaseClock {
-    /// Notes what the database's clock showed just now.
+    /// Records a fresh reading of the database's clock.
     pub fn set(&self, database_time: Timestamp) {
         *self.last_look.write().unwrap_or_else(std::sync::PoisonError::into_inner) =
             Some((database_time, Instant::now()));
     }
 
-    /// Database time now. Before the first look, the start of 1970.
+    /// The current database time, or the Unix epoch before the first reading.
     pub fn now(&self) -> Timestamp {
         self.at(Instant::now())
     }

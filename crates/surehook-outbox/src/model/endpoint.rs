@@ -1,4 +1,4 @@
-//! Endpoints: who is told, and what a setting must look like to be saved. Pure; the rows are written by `store::endpoints`.
+//! Endpoint settings and their validation. `store::endpoints` stores them.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +16,21 @@ use crate::model::text_enum::text_enum;
 use crate::worker::subscriber;
 
 text_enum! {
-    /// Whether deliveries go out to an endpoint.
+    /// Whether an endpoint receives deliveries.
     EndpointState {
-        /// Deliveries go out.
+        /// Deliveries are sent.
         Active = "active",
-        /// Deliveries are kept and held.
+        /// Deliveries are queued but not sent.
         Paused = "paused",
-        /// Nothing more is sent; the row stays so that history can name it.
+        /// Nothing is sent. The row remains for the delivery history.
         Removed = "removed",
     }
 }
 
 text_enum! {
-    /// What happens to a lane whose head dies.
+    /// The effect of a dead letter on its lane.
     OnDead {
-        /// The lane goes on with the next delivery.
+        /// The lane continues with the next delivery.
         Skip = "skip",
         /// The lane stops until an operator acts.
         Block = "block",
@@ -38,23 +38,23 @@ text_enum! {
 }
 
 text_enum! {
-    /// What an answer of 409 means.
+    /// The meaning of a 409 response.
     Conflict {
         /// Success if the receiver marks it as a duplicate or the delivery may have arrived before.
         Auto = "auto",
         /// The receiver has seen this id.
         Success = "success",
-        /// A refusal.
+        /// A rejected attempt.
         Strike = "strike",
     }
 }
 
-/// Whose events an endpoint receives.
+/// The events that an endpoint receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// Events of one aggregate, by its id.
     Aggregate(String),
-    /// Events of aggregates whose name lies below this group.
+    /// Events of aggregates whose name is under this group.
     Group(String),
     /// Every event.
     All,
@@ -95,8 +95,8 @@ pub struct Endpoint {
     pub updated_at: Timestamp,
 }
 
-/// What may be chosen when an endpoint is added and changed later. `None` keeps the stored value, or the default at the
-/// addition. The format is not here: pending deliveries have been rendered in it, so it is fixed when an endpoint is added.
+/// Settings for adding or updating an endpoint. `None` keeps the stored value, or the default for a new endpoint. The
+/// format cannot change, because pending deliveries are already rendered in it.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct EndpointChange {
@@ -106,7 +106,7 @@ pub struct EndpointChange {
     pub event_types: Option<Option<Vec<String>>>,
     pub headers: Option<BTreeMap<String, String>>,
     pub secret: Option<SecretString>,
-    /// `Some(None)`: the rotation is over.
+    /// `Some(None)` ends the rotation.
     pub secret_next: Option<Option<SecretString>>,
     pub ordered: Option<bool>,
     pub on_dead: Option<OnDead>,
@@ -124,7 +124,7 @@ pub struct EndpointChange {
 }
 
 impl EndpointChange {
-    /// Puts the chosen values into `endpoint`; checks nothing.
+    /// Copies the given values into `endpoint` without validating them.
     pub fn apply(self, endpoint: &mut Endpoint) {
         fn set<T>(place: &mut T, value: Option<T>) {
             if let Some(value) = value {
@@ -158,13 +158,13 @@ impl EndpointChange {
     }
 }
 
-/// A setting that cannot be saved: what is wrong with which one, in words for the person who typed it.
+/// An invalid endpoint setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{setting}: {problem}")]
 pub struct InvalidSetting {
     /// The column.
     pub setting: &'static str,
-    /// What is wrong with it.
+    /// Why the value is invalid.
     pub problem: String,
 }
 
@@ -172,12 +172,12 @@ pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> Inva
     InvalidSetting { setting, problem: problem.into() }
 }
 
-/// Checks everything that can be checked without the database, and writes the URL in its normal form.
+/// Validates everything that needs no database, and normalizes the URL.
 pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
     check_name(&endpoint.name)?;
     endpoint.url = check_url(&endpoint.url, endpoint.allow_private)?.into();
     if subscriber::name_in(&endpoint.url).is_some() && endpoint.format != NATIVE {
-        return Err(invalid("format", "a subscriber within the process is told in the native format"));
+        return Err(invalid("format", "in-process subscribers support only the native format"));
     }
     check_secret("secret", &endpoint.secret)?;
     if let Some(secret) = &endpoint.secret_next {
@@ -211,7 +211,7 @@ pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
     Ok(())
 }
 
-/// Custom headers of one endpoint, at most.
+/// The maximum number of custom headers per endpoint.
 pub const HEADERS_MAX: usize = 32;
 
 fn check_name(name: &str) -> Result<(), InvalidSetting> {
@@ -222,13 +222,15 @@ fn check_name(name: &str) -> Result<(), InvalidSetting> {
     } else {
         Err(invalid(
             "name",
-            format!("{name:?} is no name: up to 100 of A-Z a-z 0-9 . _ -, the first a letter or digit"),
+            format!(
+                "{name:?} is not a valid name: use up to 100 characters of A-Z a-z 0-9 . _ -, starting with a letter or digit"
+            ),
         ))
     }
 }
 
-/// Checks that webhooks may be sent to `url` and returns it in its normal form, in which numeric forms of an address
-/// (`0x7f.1`, `127.1`, `2130706433`) have become what they mean. A name is only checked when it is resolved, at each connect.
+/// Validates and normalizes a webhook URL, including numeric address forms (`0x7f.1`, `127.1`, `2130706433`). The
+/// addresses of a host name are checked later, on every connect.
 pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
     let url = url.trim();
@@ -236,9 +238,9 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
         return Err(fault("it contains white space or control characters".into()));
     }
-    let parsed = Url::parse(url).map_err(|error| fault(format!("{shown:?} cannot be read: {error}")))?;
+    let parsed = Url::parse(url).map_err(|error| fault(format!("{shown:?} is not a valid URL: {error}")))?;
     if let Some(name) = subscriber::name_in(url) {
-        check_name(name).map_err(|error| fault(format!("the name of the subscriber: {}", error.problem)))?;
+        check_name(name).map_err(|error| fault(format!("subscriber {}", error.problem)))?;
         return Ok(parsed);
     }
     if !matches!(parsed.scheme(), "http" | "https") {
@@ -248,13 +250,13 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
         return Err(fault("it contains a fragment (#…), which is never sent".into()));
     }
     if parsed.port() == Some(0) {
-        return Err(fault("port 0 cannot be connected to".into()));
+        return Err(fault("port 0 is not a valid destination".into()));
     }
     if parsed.as_str().len() > 2048 {
         return Err(fault("it is longer than 2048 bytes".into()));
     }
     let private = match parsed.host() {
-        None => return Err(fault(format!("{shown:?} names no host"))),
+        None => return Err(fault(format!("{shown:?} has no host"))),
         Some(Host::Ipv4(address)) => (!is_public(address.into())).then(|| address.to_string()),
         Some(Host::Ipv6(address)) => (!is_public(address.into())).then(|| address.to_string()),
         Some(Host::Domain(name)) => {
@@ -264,7 +266,7 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
     };
     match private {
         Some(host) if !allow_private => Err(fault(format!(
-            "{host} is not a public address; if this endpoint is meant to lead to a loopback or private address, allow it (--allow-private)"
+            "{host} is not a public address; use --allow-private to allow loopback and private addresses"
         ))),
         _ => Ok(parsed),
     }

@@ -1,13 +1,13 @@
-//! How the rate of a job is kept: a pure rule over times of the database. It is kept in the job's row, so that it holds
-//! whoever does the next step.
+//! Rate limiting for jobs. The due time is stored in the job's row, so the limit applies across processes.
 
 use jiff::{SignedDuration, Timestamp};
 
-/// What was not used is kept for so long, so that a step that comes a little late does not slow the job down.
+/// Unused capacity carries over for this long, so that a slightly late step does not slow the job.
 const SAVED_MAX: SignedDuration = SignedDuration::from_secs(1);
 
-/// When the next step is due, if this one was due at `due`, is done `now` and has enqueued `items`, at most `rate` a second.
-/// Over any stretch of time no more than `rate` × (its seconds + 1) items go, and those of one step.
+/// When the next step is due, after a step that was due at `due` enqueued `items` and finished `now`.
+///
+/// Any period sees at most `rate` × (its seconds + 1) items, plus those of one step.
 pub fn next(due: Timestamp, now: Timestamp, items: i64, rate: i32) -> Timestamp {
     let from = due.max(now.checked_sub(SAVED_MAX).unwrap_or(now));
     let takes_us = items.saturating_mul(1_000_000) / i64::from(rate.max(1));
@@ -28,11 +28,11 @@ mod tests {
     fn each_item_takes_its_share_of_a_second() {
         assert_eq!(next(at_us(0), at_us(0), 1, 10), at_us(100_000));
         assert_eq!(next(at_us(0), at_us(0), 50, 10), at_us(5_000_000));
-        assert_eq!(next(at_us(0), at_us(300), 0, 10), at_us(0), "what is passed over takes no time");
+        assert_eq!(next(at_us(0), at_us(300), 0, 10), at_us(0), "skipped items take no time");
         assert_eq!(
             next(at_us(0), at_us(60_000_000), 1, 10),
             at_us(59_100_000),
-            "an hour of rest is no right to a flood"
+            "idle time allows only a one-second burst"
         );
     }
 
@@ -45,7 +45,7 @@ mod tests {
             let (mut due, mut now) = (at_us(0), 0_i64);
             let mut done: Vec<(i64, i64)> = Vec::new();
             for (idle_us, items) in steps {
-                // Whoever does the step comes when it is due, or later.
+                // A step runs when it is due, or later.
                 now = now.max(due.duration_since(at_us(0)).as_micros() as i64) + idle_us;
                 done.push((now, items));
                 due = next(due, at_us(now), items, rate);

@@ -1,9 +1,9 @@
-//! The retry rule: from what came back, and what the delivery went through, to what happens next. Pure; time and
-//! chance enter as values.
+//! The retry policy: decides the next step from an attempt's result and the delivery's history. Time and jitter are
+//! parameters.
 //!
-//! What a receiver *answers* says something about the message: an answer that refuses is a strike, and
-//! [`Policy::max_attempts`] strikes end the delivery. *Silence* says something about the way: it ends a delivery only if
-//! others got through meanwhile, so an outage of any length kills nothing that waits.
+//! A *rejection* concerns the message, and [`Policy::max_attempts`] of them dead-letter it. A *transient failure*
+//! concerns the network or the receiver's availability. It counts only if other deliveries succeeded meanwhile, so an
+//! outage of any length dead-letters nothing.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use crate::model::target::Target;
 /// The longest wait that a `Retry-After` can ask for.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// Waits after the first, second, … strike: a receiver's own restart fits inside.
+/// Delays after successive rejections. Together they outlast a receiver's restart.
 const STRIKE_DELAYS_S: [u64; 4] = [5, 30, 120, 300];
 
-/// Waits after silence grow from one second to this.
+/// Delays after transient failures grow from one second to this.
 const SILENCE_DELAY_MAX_S: u64 = 60;
 
-/// Chance spreads each wait over at least this, if `retry_max_delay` leaves room for it.
+/// The minimum range of the jitter, if `retry_max_delay` allows it.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
 
 /// How many retries of a delivery can be quick.
@@ -28,86 +28,86 @@ pub(crate) const QUICK_RETRIES: u32 = 3;
 /// The shortest quick wait. It doubles with each retry, and jitter adds up to as much again.
 const QUICK_DELAY: Duration = Duration::from_millis(50);
 
-/// What an answer of 409 means at an endpoint.
+/// The meaning of a 409 response at an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conflict {
     /// The receiver has seen this id: delivered.
     Success,
-    /// A refusal like another.
+    /// An ordinary rejection.
     Strike,
-    /// Delivered if an earlier try may have arrived, else a refusal.
+    /// Delivered if an earlier attempt may have arrived; otherwise a rejection.
     SuccessIfMayHaveArrived,
 }
 
 /// The limits of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Strikes until a delivery is dead.
+    /// Rejections allowed before dead-lettering.
     pub max_attempts: u32,
-    /// Counted silences until a delivery is dead.
+    /// Counted transient failures allowed before dead-lettering.
     pub max_unanswered: u32,
-    /// Count each silence, whether other deliveries get through or not: the plain textbook rule.
+    /// Counts every transient failure, even if no other delivery succeeds.
     pub count_every_silence: bool,
-    /// A delivery first tried longer ago than this dies at its next failure, if others get through.
+    /// A delivery first attempted longer ago than this is dead-lettered at its next failure, if others succeed.
     pub max_age: Duration,
-    /// The longest wait between two attempts, save for what the receiver asks for.
+    /// The longest delay between attempts, unless `Retry-After` asks for more.
     pub retry_max_delay: Duration,
-    /// What 409 means.
+    /// The meaning of a 409 response.
     pub conflict: Conflict,
 }
 
-/// What the head of a lane went through before this attempt.
+/// The attempt history of the first pending delivery in a lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Head {
     /// Requests made.
     pub attempts: u32,
-    /// Answers that refused it.
+    /// Rejected attempts.
     pub strikes: u32,
-    /// Silences that count.
+    /// Counted transient failures.
     pub unanswered: u32,
-    /// A try without an answer may have reached the receiver.
+    /// An earlier attempt may have reached the receiver.
     pub may_have_arrived: bool,
-    /// How long ago it was first tried.
+    /// The time since the first attempt.
     pub age: Duration,
-    /// Whether another delivery to the endpoint got through since the last attempt at this one.
+    /// Whether another delivery to the endpoint succeeded since this one's last attempt.
     pub others_got_through: bool,
 }
 
-/// What came back.
+/// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// An HTTP status, and how long the receiver asks us to wait.
+    /// An HTTP status and the `Retry-After` delay.
     Status(u16, Option<Duration>),
-    /// What is stored cannot be sent as it is (a URL or a header that HTTP does not allow): nothing was asked.
+    /// No request was made, because the stored URL or a header is not valid in HTTP.
     Unsendable,
-    /// Nothing that could be read as an answer; `sent` if the request may have reached the receiver.
+    /// There was no readable response.
     Silence {
-        /// Whether bytes of the request may have left.
+        /// Whether the request may have reached the receiver.
         sent: bool,
     },
 }
 
-/// How an attempt counts; the words are those of `outbox_attempts.outcome`.
+/// The classification of an attempt, stored in `outbox_attempts.outcome`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// 2xx.
     Success,
-    /// 409 that means seen.
+    /// A 409 that indicates a duplicate.
     Conflict,
-    /// An answer that refuses.
+    /// The receiver rejected the delivery.
     Strike,
-    /// No answer.
+    /// No response.
     Unanswered,
-    /// 408, 429, 502 to 504, 520 to 524, 530: the receiver, or something before it, is busy or away.
+    /// 408, 429, 502 to 504, 520 to 524, or 530: the receiver or a gateway is busy or unavailable.
     Busy,
-    /// 410: the receiver wants nothing more.
+    /// 410: the receiver accepts no more webhooks.
     Gone,
     /// No request was made.
     NotSent,
 }
 
 impl Outcome {
-    /// The word in the database.
+    /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Success => "success",
@@ -121,23 +121,23 @@ impl Outcome {
     }
 }
 
-/// Why a delivery is dead; the words are those of `outbox_dlq.reason`.
+/// Why a delivery was dead-lettered, stored in `outbox_dlq.reason`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeathReason {
-    /// Refused too often.
+    /// Too many rejections.
     MaxAttempts,
-    /// Unanswered too often while others got through.
+    /// Too many transient failures while other deliveries succeeded.
     MaxUnanswered,
-    /// Tried for too long while others got through.
+    /// Retried for too long while other deliveries succeeded.
     MaxAge,
-    /// Its row or its bytes are gone.
+    /// Its row or body is missing.
     RowMissing,
-    /// Workers that handled it vanished three times.
+    /// Three workers crashed while handling it.
     CrashedWorker,
 }
 
 impl DeathReason {
-    /// The word in the database.
+    /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::MaxAttempts => "max_attempts",
@@ -149,31 +149,31 @@ impl DeathReason {
     }
 }
 
-/// What happens next.
+/// The next step for the delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It arrived.
+    /// It was delivered.
     Published,
-    /// Try again after this long.
+    /// Retry after this delay.
     Retry(Duration),
-    /// Give up: dead letter.
+    /// Move it to the dead-letter queue.
     Dead(DeathReason),
-    /// The receiver wants nothing more: hold everything for this endpoint until a person resumes it.
+    /// Pause the endpoint until an operator resumes it.
     PauseEndpoint,
 }
 
-/// The verdict on one attempt: how it counts, what the head has been through now, and what happens next.
+/// The retry policy's decision on one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// How the attempt counts.
+    /// The classification of the attempt.
     pub outcome: Outcome,
-    /// The head after it. `age` and `others_got_through` are left as they came in.
+    /// The updated history. `age` and `others_got_through` are unchanged.
     pub head: Head,
-    /// What happens next.
+    /// The next step for the delivery.
     pub next: Next,
 }
 
-/// Judges one attempt. `jitter` gives a random number from 0 up to, not including, 1; it is asked only where there is a wait.
+/// Applies the policy to one attempt. `jitter` returns a random number in `0.0..1.0` and is called only for a retry.
 pub fn judge(policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
     judge_as(classify(policy, &head, answer), policy, head, answer, jitter)
 }
@@ -265,7 +265,7 @@ fn judge_silence(
     let counts = policy.count_every_silence || head.others_got_through;
     let may_have_arrived = match answer {
         Answer::Silence { sent } => sent,
-        // A gateway's answer says nothing about what the receiver behind it did.
+        // A gateway error does not reveal whether the receiver processed the request.
         Answer::Status(code, _) => matches!(code, 502 | 504 | 520 | 524),
         Answer::Unsendable => false,
     };
@@ -286,13 +286,13 @@ fn judge_silence(
     Verdict { outcome, head, next }
 }
 
-/// Age counts only in healthy time: where nothing gets through, nothing dies of it.
+/// Age counts only while other deliveries succeed, so that nothing expires during an outage.
 fn too_old(policy: &Policy, head: &Head) -> bool {
     head.others_got_through && head.age > policy.max_age
 }
 
-/// Three quarters of the wait are fixed and the last one is chance, so that a crowd that failed at once does not come back at
-/// once. What the receiver asks for is a lower bound, and its chance, a tenth, lies above it. See [`SPREAD_MIN`] for short waits.
+/// The last quarter of the delay is jitter, so that deliveries that failed together do not retry together.
+/// `Retry-After` is a lower bound, with up to a tenth added as jitter. See [`SPREAD_MIN`] for short delays.
 fn delay(policy: &Policy, wanted: Duration, answer: Answer, jitter: f64) -> Duration {
     let jitter = jitter.clamp(0.0, 1.0);
     let wanted = wanted.min(policy.retry_max_delay);
@@ -304,8 +304,8 @@ fn delay(policy: &Policy, wanted: Duration, answer: Answer, jitter: f64) -> Dura
     own.max(asked + asked.mul_f64(0.1).max(SPREAD_MIN).mul_f64(jitter))
 }
 
-/// Reads a `Retry-After` value: seconds, or an HTTP date relative to `now_s` (seconds since 1970). What cannot be read,
-/// is negative or lies in the past asks for nothing.
+/// Parses `Retry-After`: seconds, or an HTTP date relative to the Unix time `now_s`. Returns `None` for a value that is
+/// malformed, not positive, or in the past.
 pub fn parse_retry_after(value: &[u8], now_s: i64) -> Option<Duration> {
     let text = std::str::from_utf8(value).ok()?.trim();
     if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {

@@ -1,4 +1,4 @@
-//! The retry rule as a table, and its general laws.
+//! Table and property tests of the retry policy.
 
 use super::*;
 use proptest::prelude::*;

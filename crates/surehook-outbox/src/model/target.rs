@@ -1,4 +1,4 @@
-//! An endpoint as the worker sees it: where to send, with which secrets, under which limits. Plain data.
+//! An endpoint's destination, secrets and limits, in the form that the worker uses.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,41 +10,41 @@ use uuid::Uuid;
 use crate::http::Route;
 use crate::model::retry::Policy;
 
-/// The format whose body is the payload of the event itself; all others were rendered beside it.
+/// The format whose body is the event's payload. Other formats are rendered and stored separately.
 pub const NATIVE: &str = "native";
 
-/// Where deliveries go, read anew at each claim.
+/// The delivery settings of an endpoint.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The endpoint.
     pub endpoint_id: Uuid,
-    /// Its name, for people.
+    /// Its name.
     pub name: String,
     /// Absolute URL.
     pub url: String,
-    /// Signs; the second one signs too during a rotation. Err: what is wrong with the stored one.
+    /// The signing secrets (two during a rotation), or why a stored secret is invalid.
     pub secrets: Result<Vec<Secret>, String>,
-    /// Further headers that the administrator set.
+    /// Custom request headers.
     pub headers: Vec<(String, String)>,
-    /// Which rendering it gets.
+    /// The payload format.
     pub format: String,
-    /// Loopback and private addresses are wanted.
+    /// Allows private and loopback addresses.
     pub allow_private: bool,
     /// Deadline of one attempt.
     pub timeout: Duration,
-    /// Requests at once from this process, at most.
+    /// The maximum number of concurrent requests from this process.
     pub in_flight_max: usize,
     /// Requests per second from this process.
     pub rate_max_per_s: Option<u32>,
-    /// A dead head stops its lane.
+    /// Whether a dead letter blocks its lane.
     pub block_on_dead: bool,
     /// When to retry and when to give up.
     pub policy: Policy,
-    /// Made of the above at the first request.
+    /// Computed from the other fields at the first request.
     pub route: Prepared,
 }
 
-/// What [`send`](crate::http) makes of a target, once.
+/// A cache of the request parts that depend only on the target.
 #[derive(Clone, Debug, Default)]
 pub struct Prepared(OnceLock<Result<Route, String>>, Options);
 
@@ -69,7 +69,7 @@ impl Target {
         &self.route.1
     }
 
-    /// Err: what is wrong with its settings, in words for a person.
+    /// The error describes the invalid setting.
     pub(crate) fn route(&self) -> Result<&Route, String> {
         self.route.0.get_or_init(|| Route::new(self)).as_ref().map_err(Clone::clone)
     }

@@ -1,8 +1,7 @@
-//! Loops that must never end: one that panics, ends or stands still is noticed, reported, and begun again. May run tasks, and
-//! joins them.
+//! Reports and restarts background loops that panic, return or stall.
 //!
-//! A panic ends a task and not the process, so that everything may look healthy while nothing is done. Each loop therefore shows
-//! when a turn of it begins and when it rests; a turn that lasts too long is one that will not end.
+//! A panic ends only its task, so the process would otherwise look healthy while doing nothing. Each loop marks the
+//! start and end of an iteration, and an iteration that takes too long counts as a stall.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -16,21 +15,21 @@ use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// How often is looked at a loop.
+/// How often a loop is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long a loop that is given up may take to end.
+/// How long an aborted loop may take to end.
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
-/// The first and the longest wait before a loop is begun again.
+/// The first and the longest delay before a restart.
 const AGAIN_FIRST: Duration = Duration::from_millis(500);
 const AGAIN_LONGEST: Duration = Duration::from_secs(30);
-/// A loop that ran for so long is well: the next fault is a new one.
+/// The backoff resets after a loop has run for this long.
 const IS_WELL_AFTER: Duration = Duration::from_secs(60);
 
-/// A loop's sign of life. Cloning shares it.
+/// Tracks the current iteration of a loop. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Pulse {
     born: Instant,
-    /// When the present turn began, in milliseconds since `born`, and one; 0: it rests.
+    /// One more than the iteration's start in milliseconds since `created`; 0 while idle.
     began: Arc<AtomicU64>,
 }
 
@@ -41,18 +40,18 @@ impl Default for Pulse {
 }
 
 impl Pulse {
-    /// A turn begins.
+    /// Marks the start of an iteration.
     pub fn works(&self) {
         let now = u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX - 1);
         self.began.store(now + 1, Ordering::Relaxed);
     }
 
-    /// It waits for something, for however long.
+    /// Marks the loop as idle, which has no time limit.
     pub fn rests(&self) {
         self.began.store(0, Ordering::Relaxed);
     }
 
-    /// How long the present turn has lasted; zero while it rests.
+    /// The duration of the current iteration; zero while idle.
     pub fn busy_for(&self) -> Duration {
         match self.began.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
@@ -61,14 +60,14 @@ impl Pulse {
     }
 }
 
-/// How a loop came to its end although nobody had asked it to.
+/// Why a loop ended unexpectedly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It panicked, with these words.
+    /// It panicked with this message.
     Panicked(String),
     /// It returned.
     Ended,
-    /// A turn of it has lasted this long.
+    /// An iteration has stalled for this long.
     StandsStill(Duration),
 }
 
@@ -77,19 +76,19 @@ impl std::fmt::Display for Fault {
         match self {
             Self::Panicked(words) => write!(f, "it panicked: {words}"),
             Self::Ended => write!(f, "it ended"),
-            Self::StandsStill(for_how_long) => write!(f, "it has stood still for {} s", for_how_long.as_secs()),
+            Self::StandsStill(for_how_long) => write!(f, "it has been stalled for {} s", for_how_long.as_secs()),
         }
     }
 }
 
-/// Told of every loop that is begun again, by its name.
+/// Called with the name of each loop that is restarted.
 pub type LoopObserver = Arc<dyn Fn(&'static str) + Send + Sync>;
 
 /// The loops of a process. Cloning shares them.
 #[derive(Clone, Default)]
 pub struct Loops {
     observer: Option<LoopObserver>,
-    /// Loops that are down at this moment, with what happened to them.
+    /// The loops that are currently down, with the cause.
     down: Arc<Mutex<BTreeMap<&'static str, String>>>,
 }
 
@@ -100,38 +99,38 @@ impl std::fmt::Debug for Loops {
 }
 
 impl Loops {
-    /// No loops yet.
+    /// Creates a supervisor that reports restarts to `observer`.
     pub fn new(observer: LoopObserver) -> Self {
         Self { observer: Some(observer), down: Arc::default() }
     }
 
-    /// The loops that do not run at this moment, and why, by name.
+    /// The loops that are currently down, with the cause, sorted by name.
     pub fn down(&self) -> Vec<(&'static str, String)> {
         self.lock().iter().map(|(name, fault)| (*name, fault.clone())).collect()
     }
 
-    /// Notes that a loop has died and is about to be begun again.
+    /// Reports a loop that failed and will be restarted.
     pub(crate) fn died(&self, name: &'static str, fault: &Fault) {
-        tracing::error!(loop_name = name, %fault, "a loop of this process has died; it is begun again (a defect: please report it)");
+        tracing::error!(loop_name = name, %fault, "background loop failed; restarting it (this is a bug; please report it)");
         self.lock().insert(name, fault.to_string());
         if let Some(observer) = &self.observer {
             observer(name);
         }
     }
 
-    /// Shows a loop as down.
+    /// Marks a loop as down.
     pub(crate) fn shows_down(&self, name: &'static str, why: String) {
         self.lock().insert(name, why);
     }
 
-    /// Notes that it runs again.
+    /// Marks a loop as running.
     pub(crate) fn runs(&self, name: &'static str) {
         self.lock().remove(name);
     }
 
-    /// Runs what `begin` makes until `stop`, and begins it anew when it panics, returns, or takes more than `still_after` for a
-    /// turn (None: a turn may take as long as it likes). What it makes must stand being cut off at any point. Once stopped, it is
-    /// waited for.
+    /// Runs the future that `begin` returns, and restarts it if it panics, returns, or spends more than `still_after`
+    /// in one iteration (`None` means no limit). The future must be safe to cancel. After `stop`, waits for it to
+    /// finish.
     pub async fn keep<Run>(
         &self,
         name: &'static str,
@@ -164,7 +163,7 @@ impl Loops {
             }
             self.died(name, &fault);
             task.abort_all();
-            // One that does not even give way to its end is left behind: it can do no more than it does already.
+            // A task that never yields cannot be aborted, so it is detached.
             if tokio::time::timeout(ENDS_WITHIN, async { while task.join_next().await.is_some() {} }).await.is_err() {
                 task.detach_all();
             }
@@ -177,7 +176,7 @@ impl Loops {
     }
 }
 
-/// Runs a loop to its end, which it should not have.
+/// Runs a loop and returns how it ended.
 pub(crate) async fn caught(run: impl Future<Output = ()>) -> Fault {
     match AssertUnwindSafe(run).catch_unwind().await {
         Ok(()) => Fault::Ended,
@@ -187,10 +186,10 @@ pub(crate) async fn caught(run: impl Future<Output = ()>) -> Fault {
 
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "without a word".into())
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no message".into())
 }
 
-/// How long is waited before the next beginning: longer each time, until it went well for a while.
+/// The restart delay, which doubles until the loop has run for a while.
 #[derive(Debug)]
 pub(crate) struct Again {
     wait: Duration,
@@ -225,7 +224,8 @@ mod tests {
     use super::*;
     use std::sync::atomic::AtomicUsize;
 
-    /// Runs a loop whose first two beginnings go wrong as `fault` does, and returns the names that were told.
+    /// Supervises a loop that runs `fault` on its first two starts. Returns the reported names and the number of
+    /// starts.
     async fn kept<Run>(still_after: Option<Duration>, fault: fn(Pulse) -> Run) -> (Vec<&'static str>, usize)
     where
         Run: Future<Output = ()> + Send + 'static,
@@ -265,6 +265,6 @@ mod tests {
         let pulse = Pulse::default();
         pulse.works();
         pulse.rests();
-        assert_eq!(pulse.busy_for(), Duration::ZERO, "who rests may rest for long");
+        assert_eq!(pulse.busy_for(), Duration::ZERO, "an idle loop never stalls");
     }
 }

@@ -84,11 +84,11 @@ impl Assessment<'_> {
             None => {}
             Some(CircuitChange::Opened) => {
                 let error = sent.error.as_deref().unwrap_or("");
-                tracing::warn!(%endpoint, error, "the endpoint is silent: its circuit is open, and only probes go out until it answers");
+                tracing::warn!(%endpoint, error, "circuit opened: the endpoint is unavailable; sending only probes until it responds");
             }
             Some(CircuitChange::Closed(open_for)) => {
                 let open_s = open_for.as_secs();
-                tracing::info!(%endpoint, open_s, "the endpoint answers again: its circuit is closed, and deliveries ramp up");
+                tracing::info!(%endpoint, open_s, "circuit closed: the endpoint is responding again; ramping up deliveries");
             }
         }
     }

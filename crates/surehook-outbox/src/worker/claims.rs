@@ -1,8 +1,7 @@
-//! The claim loop: takes due lanes as far as their endpoints' windows allow, and starts a task for each.
+//! The claim loop: claims due lanes within their endpoints' concurrency limits, and starts a task for each.
 //!
-//! What there is to take from is what the scout last saw ([`Scene`]); a wake-up claims at once from the endpoints that are
-//! known, and only if that brings nothing is the scout asked to look. A lane that two workers vanished with is handled alone:
-//! [`Suspicion`].
+//! A wake-up claims immediately from the endpoints in the last [`Workload`], and requests a poll only if that finds
+//! nothing. A lane that two workers crashed with runs alone; see [`Suspicion`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,19 +24,19 @@ use crate::model::target::NATIVE;
 use crate::store::claim::{self, ClaimedLane, Quota, Range, Reading};
 use crate::store::{DatabaseError, Session, contention};
 
-/// The claim loop's books.
+/// The state of the claim loop.
 #[derive(Default)]
 struct Books {
     lanes: JoinSet<()>,
     suspicion: Suspicion,
-    /// What the scout last saw.
+    /// The result of the last poll.
     scene: Arc<Scene>,
-    /// Per endpoint: of what became due before this time, all was taken. The scout finds what was committed late.
+    /// A watermark per endpoint: lanes due before it have been claimed. The poller finds late commits.
     after: HashMap<Uuid, Timestamp>,
 }
 
 impl Books {
-    /// Takes over a new scene: what is due behind a mark pulls the mark back.
+    /// Adopts a new workload. A lane that is due before a watermark moves the watermark back.
     fn note(&mut self, scene: Arc<Scene>) {
         self.after.retain(|endpoint_id, _| scene.endpoints.contains_key(endpoint_id));
         for (endpoint_id, known) in &scene.endpoints {
@@ -49,17 +48,17 @@ impl Books {
     }
 }
 
-/// What is committed this long after it became due is still found by the claims themselves, later things by the scout.
+/// Claims find lanes that commit up to this long after their due time. The poller finds later ones.
 const COMMITTED_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 
-/// What a look for work brought.
+/// The result of one round of claims.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Looked {
-    /// As much as was asked for was taken: there may be more.
+    /// A quota was filled, so more may be due.
     Again,
-    /// More is due than there is room for.
+    /// More lanes are due than there is capacity for.
     MoreIsDue,
-    /// Nothing was taken, or all that was due.
+    /// Nothing more can be claimed.
     Satisfied { lanes: usize },
 }
 
@@ -72,7 +71,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
     while !shared.stops.soft.is_cancelled() {
         shared.watched.claims.works();
         shared.pulses.claims.beat();
-        // Registered before the look, so that work which arrives during it is not missed.
+        // Registered before claiming, so that work arriving meanwhile is not missed.
         let (notified, room) = (shared.wake.notified(), shared.gate.room());
         let mut looked = Looked::Satisfied { lanes: 0 };
         match tracker.record(look(&shared, &reports, &feed, &mut books, &scenes).await) {
@@ -83,11 +82,11 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
             Err(error) => {
                 failures += 1;
                 if failures == 1 || failures.is_multiple_of(60) {
-                    tracing::warn!(error = %error_chain(&error), failures, "cannot claim work; trying again at every poll");
+                    tracing::warn!(error = %error_chain(&error), failures, "cannot claim work; retrying");
                 }
             }
         }
-        // Somebody says that there is work, and none is seen: perhaps at an endpoint that is not known here.
+        // The wake-up may concern an endpoint that is not in the workload yet.
         if woken && looked == (Looked::Satisfied { lanes: 0 }) {
             shared.scout.ask();
         }
@@ -122,13 +121,13 @@ async fn one_lane_ends(books: &mut Books) {
 }
 
 fn settle(ended: Result<(), tokio::task::JoinError>) {
-    // One that panics has said so, and freed its lane.
+    // A task that panics has already logged it and freed its lane.
     if let Err(error) = ended {
-        tracing::debug!(%error, "the task of a lane ended abnormally");
+        tracing::debug!(%error, "a lane task ended abnormally");
     }
 }
 
-/// Claims within the windows, reads, and starts a task per lane.
+/// Claims lanes within the limits, reads their deliveries, and starts a task for each.
 async fn look(
     shared: &Arc<Shared>,
     reports: &recorder::Reports,
@@ -147,7 +146,7 @@ async fn look(
         return Ok(Looked::MoreIsDue);
     }
     shared.held.stay_alone(false);
-    // Taken before the claim: whoever declares this worker dead after it also takes what it claims now.
+    // Read before claiming: a takeover after this point also takes the lanes claimed now.
     let Some(life) = shared.fence.life() else { return Ok(Looked::Satisfied { lanes: 0 }) };
     let session = shared.database.worker_session().await?;
     doubt::clear(shared, &session).await?;
@@ -162,14 +161,14 @@ async fn look(
     hands.take(books, &session, room).await
 }
 
-/// How many lanes may be taken. Where slow endpoints have taken all the room, one that has no lane in hand still gets one.
+/// How many lanes may be claimed. If slow endpoints use all capacity, an idle endpoint still gets one lane.
 #[derive(Clone, Copy)]
 struct Room {
     for_all: usize,
     for_idle: usize,
 }
 
-/// What taking lanes needs.
+/// The context of one round of claims.
 struct Hands<'a> {
     shared: &'a Arc<Shared>,
     reports: &'a recorder::Reports,
@@ -237,7 +236,7 @@ impl Hands<'_> {
         (quotas, some_are_full)
     }
 
-    /// Takes one lane under suspicion, with nothing else in hand.
+    /// Claims one suspect lane. No other lane may be active.
     async fn take_suspect(&self, books: &mut Books, session: &Session, known: &Known) -> Result<Looked, DatabaseError> {
         self.shared.held.stay_alone(true);
         self.shared.held.make_room(false);
@@ -252,7 +251,7 @@ impl Hands<'_> {
             }
         }
         let claimed = claimed.inspect_err(|_| self.shared.doubts.everywhere())?;
-        // What the scout saw is no longer so: the lane is in hand, or another's.
+        // The workload is stale now: this worker or another holds the lane.
         self.shared.scout.ask();
         let lanes = usize::from(claimed.is_some());
         self.begin(books, session, claimed.into_iter().collect(), claimed_at).await?;
@@ -273,7 +272,7 @@ impl Hands<'_> {
         point("claim.committed");
         let grips: Vec<_> = claimed.iter().map(|lane| self.shared.held.add(lane, claimed_at)).collect();
         if let Err(error) = self.read_gaps(session, &mut claimed).await {
-            // What was claimed but could not be read is given back as it was, as soon as the database answers again.
+            // The lanes are released unchanged as soon as the database is available again.
             claimed.iter().for_each(|lane| self.reports.send(recorder::Report::give_back(lane)));
             return Err(error);
         }
@@ -286,7 +285,8 @@ impl Hands<'_> {
         Ok(())
     }
 
-    /// Looks again for first deliveries that the claim did not see: it saw an older state, or they are of another week.
+    /// Reads the first deliveries that the claim missed, because its snapshot was older or they are in another
+    /// partition.
     async fn read_gaps(&self, session: &Session, claimed: &mut [ClaimedLane]) -> Result<(), DatabaseError> {
         let read_max = i64::try_from(self.shared.deliveries_per_read()).unwrap_or(i64::MAX);
         let ranges: Vec<Range> = claimed

@@ -1,5 +1,7 @@
-//! Doubt: a claim whose answer was lost, or a producer that ended without a word, may have left lanes that bear this worker's
-//! name and that nobody works on. For a while they are looked for, and given back uncharged. Touches nothing that is held.
+//! Releases orphaned claims: lanes that this worker owns in the database but has no task for.
+//!
+//! They arise when the response to a claim is lost, or a producer drops its handover. Releasing them counts no attempt
+//! or crash.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,12 +10,12 @@ use std::time::{Duration, Instant};
 use super::Shared;
 use crate::store::{DatabaseError, Session, workers};
 
-/// How long such a claim may still take effect; a session that was cut ends soon, and statements are short.
+/// How long such a claim may still commit. Broken connections end quickly, and statements are short.
 const LASTS: Duration = Duration::from_secs(15);
-/// How often is looked for its lanes.
+/// The interval between scans.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// What is in doubt, and until when.
+/// The lanes that may be orphaned, and until when to scan for them.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
     open: Mutex<Open>,
@@ -23,7 +25,7 @@ pub(super) struct Doubts {
 
 #[derive(Debug, Default)]
 struct Open {
-    /// Any lane may be concerned.
+    /// Until this time, all lanes are scanned.
     everywhere: Option<Instant>,
     lanes: HashMap<i64, Instant>,
     looked_at: Option<Instant>,
@@ -47,13 +49,13 @@ impl Doubts {
 }
 
 impl Open {
-    /// Whether to look everywhere now, and if not, among which lanes.
+    /// Whether to scan all lanes now, and otherwise which ones.
     fn due(&mut self, now: Instant) -> (bool, Vec<i64>) {
         if self.looked_at.is_some_and(|at| now.duration_since(at) < LOOK_EVERY) {
             return (false, Vec::new());
         }
         let due = (self.everywhere.is_some(), self.lanes.keys().copied().collect());
-        // What is over by now is looked for this once more.
+        // Expired entries get this one last scan.
         self.everywhere = self.everywhere.filter(|until| *until > now);
         self.lanes.retain(|_, until| *until > now);
         self.looked_at = Some(now);
@@ -61,30 +63,30 @@ impl Open {
     }
 }
 
-/// Looks where it is time to.
+/// Releases orphaned claims if a scan is due.
 pub(super) async fn clear(shared: &Shared, session: &Session) -> Result<(), DatabaseError> {
     let (everywhere, among) = shared.doubts.with(|open| open.due(Instant::now()));
     if !everywhere && among.is_empty() {
         return Ok(());
     }
     let looked = give_back_unknown(shared, session, (!everywhere).then_some(&among)).await;
-    // What was to be looked for the last time is not forgotten because the database went away.
+    // A failed last scan must be repeated.
     let lanes = looked.inspect_err(|_| shared.doubts.everywhere())?;
     if lanes > 0 {
-        tracing::info!(lanes, "gave back what was claimed for this worker without its knowing");
+        tracing::info!(lanes, "released orphaned claims");
     }
     Ok(())
 }
 
-/// Gives back what bears this worker's name and is not held.
+/// Releases the lanes that this worker owns in the database but does not hold.
 pub(super) async fn give_back_unknown(
     shared: &Shared,
     session: &Session,
     among: Option<&[i64]>,
 ) -> Result<u64, DatabaseError> {
     let mut unknown = workers::named(session, shared.id, among).await?;
-    // Only now: what a producer hands over meanwhile is held before its claim is committed. The other way round it could be
-    // committed in between, and would be taken from the task that sends it.
+    // Checked after the query, because a handover is registered before it commits. In the other order it could commit
+    // in between and be released while its task is sending.
     unknown.retain(|(lane_id, epoch)| shared.held.get(*lane_id, *epoch).is_none());
     if unknown.is_empty() {
         return Ok(0);

@@ -1,4 +1,4 @@
-//! The feed: reads on for lanes that are kept in hand, many lanes in one statement. Changes nothing in the database.
+//! The feed: prefetches deliveries for active lanes, many lanes per statement.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,22 +11,22 @@ use crate::error::error_chain;
 use crate::store::claim::{self, Delivery, Range};
 use crate::store::{DatabaseError, Session};
 
-/// Lanes read in one statement at most.
+/// The maximum number of lanes per statement.
 const TOGETHER_MAX: usize = 64;
 
-/// The rows of this time are looked for first: their partitions are few.
+/// Rows this recent are searched first, because they span few partitions.
 const RECENT: SignedDuration = SignedDuration::from_hours(24);
 
-/// The lanes' end.
+/// The handle through which lanes request reads.
 #[derive(Clone)]
 pub(super) struct Feed(mpsc::UnboundedSender<Ask>);
 
-/// The same for somebody who may be there longer than the worker: the feed does not wait for him.
+/// A handle that does not keep the feed running, for holders that may outlive the worker.
 #[derive(Clone, Debug)]
 pub(super) struct WeakFeed(mpsc::WeakUnboundedSender<Ask>);
 
 impl WeakFeed {
-    /// None: nothing is read any more.
+    /// Returns `None` if the feed has ended.
     pub(super) fn upgrade(&self) -> Option<Feed> {
         self.0.upgrade().map(Feed)
     }
@@ -42,23 +42,23 @@ impl Feed {
         WeakFeed(self.0.downgrade())
     }
 
-    /// Asks for the deliveries of a range. The answer begins with the first of it, unless that is missing in the database.
-    /// No answer: the database is away, or the worker ends.
+    /// Requests a range of deliveries. The reply starts with the first of the range, unless that row is missing. The
+    /// channel closes without a reply if the database is unavailable or the worker stops.
     pub(super) fn ask(&self, range: Range) -> oneshot::Receiver<Vec<Delivery>> {
         let (reply, answer) = oneshot::channel();
-        // Should the feed have ended, the sender is dropped, and the lane sees that no answer comes.
+        // If the feed has ended, the lane sees the closed channel.
         let _ = self.0.send(Ask { range, reply });
         answer
     }
 }
 
-/// Bounded by the lanes in hand, each of which asks once at a time.
+/// The queue is bounded in practice: each active lane has at most one request.
 pub(super) fn channel() -> (Feed, mpsc::UnboundedReceiver<Ask>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     (Feed(sender), receiver)
 }
 
-/// Answers until the last lane and the claim loop are gone.
+/// Serves requests until the claim loop and all lanes have ended.
 pub(super) async fn run(shared: Arc<Shared>, mut asks: mpsc::UnboundedReceiver<Ask>) {
     let mut together = Vec::with_capacity(TOGETHER_MAX);
     while asks.recv_many(&mut together, TOGETHER_MAX).await > 0 {
@@ -67,21 +67,23 @@ pub(super) async fn run(shared: Arc<Shared>, mut asks: mpsc::UnboundedReceiver<A
         match answer(&shared, &ranges).await {
             Ok(mut found) => {
                 for (range, reply) in ranges.iter().zip(replies) {
-                    // A lane that ended meanwhile needs no answer.
+                    // The lane may have ended meanwhile.
                     let _ = reply.send(found.remove(&range.lane_id).unwrap_or_default());
                 }
             }
-            // Dropped replies tell the lanes, which go back; the scout complains of the database.
-            Err(error) => tracing::debug!(error = %error_chain(&error), lanes = ranges.len(), "cannot read on"),
+            // Dropping the replies releases the lanes. The poller logs the database failure.
+            Err(error) => {
+                tracing::debug!(error = %error_chain(&error), lanes = ranges.len(), "cannot prefetch deliveries")
+            }
         }
         shared.watched.feed.rests();
     }
-    // Should they have died, that is theirs to tell of, and nobody's after them.
+    // If the claim loop failed, the fault must be attributed to it and not to the feed.
     shared.stops.soft.cancelled().await;
 }
 
-/// One ask for each lane, the last. An earlier one is by a claim that has ended: its lane was given back while it asked, and was claimed
-/// again. Both together would take each other's deliveries.
+/// Keeps the last request per lane. An earlier one belongs to a released claim, and the two would take each other's
+/// deliveries.
 fn living(asks: impl Iterator<Item = Ask>) -> impl Iterator<Item = (Range, oneshot::Sender<Vec<Delivery>>)> {
     let last: HashMap<i64, Ask> = asks.map(|ask| (ask.range.lane_id, ask)).collect();
     last.into_values().map(|ask| (ask.range, ask.reply))
@@ -94,7 +96,7 @@ async fn answer(shared: &Shared, ranges: &[Range]) -> Result<HashMap<i64, Vec<De
     Ok(found)
 }
 
-/// Reads again, in all weeks and by the ids of events, what begins with a gap.
+/// Rereads ranges that start with a gap, across all partitions and by event id.
 pub(super) async fn look_everywhere(
     session: &Session,
     ranges: &[Range],
@@ -112,7 +114,7 @@ fn begins_with_gap(range: &Range, found: Option<&Vec<Delivery>>) -> bool {
     found.and_then(|rows| rows.first()).is_none_or(|first| first.seq != range.after_seq + 1)
 }
 
-/// From when on rows are looked for first.
+/// The start of the period that is searched first.
 pub(super) fn recent(shared: &Shared) -> Timestamp {
     shared.clock.now().checked_sub(RECENT).unwrap_or(Timestamp::MIN)
 }
@@ -138,6 +140,6 @@ mod tests {
         asked.sort_unstable();
         assert_eq!(asked, [(7, 20), (8, 0)]);
         assert!(now.await.is_ok() && other.await.is_ok());
-        assert!(earlier.await.is_err(), "it is told nothing, and so gives up");
+        assert!(earlier.await.is_err(), "the earlier request gets no reply");
     }
 }

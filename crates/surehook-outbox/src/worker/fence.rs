@@ -1,18 +1,18 @@
-//! The fence: a worker whom others may hold for dead sends nothing new and claims nothing. May read the monotonic clock.
+//! Fencing: a worker that may have been declared dead neither sends nor claims.
 //!
-//! Others declare a worker dead no sooner than [`HELD_FOR_ALIVE`] after they first saw its counter where it stands. So for
-//! that long after a beat was *sent*, if it was acknowledged, nobody has. It needs no look at the database, and holds for a
-//! process that stood still: the first thing that it asks when it goes on is the clock.
+//! Other workers wait at least [`PRESUMED_ALIVE`] after first seeing a heartbeat counter value. A worker is therefore
+//! safe for that long after *sending* a heartbeat that was acknowledged. The check needs only the monotonic clock, so
+//! it also protects a process that resumes after being suspended.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-/// The least time between two reads of a counter that are compared.
+/// The minimum time between two compared reads of a counter.
 pub(super) const HELD_FOR_ALIVE: Duration = Duration::from_secs(3);
 
-/// From one time that this worker was declared dead to the next. What was claimed in an earlier one belongs to others.
+/// Increases each time this worker is declared dead. Claims from an earlier generation are void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Life(u64);
 
@@ -27,7 +27,7 @@ struct State {
     open_until: Option<Instant>,
 }
 
-/// What a beat brought.
+/// The effect of a heartbeat on the fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Beaten {
     /// The fence was open and stays open.
@@ -39,13 +39,13 @@ pub(super) enum Beaten {
 }
 
 impl Fence {
-    /// The present life; None while others may hold this worker for dead.
+    /// The current generation, or `None` while this worker may have been declared dead.
     pub(super) fn life(&self) -> Option<Life> {
         let state = self.state();
         state.open_until.filter(|until| Instant::now() < *until).map(|_| Life(state.life))
     }
 
-    /// Notes an acknowledged beat: when it was sent, the counter, and when the counter last started from zero.
+    /// Records an acknowledged heartbeat: when it was sent, the counter, and when the counter last started from zero.
     pub(super) fn beaten(&self, sent: Instant, count: i64, started_at: Timestamp) -> Beaten {
         let mut state = self.state();
         let was_open = state.open_until.is_some_and(|until| Instant::now() < until);
@@ -79,11 +79,11 @@ mod tests {
         assert!(first.is_some());
         assert_eq!(fence.beaten(now, 2, Timestamp::MIN), Beaten::Open);
         assert_eq!(fence.life(), first);
-        // Acknowledged, but sent too long ago to tell anything of now.
+        // Acknowledged, but sent too long ago to prove anything.
         let long_ago = now.checked_sub(HELD_FOR_ALIVE).unwrap();
         assert_eq!(fence.beaten(long_ago, 3, Timestamp::MIN), Beaten::Open);
         assert_eq!(fence.life(), None);
-        // An answer that was lost leaves a gap, which is no death.
+        // A lost response leaves a gap in the count, which is not a takeover.
         assert_eq!(fence.beaten(now, 5, Timestamp::MIN), Beaten::Opened);
         assert_eq!(fence.life(), first);
         assert_eq!(fence.beaten(now, 1, Timestamp::MIN), Beaten::WasDeclaredDead);

@@ -1,5 +1,4 @@
-//! The gate: who may send where, over all endpoints of this worker. One [`Window`] each, the lanes in hand, and the pace
-//! where an endpoint has a limit of requests per second. May read the monotonic clock.
+//! The limiter: tracks each endpoint's active lanes, [`Concurrency`] and request rate within this worker.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,16 +13,16 @@ use crate::model::retry::QUICK_RETRIES;
 use crate::model::target::Target;
 use crate::store::windows::WindowState;
 
-/// An endpoint without lanes in hand is forgotten after this long, so that its window begins anew.
+/// The limits of an endpoint are reset after it has been idle for this long.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 
-/// Who had to wait goes on up to two milliseconds late: as much is made up for, or a lane by itself would never reach a high limit.
+/// Timers fire up to this late. Without compensation, a single lane could not reach a high rate limit.
 const CATCHES_UP: Duration = Duration::from_millis(2);
 
 /// An endpoint counts as healthy for this long after a success.
 const HEALTHY_FOR: Duration = Duration::from_secs(10);
 
-/// Every lane in hand makes one request at a time, so lanes are what is counted.
+/// Counts lanes, because each active lane makes one request at a time.
 #[derive(Debug)]
 pub(super) struct Gate {
     start: usize,
@@ -35,15 +34,15 @@ pub(super) struct Gate {
 struct Door {
     window: Window,
     in_hand: usize,
-    /// The most that the endpoint may ever have under way.
+    /// The upper bound of the concurrency limit.
     max: usize,
-    /// More lanes are due than were taken.
+    /// More lanes are due than were claimed.
     crowded: bool,
-    /// The next request is due then, where there is a limit per second.
+    /// When the rate limit allows the next request.
     next_send: Instant,
     used_at: Instant,
     succeeded_at: Option<Instant>,
-    /// What was last written of it.
+    /// The state last written to the database.
     written: Option<WindowState>,
 }
 
@@ -52,12 +51,12 @@ impl Gate {
         Self { start, doors: Mutex::default(), room: Notify::new() }
     }
 
-    /// How many lanes of an endpoint may be taken now.
+    /// How many more lanes of an endpoint may be claimed now.
     pub(super) fn free(&self, target: &Target) -> usize {
         let now = Instant::now();
         let mut doors = self.doors();
         let door = door(&mut doors, self.start, target.endpoint_id, now);
-        // Where the pace is set, more lanes would only wait for it.
+        // More lanes than this would only wait for the rate limit.
         let pace =
             door.rate_max_per_s(target, now).map_or(usize::MAX, |rate| usize::try_from(rate).unwrap_or(usize::MAX));
         door.max = target.in_flight_max.min(pace);
@@ -73,7 +72,7 @@ impl Gate {
         free.max(usize::from(self.doors().get(&target.endpoint_id).is_some_and(is_at_limit)))
     }
 
-    /// Whether a lane of an endpoint may be begun at once, and none that waits would be passed over.
+    /// Whether a lane can start immediately without overtaking one that is waiting.
     pub(super) fn is_wide_open(&self, target: &Target) -> bool {
         self.free(target) > 0
             && self
@@ -82,24 +81,24 @@ impl Gate {
                 .is_some_and(|door| !door.crowded && door.window.circuit() == Circuit::Closed)
     }
 
-    /// Notes whether more lanes of an endpoint are due than there was room for.
+    /// Records whether an endpoint has more due lanes than capacity.
     pub(super) fn crowded(&self, endpoint_id: Uuid, crowded: bool) {
         if let Some(door) = self.doors().get_mut(&endpoint_id) {
             door.crowded = crowded;
         }
     }
 
-    /// Whether other lanes of an endpoint wait for one in hand to make room.
+    /// Whether lanes of an endpoint are waiting for capacity.
     pub(super) fn is_crowded(&self, endpoint_id: Uuid) -> bool {
         self.doors().get(&endpoint_id).is_some_and(|door| door.crowded)
     }
 
-    /// Whether no lane of an endpoint is in hand.
+    /// Whether an endpoint has no active lane.
     pub(super) fn has_none_in_hand(&self, endpoint_id: Uuid) -> bool {
         self.doors().get(&endpoint_id).is_none_or(|door| door.in_hand == 0)
     }
 
-    /// A lane is in hand.
+    /// Counts a lane as active.
     pub(super) fn enter(&self, endpoint_id: Uuid) {
         let now = Instant::now();
         let mut doors = self.doors();
@@ -108,7 +107,7 @@ impl Gate {
         door.used_at = now;
     }
 
-    /// The endpoints that lanes were lately in hand of, or that began to have work; those used last come first.
+    /// The endpoints that recently had active lanes or new work, most recent first.
     pub(super) fn used_within(&self, time: Duration) -> Vec<Uuid> {
         let now = Instant::now();
         let mut used: Vec<(Instant, Uuid)> = self
@@ -121,12 +120,12 @@ impl Gate {
         used.into_iter().map(|(_, endpoint_id)| endpoint_id).collect()
     }
 
-    /// How many lanes are in hand, of all endpoints.
+    /// The number of active lanes across all endpoints.
     pub(super) fn in_hand(&self) -> usize {
         self.doors().values().map(|door| door.in_hand).sum()
     }
 
-    /// A lane is in hand no longer.
+    /// Counts a lane as finished.
     pub(super) fn leave(&self, endpoint_id: Uuid) {
         let crowded = {
             let mut doors = self.doors();
@@ -140,7 +139,7 @@ impl Gate {
         }
     }
 
-    /// Whether more lanes are in hand than the window allows by now: then this one goes back.
+    /// Whether the active lanes exceed the current limit. If so, the caller releases its lane.
     pub(super) fn is_over(&self, target: &Target) -> bool {
         self.doors()
             .get(&target.endpoint_id)
@@ -156,7 +155,7 @@ impl Gate {
         })
     }
 
-    /// Learns from a request. Returns the change of the circuit, if it changed.
+    /// Adapts the limit to the result of a request. Returns the circuit's transition, if any.
     pub(super) fn heard(&self, target: &Target, heard: Heard) -> Option<CircuitChange> {
         let now = Instant::now();
         let (grown, change) = {
@@ -182,7 +181,7 @@ impl Gate {
         change
     }
 
-    /// When the next request may go out, if it must wait because so many per second are allowed; the time is taken by asking.
+    /// Reserves the next send time under the rate limit. Returns `None` if the request need not wait.
     pub(super) fn pace(&self, target: &Target) -> Option<Instant> {
         let now = Instant::now();
         let mut doors = self.doors();
@@ -193,12 +192,12 @@ impl Gate {
         (at > now).then_some(at)
     }
 
-    /// Resolves when there is room where lanes were waiting for it.
+    /// Resolves when capacity becomes available for waiting lanes.
     pub(super) fn room(&self) -> Notified<'_> {
         self.room.notified()
     }
 
-    /// The states that changed since they were last written, and the endpoints that are forgotten now.
+    /// Evicts idle endpoints. Returns the states that changed since the last write, and the evicted endpoints.
     pub(super) fn changed(&self) -> (Vec<WindowState>, Vec<Uuid>) {
         let now = Instant::now();
         let mut doors = self.doors();
@@ -220,7 +219,7 @@ impl Gate {
         (changed, forgotten)
     }
 
-    /// These states stand in the database now.
+    /// Records that these states were written to the database.
     pub(super) fn written(&self, states: Vec<WindowState>) {
         let mut doors = self.doors();
         for state in states {
@@ -236,16 +235,16 @@ impl Gate {
 }
 
 impl Door {
-    /// The limit that the endpoint has, and that of its slow start.
+    /// The lower of the configured rate limit and the slow-start limit.
     fn rate_max_per_s(&self, target: &Target, now: Instant) -> Option<u32> {
         [target.rate_max_per_s, self.window.rate_max_per_s(now)].into_iter().flatten().min()
     }
 }
 
-/// What happened to a circuit.
+/// A transition of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CircuitChange {
-    /// Nothing but probes from now on.
+    /// Only probes are sent from now on.
     Opened,
     /// It was open for this long.
     Closed(Duration),

@@ -1,8 +1,8 @@
-//! Handing over: what a producer enqueues in the process of a worker goes out right after its commit. The producer's own
-//! transaction claims the lanes that were idle, so that no claim has to be made, and written to disk, before the request.
+//! Handover: a producer in the worker's process claims idle lanes in its own transaction. This saves a separate claim,
+//! and its disk flush, before the request.
 //!
-//! What was handed over runs like the lanes that the claim loop takes. A producer that ends without a word leaves it open whether
-//! it has committed; then the claim loop looks for lanes that bear the worker's name and that nobody works on.
+//! The lanes then run like any others. If the producer drops its [`Handover`], it may or may not have committed, so the
+//! claim loop scans for orphaned claims.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -22,16 +22,16 @@ use crate::store::staged::Offer;
 use crate::store::{DatabaseError, Sql};
 use crate::worker::wake::Wake;
 
-/// Endpoints that are offered at once. What goes to others is found by looking.
+/// The maximum number of endpoints offered at once. The claim loop serves the rest.
 const TARGETS_MAX: usize = 64;
 /// How often a lane over its endpoint's limit checks for a free slot.
 const SLOT_POLL: Duration = Duration::from_millis(5);
 
-/// Where producers find the worker of their process: the one that began last.
+/// Holds the most recently started worker of this process, for producers to find.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Desk(Arc<Mutex<Option<Clerk>>>);
 
-/// The way to a worker; keeps none of it alive.
+/// A weak reference to a worker.
 #[derive(Clone, Debug)]
 pub(super) struct Clerk {
     shared: Weak<Shared>,
@@ -39,8 +39,8 @@ pub(super) struct Clerk {
     feed: WeakFeed,
 }
 
-/// What a transaction has claimed for the worker of its process.
-#[must_use = "say `committed` after the commit: only then is anything sent"]
+/// The lanes that a transaction has claimed for the worker in its process.
+#[must_use = "call `committed` after the commit to start sending"]
 #[derive(Debug)]
 pub struct Handover {
     wake: Wake,
@@ -49,10 +49,10 @@ pub struct Handover {
     worker: Option<Open>,
 }
 
-/// A worker that takes something now.
+/// A worker that currently accepts lanes.
 pub(super) struct Open {
     shared: Arc<Shared>,
-    /// While it is there the recorder goes on, so that lanes can be given back.
+    /// Keeps the recorder running, so that lanes can be released.
     reports: Reports,
     feed: WeakFeed,
     life: Life,
@@ -70,7 +70,7 @@ impl Clerk {
         Self { shared: Arc::downgrade(shared), reports: reports.downgrade(), feed: feed.downgrade() }
     }
 
-    /// The worker, if it could begin something now at one endpoint at least.
+    /// The worker, if it has capacity for at least one endpoint.
     pub(super) fn open(&self) -> Option<Open> {
         let mut open = self.open_without_targets()?;
         let shared = &open.shared;
@@ -103,7 +103,7 @@ impl Clerk {
 }
 
 impl Open {
-    /// What a fan-out batch may claim.
+    /// The endpoints and the number of lanes that a fan-out batch may claim.
     pub(super) fn offer(&self) -> Offer<'_> {
         let Shared { id, gate, settings, .. } = &*self.shared;
         let free = self.targets.iter().map(|(target, _)| gate.free(target));
@@ -134,11 +134,11 @@ impl Desk {
 }
 
 impl Wake {
-    /// Records one event in the caller's transaction, as [`enqueue()`](crate::enqueue()) does, and has the worker of this process
-    /// send it as soon as [`Handover::committed`] says that the transaction is committed. Use it where milliseconds count; what
-    /// cannot be handed over (no worker here, older events still wait, a format of its own) goes the usual way by the same call.
+    /// Records an event like [`enqueue()`](crate::enqueue()), and lets the worker in this process send it as soon as
+    /// you call [`Handover::committed`]. Use it when milliseconds matter. The event is queued normally if there is no
+    /// local worker, older events are pending, or the endpoint's format is not native.
     ///
-    /// Err: the transaction is aborted by PostgreSQL.
+    /// An error aborts the transaction.
     pub async fn enqueue(
         &self,
         transaction: &impl Sql,
@@ -157,7 +157,7 @@ impl Wake {
 }
 
 impl Handover {
-    /// Says that the transaction is committed: what it claimed is sent, the rest is looked for.
+    /// Call this after the commit. Starts the claimed lanes and wakes workers for the rest.
     pub fn committed(self) {
         self.start(false);
     }

@@ -1,9 +1,10 @@
-//! The heartbeat: moves this worker's counter, shows its windows, and takes the lanes of a worker whose counter stands still.
+//! The heartbeat: advances this worker's counter, publishes its concurrency limits, and frees the lanes of dead
+//! workers.
 //!
-//! A worker is declared dead only after two reads of our own, at least [`HELD_FOR_ALIVE`] apart, showed the same counter,
-//! and only if our own beats went through all the while, over one connection. After an outage of the database nobody is: what
-//! was seen is forgotten with the connection, and each one has [`SETTLE`] to come back. If everything stood still, this
-//! process, the machine or the database, our own beat was late too, and what was seen is forgotten as well.
+//! A worker is declared dead only if two reads at least [`PRESUMED_ALIVE`] apart show the same counter, while our own
+//! heartbeats kept succeeding on one connection. A database outage discards the observations and gives every worker
+//! [`SETTLE`] to return. They are also discarded when our own heartbeat is late, because the process, machine or
+//! database may have been suspended.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,14 +20,14 @@ use crate::store::workers::{self, Heartbeat};
 use crate::store::{DatabaseError, windows};
 use crate::supervision::liveness::Tracker;
 
-/// How often this worker's counter moves, and those of the others are read: so one that is dead is found out within four
-/// seconds of its last beat.
+/// At this interval, a dead worker is detected within four seconds of its last heartbeat.
 const BEAT_EVERY: Duration = Duration::from_millis(500);
-/// Beats further apart than this say that something stood still.
+/// A longer gap between heartbeats indicates a stall.
 const LATE: Duration = Duration::from_secs(2);
-/// Who has waited for an answer for so long, and in vain, has not come round: a beat that is held up for minutes is one fault.
+/// A heartbeat that fails after this long does not count as progress, so that minutes of timeouts are reported as one
+/// stall.
 const IN_VAIN: Duration = Duration::from_secs(15);
-/// How long after an outage nobody is judged.
+/// The grace period after an outage, in which no worker is declared dead.
 const SETTLE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(shared: Arc<Shared>) {
@@ -34,11 +35,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut judge_from = Instant::now();
     let mut tracker = shared.settings.pulse.track_failures("heartbeat");
     shared.pulses.heartbeat.beat();
-    // Until the lanes are given back the worker is alive, so the beat goes on during a soft stop.
+    // Heartbeats continue during a graceful stop, until the lanes are released.
     while !shared.stops.recorder.is_cancelled() && !shared.stops.give_up.is_cancelled() {
         shared.watched.heartbeat.works();
         if let Err(error) = watch(&shared, &mut judge_from, &mut tracker).await {
-            tracing::debug!(error = %error_chain(&error), "heartbeat interrupted; what was seen of other workers is forgotten");
+            tracing::debug!(error = %error_chain(&error), "heartbeat interrupted; discarding observations of other workers");
         }
         if shared.watched.heartbeat.busy_for() < IN_VAIN {
             shared.pulses.heartbeat.beat();
@@ -53,7 +54,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     shared.pulses.heartbeat.rest();
 }
 
-/// The loop of this worker that hangs although the process goes on, or whose statements the database keeps rejecting.
+/// A loop of this worker that hangs, or whose statements the database keeps rejecting.
 fn stalled(shared: &Shared) -> Option<&'static str> {
     let ages = [shared.pulses.claims.age(), shared.pulses.recorder.age()];
     // A heartbeat that gets written has stopped failing.
@@ -63,12 +64,12 @@ fn stalled(shared: &Shared) -> Option<&'static str> {
     hanging.or(rejected.map(|failure| failure.name))
 }
 
-/// Beats and looks over one session until it breaks or the worker stops.
+/// Sends heartbeats and checks other workers on one connection, until it breaks or the worker stops.
 async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant, tracker: &mut Tracker) -> Result<(), DatabaseError> {
     let session = shared.database.worker_session().await?;
-    // Beside the beat: where very many lanes have work it takes long to find those of one worker, and others wait for each other there.
+    // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
-    // Where each counter stands, and since when.
+    // Each worker's counter, and when that value was first seen.
     let mut seen: HashMap<Uuid, (i64, Instant)> = HashMap::new();
     let mut last_beat = Instant::now();
     loop {
@@ -88,7 +89,7 @@ async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant, tracker: &mut Tra
         last_beat = Instant::now();
         while taking_over.try_join_next().is_some() {}
         if last_beat >= *judge_from {
-            // Taken before the read, so that a counter stands rather longer than it seems.
+            // Taken before the read, so that the length of a stall is underestimated.
             let looked_at = Instant::now();
             let others = workers::others(&session, shared.id).await?;
             seen.retain(|worker_id, _| others.iter().any(|other| other.worker_id == *worker_id));
@@ -115,23 +116,23 @@ fn note(shared: &Shared, beaten: Beaten) {
         Beaten::Open => return,
         Beaten::Opened => {}
         Beaten::WasDeclaredDead => {
-            tracing::warn!("this worker stood still, and others took over what it held; it begins anew");
+            tracing::warn!("this worker stalled and other workers took over its lanes; resuming");
         }
     }
     shared.wake.wake_here();
 }
 
-/// What it cannot do now is done after the next look: the counter still stands.
+/// A failed takeover is retried after a later check, because the counter remains unchanged.
 async fn take_over(shared: Arc<Shared>, dead: Heartbeat) {
     let declared = async { workers::declare_dead(&mut shared.database.worker_session().await?, dead).await };
     match declared.await {
         Ok(Some(lanes)) => {
-            tracing::warn!(worker = %dead.worker_id, lanes, "a worker's heartbeat stands still; its lanes are free again");
+            tracing::warn!(worker = %dead.worker_id, lanes, "a worker's heartbeat stopped; released its lanes");
             shared.wake.wake();
         }
         Ok(None) => {}
         Err(error) => {
-            tracing::debug!(error = %error_chain(&error), "a dead worker's lanes cannot be taken over for the moment");
+            tracing::debug!(error = %error_chain(&error), "cannot take over a dead worker's lanes; retrying");
         }
     }
 }

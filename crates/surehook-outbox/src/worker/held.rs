@@ -1,5 +1,5 @@
-//! What a worker holds: the lanes from their claim until the end of it is written. And the wish that they come back, for the
-//! moment in which a lane under suspicion is to be handled alone.
+//! Tracks the lanes that a worker holds, from the claim until the release is written, and whether they must yield to a
+//! suspect lane.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ pub(super) struct Held {
     body_bytes: AtomicUsize,
 }
 
-/// What is known of one lane in hand, by its task and the recorder.
+/// The state of a claim, shared by the lane's task and the recorder.
 #[derive(Debug)]
 pub(super) struct Grip {
     epoch: i64,
@@ -27,22 +27,22 @@ pub(super) struct Grip {
 }
 
 impl Grip {
-    /// Until when nobody else can have the lane.
+    /// When the lease expires.
     pub(super) fn lease_ends(&self) -> Instant {
         *self.lease_ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The newest delivery that is known of.
+    /// The sequence number of the newest known delivery.
     pub(super) fn last_seq(&self) -> i64 {
         self.last_seq.load(Ordering::Acquire)
     }
 
-    /// Whether another has it, or an operator intervened: what this worker says of it is not heard.
+    /// Whether another worker or an operator has taken the lane. Further reports are then discarded.
     pub(super) fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Acquire)
     }
 
-    /// What the recorder learned when it wrote.
+    /// Applies the result of the recorder's write.
     pub(super) fn learn(&self, last_seq: i64, lease_ends: Instant) {
         self.last_seq.fetch_max(last_seq, Ordering::AcqRel);
         *self.lease_ends.lock().unwrap_or_else(PoisonError::into_inner) = lease_ends;
@@ -66,7 +66,7 @@ impl Held {
         self.lanes().get(&lane_id).filter(|grip| grip.epoch == epoch).map(Arc::clone)
     }
 
-    /// Forgets a lane whose end was written, unless it was claimed anew meanwhile.
+    /// Removes a released lane, unless it has been claimed again.
     pub(super) fn remove(&self, lane_id: i64, epoch: i64) {
         let mut lanes = self.lanes();
         if lanes.get(&lane_id).is_some_and(|grip| grip.epoch == epoch) {
@@ -74,7 +74,7 @@ impl Held {
         }
     }
 
-    /// Another has it: its task is told so.
+    /// Marks a claim as lost, which stops its task.
     pub(super) fn lose(&self, lane_id: i64, epoch: i64) {
         if let Some(grip) = self.get(lane_id, epoch) {
             grip.lost.store(true, Ordering::Release);
@@ -82,7 +82,7 @@ impl Held {
         }
     }
 
-    /// Forgets a lane that may never have been claimed, unless it was claimed anew meanwhile.
+    /// Removes a lane whose claim may not have committed, unless it has been claimed again.
     pub(super) fn forget(&self, lane_id: i64, grip: &Arc<Grip>) {
         let mut lanes = self.lanes();
         if lanes.get(&lane_id).is_some_and(|known| Arc::ptr_eq(known, grip)) {
@@ -90,7 +90,7 @@ impl Held {
         }
     }
 
-    /// Whether lanes are to be given back after the request under way.
+    /// Whether lanes must be released after their current request.
     pub(super) fn makes_room(&self) -> bool {
         self.make_room.load(Ordering::Relaxed)
     }
@@ -99,7 +99,7 @@ impl Held {
         self.make_room.store(wanted, Ordering::Relaxed);
     }
 
-    /// Whether the lane in hand is under suspicion: nothing is begun beside it.
+    /// Whether a suspect lane is active, so that no other may start.
     pub(super) fn is_alone(&self) -> bool {
         self.alone.load(Ordering::Relaxed)
     }

@@ -1,5 +1,4 @@
-//! One lane in hand: its deliveries, one after another, until the first that does not arrive. May send and report; the
-//! recorder writes.
+//! The task of one claimed lane: sends its deliveries in order until one fails, and reports to the recorder.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -28,33 +27,33 @@ use crate::store::record::{Attempt, DeadLetter, Ends, LaneState, Release};
 use crate::store::workers::Freed;
 use crate::worker::subscriber;
 
-/// A head whose workers vanished this often is given up.
+/// A delivery dead-lettered-lettered after this many worker crashes.
 const CRASHES_MAX: i32 = 3;
 
-/// A lane is kept while it has work, but after so many deliveries it makes room if others of its endpoint wait.
+/// A lane yields after this many deliveries if other lanes of its endpoint are waiting.
 const QUANTUM: usize = 100;
 
-/// Reading on begins when this part of what one read brings at most is left in hand: the next must be there before it is gone.
+/// Prefetching starts when the buffer falls to the read size divided by this, so that it does not run empty.
 const READ_ON_AT: usize = 2;
 
-/// A lane that goes on reads twice as much each time, up to so many times what it began with.
+/// The read size doubles with each read, up to this multiple of the initial size.
 const READ_GROWS_TO: usize = 8;
 
-/// But only while the bodies that all lanes have in hand are fewer bytes than this.
+/// The read size grows only while all lanes together buffer fewer bytes than this.
 const READ_GROWS_BELOW: usize = 8 * 1024 * 1024;
 
-/// A lane that was claimed, and all that its task must know of it.
+/// A claimed lane and the context that its task needs.
 #[derive(Debug)]
 pub(super) struct InHand {
     pub(super) target: Arc<Target>,
     pub(super) lane: ClaimedLane,
     pub(super) grip: Arc<Grip>,
-    /// The worker's life in which it was claimed.
+    /// The worker's generation at the time of the claim.
     pub(super) life: Life,
 }
 
 impl InHand {
-    /// The lane's task. In a box, so that its kilobytes are not moved again on their way to where it runs.
+    /// The lane's task. It is boxed to avoid copying several kilobytes when it is spawned.
     pub(super) fn task(
         self,
         shared: &Arc<Shared>,
@@ -73,33 +72,33 @@ struct LaneRun {
     target: Arc<Target>,
     lane: ClaimedLane,
     grip: Arc<Grip>,
-    /// The worker's life in which the lane was claimed.
+    /// The worker's generation at the time of the claim.
     life: Life,
     /// Read and not sent yet.
     in_hand: VecDeque<Delivery>,
-    /// What is being read.
+    /// The read in progress.
     coming: Option<oneshot::Receiver<Vec<Delivery>>>,
     /// Everything up to here was read, or is being read.
     read_to: i64,
-    /// How many deliveries one read brings at most.
+    /// The maximum number of deliveries per read.
     read_max: usize,
     /// The receiver accepted the previous delivery as new.
     previous_was_new: bool,
 }
 
-/// Whether the lane goes on.
+/// Whether the lane continues.
 enum Step {
     GoOn,
-    /// The report that gave it back is on its way.
+    /// The release has been reported.
     GaveBack,
 }
 
-/// What comes next in a lane.
+/// The next item of a lane.
 enum Coming {
     Delivery(Box<Delivery>),
-    /// There should be one, and there is none.
+    /// The delivery's row does not exist.
     Missing,
-    /// Nothing more, or the database does not say.
+    /// The lane is empty, or the read failed.
     Nothing,
 }
 
@@ -127,7 +126,7 @@ impl LaneRun {
         run
     }
 
-    /// Delivers, reports each step, and gives the lane back.
+    /// Sends deliveries, reports each attempt, and releases the lane.
     async fn run(mut self) {
         let mut head = self.lane.head;
         let mut done = self.lane.done_seq;
@@ -158,7 +157,7 @@ impl LaneRun {
         }
     }
 
-    /// Whether the lane ends here, after so many deliveries.
+    /// Whether to release the lane after `sent` deliveries.
     fn is_to_go_back(&self, sent: usize) -> bool {
         let (shared, endpoint_id) = (&self.shared, self.target.endpoint_id);
         shared.stops.soft.is_cancelled()
@@ -169,7 +168,7 @@ impl LaneRun {
             || shared.gate.is_over(&self.target)
     }
 
-    /// Whether a request may begin: its time has come, the lease lasts for it, and nobody holds this worker for dead.
+    /// Waits for the rate limit. Returns whether the lease covers another request and the worker is not fenced.
     async fn is_clear_to_send(&self) -> bool {
         if let Some(at) = self.shared.gate.pace(&self.target) {
             tokio::select! {
@@ -180,7 +179,7 @@ impl LaneRun {
         Instant::now() + self.target.timeout < self.grip.lease_ends() && self.shared.fence.life() == Some(self.life)
     }
 
-    /// Takes the delivery after `done`, and sees to it that those after it are on their way.
+    /// Takes the delivery after `done`, and prefetches the following ones.
     async fn next(&mut self, done: i64) -> Coming {
         let last_seq = self.grip.last_seq();
         if done >= last_seq {
@@ -207,9 +206,9 @@ impl LaneRun {
         Coming::Delivery(Box::new(delivery))
     }
 
-    /// Asks for the deliveries after those that were read. False: the endpoint takes nothing any more.
+    /// Requests the next deliveries. Returns false if the endpoint is no longer active.
     fn read_on(&mut self, last_seq: i64) -> bool {
-        // Its settings may have changed while the lane was kept.
+        // The settings may have changed since the claim.
         let Some(target) = self.shared.scout.target(self.target.endpoint_id) else { return false };
         self.target = target;
         self.read_max = if self.shared.held.body_bytes() < READ_GROWS_BELOW {
@@ -231,7 +230,7 @@ impl LaneRun {
         self.keep_what_joins_on();
     }
 
-    /// What follows a gap is read again when its turn comes.
+    /// Discards the deliveries after a gap. They are read again later.
     fn keep_what_joins_on(&mut self) {
         let joined =
             self.in_hand.iter().zip(self.read_to + 1..).take_while(|(delivery, seq)| delivery.seq == *seq).count();
@@ -241,16 +240,16 @@ impl LaneRun {
         self.read_to += i64::try_from(joined).unwrap_or(0);
     }
 
-    /// Handles one delivery. None: it was abandoned at a hard stop, and nothing is charged.
+    /// Handles one delivery. Returns `None` if a hard stop abandoned it, which counts no attempt.
     async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
         let Some(delivery) = found else {
             return Some(self.bury_unsent(missing(seq), seq, *head, DeathReason::RowMissing, "its row is missing"));
         };
         if delivery.body.is_none() {
-            return Some(self.bury_unsent(delivery, seq, *head, DeathReason::RowMissing, "its bytes are missing"));
+            return Some(self.bury_unsent(delivery, seq, *head, DeathReason::RowMissing, "its body is missing"));
         }
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
-            let words = "three workers vanished while they handled it";
+            let words = "three workers crashed while handling it";
             return Some(self.bury_unsent(delivery, seq, *head, DeathReason::CrashedWorker, words));
         }
         if let Some(error) = rendering_error(&delivery) {
@@ -276,14 +275,14 @@ impl LaneRun {
         Some(self.conclude(delivery, &verdict, sent))
     }
 
-    /// One request. None: a hard stop came first; the request may have arrived.
+    /// Makes one request. Returns `None` after a hard stop, in which case the request may have arrived.
     async fn attempt(&self, delivery: &Delivery, head: &mut Head) -> Option<(Sent, Details)> {
         let started = Instant::now();
         let sending = AssertUnwindSafe(self.send(delivery, *head)).catch_unwind();
         tokio::select! {
             biased;
             ended = sending => Some(ended.unwrap_or_else(|_| {
-                let error = "surehook itself failed while sending this (a defect: please report it)";
+                let error = "internal error while sending (this is a bug; please report it)";
                 (Sent::failed(Answer::Unsendable, error.into(), started), Details::default())
             })),
             () = self.shared.stops.hard.cancelled() => {
@@ -303,14 +302,14 @@ impl LaneRun {
         shared.sender.attempt(target, delivery, body, shared.clock.now().as_second()).await
     }
 
-    /// Reports an attempt and says whether the lane goes on.
+    /// Reports an attempt and returns whether the lane continues.
     fn conclude(&self, delivery: Delivery, verdict: &Verdict, sent: Sent) -> Step {
         let seq = delivery.seq;
         let (ends, stays) = match verdict.next {
             Next::Published => (Some(Ends::Published), None),
             Next::Retry(delay) => (None, Some(Release::After(delay))),
             Next::PauseEndpoint => (None, Some(Release::Now)),
-            // A dead head that blocks its lane stays the head: an operator replays it in place, or skips it.
+            // A blocking dead letter stays at the head until an operator replays or skips it.
             Next::Dead(_) if self.target.block_on_dead => (Some(Ends::Failed), Some(Release::Blocked)),
             Next::Dead(_) => (Some(Ends::Failed), None),
         };
@@ -335,7 +334,7 @@ impl LaneRun {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
         }
         if verdict.next == Next::PauseEndpoint {
-            let words = "it answered 410 Gone; resume it when it wants webhooks again".into();
+            let words = "it returned 410 Gone; resume it when it accepts webhooks again".into();
             report.pauses.push((self.lane.lane_id, self.target.endpoint_id, words));
         }
         if let Next::Dead(reason) = verdict.next {
@@ -356,18 +355,18 @@ impl LaneRun {
         self.go_on(seq, report)
     }
 
-    /// Reports that the head has ended. The last delivery that is known of gives its lane back with the same words.
+    /// Reports a finished delivery. After the last known one, the same report releases the lane.
     fn go_on(&self, seq: i64, report: Report) -> Step {
         let is_last = seq >= self.grip.last_seq();
         self.report(seq, Head::default(), None, report, is_last.then_some(Release::Now));
         if is_last { Step::GaveBack } else { Step::GoOn }
     }
 
-    /// A delivery that ends without a request.
+    /// Dead-letters a delivery without making a request.
     fn bury_unsent(&self, delivery: Delivery, seq: i64, head: Head, reason: DeathReason, words: &str) -> Step {
         tracing::error!(
             endpoint = %self.target.name, delivery_id = %delivery.delivery_id, event_id = %delivery.event_id,
-            lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery is dead: {words}"
+            lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {words}"
         );
         let report = Report {
             attempts: vec![Attempt {
@@ -424,16 +423,18 @@ impl LaneRun {
         self.reports.send(report);
     }
 
-    /// This task panics: its lane is free at once instead of when its lease ends, and its next claim counts a crash, so that a delivery
-    /// with which that happens again and again is given up.
+    /// Frees the lane after a panic without waiting for the lease. The next claim counts a crash, so a delivery that
+    /// keeps causing panics is dead-lettered.
     fn leave_crashed(&self) {
         let (shared, lane_id, epoch) = (Arc::clone(&self.shared), self.lane.lane_id, self.lane.epoch);
-        tracing::error!(endpoint = %self.target.name, lane_id, "the task of a lane panicked (a defect: please report it); its delivery will be tried again");
+        tracing::error!(endpoint = %self.target.name, lane_id, "a lane task panicked (this is a bug; please report it); its delivery will be retried");
         let free = async move {
             match shared.end_claim(lane_id, epoch).await {
                 Ok(Freed::Yes) => shared.wake.wake_here(),
-                Ok(Freed::Locked) => tracing::debug!(lane_id, "somebody has it locked: its lease must end first"),
-                Err(error) => tracing::debug!(error = %error_chain(&error), lane_id, "its lease must end first"),
+                Ok(Freed::Locked) => tracing::debug!(lane_id, "the lane is locked; waiting for its lease to expire"),
+                Err(error) => {
+                    tracing::debug!(error = %error_chain(&error), lane_id, "cannot release the lane; waiting for its lease to expire")
+                }
             }
         };
         self.shared.handed.spawn_on(free, &self.shared.runtime);
@@ -454,7 +455,7 @@ fn size(delivery: &Delivery) -> usize {
     delivery.body.as_ref().map_or(0, bytes::Bytes::len)
 }
 
-/// Stands for a delivery whose row is gone: what is known is its place alone.
+/// A placeholder for a delivery whose row is missing.
 fn missing(seq: i64) -> Delivery {
     Delivery {
         seq,
@@ -473,7 +474,7 @@ fn missing(seq: i64) -> Delivery {
 
 /// A random number from 0 up to, not including, 1.
 fn jitter() -> f64 {
-    // Without randomness all waits are of their middle length, which is no reason to stop.
+    // Missing randomness is no reason to stop delivering.
     getrandom::u32().map_or(0.5, |number| f64::from(number) / (f64::from(u32::MAX) + 1.0))
 }
 

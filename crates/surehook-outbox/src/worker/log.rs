@@ -1,10 +1,10 @@
-//! What the log is told of each attempt.
+//! Logs delivery attempts.
 
 use crate::http::Sent;
 use crate::model::retry::{Next, Verdict};
 use crate::store::claim::Delivery;
 
-/// One line: quiet for what arrived, louder the more somebody must do.
+/// Logs one line, at a level that reflects whether an operator must act.
 pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: &Sent) {
     let (event_id, delivery_id) = (delivery.event_id, delivery.delivery_id);
     let (attempt, status, duration_ms) = (verdict.head.attempts, sent.status_code, sent.duration.as_millis());
@@ -15,14 +15,14 @@ pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: 
         }
         Next::Retry(delay) => {
             let retry_in_ms = delay.as_millis();
-            tracing::warn!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, retry_in_ms, error, "not delivered yet");
+            tracing::warn!(%endpoint, %event_id, %delivery_id, attempt, status, duration_ms, retry_in_ms, error, "delivery failed; retrying");
         }
         Next::PauseEndpoint => {
-            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, "the endpoint answered 410 and is paused now");
+            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, "paused the endpoint because it returned 410 Gone");
         }
         Next::Dead(reason) => {
             let reason = reason.as_str();
-            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, status, reason, error, "delivery is dead: see `surehook dlq list`");
+            tracing::error!(%endpoint, %event_id, %delivery_id, attempt, status, reason, error, "delivery dead-lettered: see `surehook dlq list`");
         }
     }
 }

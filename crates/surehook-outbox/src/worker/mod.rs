@@ -1,7 +1,8 @@
-//! The worker: claims lanes, delivers them side by side, records what happened. Holds no transaction while it sends.
+//! The worker: claims lanes, delivers them concurrently, and records the results. It holds no transaction while
+//! sending.
 //!
-//! Tasks: the fan-out loop; the scout; the claim loop and its helper for contended lanes; one per lane in hand; the feed;
-//! the recorder; the heartbeat. All are joined by [`Worker::stop`].
+//! Its tasks are the fan-out loop, the poller, the claim loop and its helper for contended lanes, one task per active
+//! lane, the feed, the recorder and the heartbeat. [`Worker::stop`] joins them all.
 
 mod assess;
 mod claims;
@@ -55,35 +56,36 @@ use crate::supervision::loops::{Fault, caught};
 use crate::worker::subscriber::Subscribers;
 use crate::worker::wake::Wake;
 
-/// Told of every attempt as it ends.
+/// Called after each attempt.
 pub type Observer = Arc<dyn Fn(&AttemptSeen) + Send + Sync>;
 
 /// Settings of one worker process.
 #[derive(Clone)]
 pub struct WorkerSettings {
-    /// How long to wait at most before looking for work again.
+    /// The longest wait between polls for work.
     pub poll: Duration,
     /// Lanes claimed at once from one endpoint.
     pub lanes_per_claim: usize,
-    /// Deliveries taken at once from a lane.
+    /// The initial number of deliveries per read from a lane.
     pub deliveries_per_read: usize,
-    /// Lanes in hand at once, over all endpoints. Where slow ones have taken all of them, an endpoint that has none still gets one.
+    /// The limit on active lanes across all endpoints. If slow endpoints use it up, an idle endpoint still gets one
+    /// lane.
     pub lanes_in_flight_max: usize,
-    /// Requests at once with which the window of an endpoint begins.
+    /// The initial concurrency limit of an endpoint.
     pub window_start: usize,
-    /// At a soft stop: how long requests under way may go on.
+    /// How long requests in flight may continue during a graceful stop.
     pub grace: Duration,
-    /// A loop of the worker whose turn lasts longer than this stands still; [`KeptWorker`] replaces the worker then.
+    /// [`KeptWorker`](crate::KeptWorker) replaces a worker if one iteration of a loop takes longer than this.
     pub still_after: Duration,
-    /// How this process is called in lists: host and process id.
+    /// The name of this process in listings, usually its host and process id.
     pub node: String,
-    /// Told of every attempt, for metrics.
+    /// Called after each attempt, for metrics.
     pub observer: Option<Observer>,
     /// Handlers within this process.
     pub subscribers: Subscribers,
-    /// Where the loops of the worker show that they come round.
+    /// Tracks the liveness of the worker's loops.
     pub pulse: Pulse,
-    /// A loop that has not come round for so long stands still; the row of the worker says so.
+    /// A loop without progress for this long is reported as stalled in `outbox_workers`.
     pub stalled_after: Duration,
 }
 
@@ -112,16 +114,19 @@ impl Default for WorkerSettings {
     }
 }
 
-/// One attempt, as told to the observer.
+/// An attempt, as passed to the observer.
 #[derive(Clone, Copy, Debug)]
 pub struct AttemptSeen {
-    /// How it counts.
+    /// Its classification.
     pub outcome: Outcome,
     /// How long it took.
     pub duration: Duration,
 }
 
-/// A running worker. Dropping it stops it hard; [`Worker::stop`] is the soft way.
+/// A running worker. Dropping it abandons requests in flight; [`Worker::stop`] stops it gracefully.
+///
+/// It only delivers. [`Outbox::worker`](crate::Outbox::worker) also restarts it after a failure and maintains the
+/// tables.
 #[derive(Debug)]
 pub struct Worker {
     /// This worker's id, the owner of its lanes.
@@ -135,22 +140,22 @@ pub struct Worker {
     pulses: Pulses,
 }
 
-/// The three stages of stopping.
+/// The stages of shutdown.
 #[derive(Clone, Debug, Default)]
 struct Stops {
-    /// Take no new work, begin no new request.
+    /// Start no new claims or requests.
     soft: CancellationToken,
-    /// Abandon the requests under way.
+    /// Abandon the requests in flight.
     hard: CancellationToken,
-    /// Nobody reports any more: record what there is, then end.
+    /// No more reports will arrive: write the remaining ones and end.
     recorder: CancellationToken,
-    /// The recorder must not try any longer.
+    /// The recorder must stop retrying.
     give_up: CancellationToken,
     /// The heartbeat loop has ended.
     heartbeat_ended: CancellationToken,
 }
 
-/// What the tasks of a worker share.
+/// The state shared by a worker's tasks.
 struct Shared {
     id: Uuid,
     database: Database,
@@ -167,15 +172,15 @@ struct Shared {
     lock_wait: LockWait,
     watched: Watched,
     pulses: Pulses,
-    /// The lanes that producers have handed over, and retry timers; the claim loop waits for them at its end.
+    /// Lanes handed over by producers, and retry timers. The claim loop joins them.
     handed: TaskTracker,
-    /// Where they run, whoever hands them over.
+    /// The runtime of those tasks, which may differ from the producer's.
     runtime: Handle,
 }
 
-/// While more bytes of bodies than this were read and not sent yet, lanes read a quarter of what they read otherwise.
+/// Above this many buffered body bytes, reads shrink to a quarter.
 const READ_SHRINKS_ABOVE: usize = 16 * 1024 * 1024;
-/// And above this nothing is claimed.
+/// Above this many buffered body bytes, nothing is claimed.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 impl Shared {
@@ -185,25 +190,25 @@ impl Shared {
         if self.held.body_bytes() > READ_SHRINKS_ABOVE { usual.div_ceil(4) } else { usual }
     }
 
-    /// Ends a claim of which nothing more is to be recorded: its lane is free at once, and its next claim counts a crash.
+    /// Abandons a claim without recording more. The lane is free immediately, and its next claim counts a crash.
     async fn end_claim(&self, lane_id: i64, epoch: i64) -> Result<Freed, DatabaseError> {
         self.held.lose(lane_id, epoch);
         let session = self.database.worker_session().await?;
         workers::free_lane(&session, self.id, lane_id, epoch).await
     }
 
-    /// Whether a lane may be begun: the worker does not stop, and none is, or is to be, alone.
+    /// Whether a lane may start: the worker is not stopping or isolating a suspect lane.
     fn takes_more(&self) -> bool {
         !self.stops.soft.is_cancelled() && !self.held.makes_room() && !self.held.is_alone()
     }
 
-    /// Whether so much waits in memory that no lane may be added.
+    /// Whether too many bytes are buffered to add a lane.
     fn is_full_of_bodies(&self) -> bool {
         self.held.body_bytes() > BODY_BYTES_MAX
     }
 }
 
-/// The loops of a worker whose coming round is watched.
+/// The loops whose liveness is reported.
 #[derive(Clone, Debug)]
 struct Pulses {
     claims: Beat,
@@ -212,7 +217,7 @@ struct Pulses {
 }
 
 impl Worker {
-    /// Starts the tasks; the database need not be there yet.
+    /// Starts the worker on the current Tokio runtime. The database need not be available yet.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake) -> Self {
         let (stops, watched) = (Stops::default(), Watched::default());
         let id = Uuid::new_v4();
@@ -255,8 +260,8 @@ impl Worker {
         Self { id, wake, stops, grace, tasks, watched, pulses }
     }
 
-    /// Stops: takes no new work, lets requests under way end within the grace time, abandons the rest uncharged, gives all
-    /// lanes back, records, and joins every task. Calling it again while it runs, or afterwards, is harmless.
+    /// Stops gracefully: waits up to the grace period for requests in flight, abandons the rest without counting an
+    /// attempt, records the results, releases all lanes and joins every task. May be called repeatedly or concurrently.
     pub async fn stop(&self) {
         self.stops.soft.cancel();
         if tokio::time::timeout(self.grace, self.tasks.wait()).await.is_ok() {
@@ -265,11 +270,11 @@ impl Worker {
         self.stop_now().await;
     }
 
-    /// Ends what is left of a worker one of whose loops has died: nothing new is begun, requests under way are abandoned.
+    /// Stops a worker after one of its loops has failed, abandoning requests in flight.
     async fn end_broken(&self) {
         self.stops.soft.cancel();
         self.stops.hard.cancel();
-        // Nobody may be left who says that all is reported.
+        // The claim loop, which normally does this, may be the one that failed.
         self.stops.recorder.cancel();
         if tokio::time::timeout(Duration::from_secs(2), self.tasks.wait()).await.is_err() {
             self.stops.give_up.cancel();
@@ -277,11 +282,11 @@ impl Worker {
         }
     }
 
-    /// Stops without waiting for requests under way.
+    /// Stops without waiting for requests in flight.
     pub async fn stop_now(&self) {
         self.stops.soft.cancel();
         self.stops.hard.cancel();
-        // What was said must still be written: a few seconds for a database that is there.
+        // Allow a few seconds to write the pending reports.
         if tokio::time::timeout(Duration::from_secs(5), self.tasks.wait()).await.is_err() {
             self.stops.give_up.cancel();
             self.tasks.wait().await;
@@ -294,14 +299,14 @@ impl Drop for Worker {
         self.stops.soft.cancel();
         self.stops.hard.cancel();
         self.stops.give_up.cancel();
-        // A loop that has died cannot say that it rests, and one that is put in its place has a pulse of its own.
+        // A failed loop cannot mark itself idle, and its replacement registers separately.
         for beat in [&self.pulses.claims, &self.pulses.recorder, &self.pulses.heartbeat] {
             beat.rest();
         }
     }
 }
 
-/// Starts a loop. One that ends before the worker is stopped, or panics, is noted.
+/// Spawns a loop, and records a fault if it panics or returns before the worker is stopped.
 fn spawn(
     tasks: &TaskTracker,
     shared: &Arc<Shared>,

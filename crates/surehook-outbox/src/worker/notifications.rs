@@ -1,9 +1,8 @@
-//! News for other processes: what was enqueued or made due here may be work for a worker elsewhere. Tells them after the commit and
-//! hears what they tell, by NOTIFY without a payload.
+//! Relays wake-ups between processes with LISTEN and NOTIFY, without a payload.
 //!
-//! It only makes things sooner. A notification is lost where nobody listens at that moment, so every worker polls as well, and
-//! is woken whenever listening has begun anew. It is sent in a transaction of its own, at most once in `TELL_AT_MOST_EVERY`:
-//! in the transaction that enqueues it would make commits wait for each other.
+//! Notifications only reduce latency. They are lost while nobody listens, so workers also poll, and are woken after
+//! every reconnect. NOTIFY is rate-limited and runs in its own transaction, because it would serialize the producers'
+//! commits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,37 +15,37 @@ use crate::store::listen::{self, Heard, Hearing, Speaking};
 use crate::store::{Database, DatabaseError, Pooler};
 use crate::worker::wake::Wake;
 
-/// However much is enqueued, others are told no more often.
+/// The minimum interval between notifications.
 const TELL_AT_MOST_EVERY: Duration = Duration::from_millis(20);
-/// How long after a lost connection the next is tried: at first, and at most.
+/// The first and the longest delay before reconnecting.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_AT_MOST: Duration = Duration::from_secs(5);
-/// How long after others could not be told that is tried again.
+/// The delay before a failed notification is retried.
 const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// What is told to an observer, for metrics.
+/// A change in the listener's state, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewsSeen {
-    /// News of others is heard from now on; `again` if it was before.
+    /// The listener is connected.
     Listening {
-        /// Whether this is not the first time.
+        /// Whether this is a reconnect.
         again: bool,
     },
-    /// It is not heard any more, for the moment.
+    /// The listener is disconnected.
     Deaf,
 }
 
-/// Told of every [`NewsSeen`].
+/// Called with each [`NewsSeen`].
 pub type NewsObserver = Arc<dyn Fn(NewsSeen) + Send + Sync>;
 
-/// Tells others once that there may be work: for a program that commits something and ends. Err: they will find it by themselves.
+/// Notifies other processes once, for a program that commits and exits. If it fails, they find the work by polling.
 pub async fn tell(database: &Database) -> Result<(), DatabaseError> {
     listen::tell(&database.session().await?).await
 }
 
-/// Tells others what `wake` says, and wakes it when they tell something, until stopped. One for each process, whatever number of
-/// workers share the [`Wake`]. Listens over a connection of its own, beside the pool; behind a pooler in transaction mode
-/// nothing can be heard, and it only tells.
+/// Relays wake-ups in both directions until stopped. Run one per process, however many workers share the [`Wake`].
+///
+/// It listens on a dedicated connection outside the pool. Behind a transaction pooler it only sends.
 pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>, stop: CancellationToken) {
     let mut teller = Teller { owes: false, not_before: Instant::now() };
     if database.pooler() == Pooler::Transaction {
@@ -73,14 +72,14 @@ pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>,
             Ok((speaking, hearing)) => {
                 observe(NewsSeen::Listening { again });
                 (again, retry_after) = (true, RETRY_FIRST);
-                // What was told in between was not heard.
+                // Notifications may have been missed while disconnected.
                 wake.wake_here();
                 hear(&speaking, &hearing, &wake, &mut teller, &stop).await;
                 observe(NewsSeen::Deaf);
             }
             Err(error) => {
                 retry_after = (retry_after * 2).min(RETRY_AT_MOST);
-                tracing::debug!(error = %error_chain(&error), "news of other processes cannot be heard; work is found by looking");
+                tracing::debug!(error = %error_chain(&error), "cannot listen for notifications; polling instead");
             }
         }
         tokio::select! {
@@ -90,7 +89,7 @@ pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>,
     }
 }
 
-/// Until the connection ends, or all does.
+/// Runs until the connection ends or `stop` is cancelled.
 async fn hear(speaking: &Speaking, hearing: &Hearing, wake: &Wake, teller: &mut Teller, stop: &CancellationToken) {
     loop {
         tokio::select! {
@@ -105,14 +104,14 @@ async fn hear(speaking: &Speaking, hearing: &Hearing, wake: &Wake, teller: &mut 
     }
 }
 
-/// Tells at most so often, and again what could not be told.
+/// Rate-limits and retries notifications.
 struct Teller {
     owes: bool,
     not_before: Instant,
 }
 
 impl Teller {
-    /// Waits until there is something to tell, and for its turn, and tells it. May be dropped at any moment.
+    /// Waits for a wake-up and for the rate limit, then notifies. Safe to cancel.
     async fn turn<Told>(&mut self, wake: &Wake, tell: impl FnOnce() -> Told)
     where
         Told: Future<Output = Result<(), DatabaseError>>,
@@ -123,11 +122,11 @@ impl Teller {
         }
         tokio::time::sleep_until(self.not_before).await;
         self.not_before = Instant::now() + TELL_AT_MOST_EVERY;
-        // What is committed from here on leaves a wake-up of its own.
+        // Later commits leave their own wake-up.
         match tell().await {
             Ok(()) => self.owes = false,
             Err(error) => {
-                tracing::debug!(error = %error_chain(&error), "others could not be told of work; told again in a moment");
+                tracing::debug!(error = %error_chain(&error), "cannot notify other processes; retrying");
                 self.not_before = Instant::now() + TELL_AGAIN_AFTER;
             }
         }

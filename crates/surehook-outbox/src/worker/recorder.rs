@@ -1,5 +1,5 @@
-//! The recorder: gathers what the lanes report and writes it in groups, at once when idle. What cannot be written (the
-//! database is away, a lane is locked by another) waits for the next flush; nothing is dropped.
+//! The recorder: writes the lanes' reports in batches, or immediately when idle. If the database is unavailable or a
+//! lane is locked, the report waits for the next flush.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -17,13 +17,13 @@ use crate::store::record::{self, Attempt, Batch, DeadLetter, LaneState, Release,
 use crate::store::workers::{self, Freed};
 use crate::store::{DatabaseError, Transaction};
 
-/// How long a group gathers while reports keep coming.
+/// How long a batch fills while reports keep arriving.
 const GATHER: Duration = Duration::from_millis(5);
-/// Lanes written in one transaction at most.
+/// The maximum number of lanes per transaction.
 const GROUP_MAX: usize = 1000;
-/// How often it is noted of an endpoint at most that something got through to it.
+/// The minimum interval between updates of an endpoint's last success.
 const NOTE_SUCCESS_EVERY: Duration = Duration::from_secs(1);
-/// Pause before a database that is away is tried again.
+/// The delay after a database failure.
 const AGAIN: Duration = Duration::from_millis(50);
 /// Retries that wait longer than this are found by polling.
 const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ const LOCKED_RETRY_MAX: Duration = Duration::from_secs(1);
 /// The recorder queues for a lane that has been locked for this long.
 const QUEUE_AFTER: Duration = Duration::from_millis(25);
 
-/// What a lane says after one of its deliveries.
+/// A lane's progress after a delivery.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) endpoint_id: Uuid,
@@ -46,7 +46,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Gives a lane back as it was claimed.
+    /// Releases a lane unchanged.
     pub(super) fn give_back(lane: &ClaimedLane) -> Self {
         let lane = LaneState {
             lane_id: lane.lane_id,
@@ -66,12 +66,12 @@ impl Report {
 #[derive(Clone)]
 pub(super) struct Reports(mpsc::UnboundedSender<Report>);
 
-/// The same for somebody who may be there longer than the worker: the recorder does not wait for him.
+/// A sender that does not keep the recorder running, for holders that may outlive the worker.
 #[derive(Clone, Debug)]
 pub(super) struct WeakReports(mpsc::WeakUnboundedSender<Report>);
 
 impl WeakReports {
-    /// None: the recorder takes no more.
+    /// Returns `None` if the recorder accepts no more reports.
     pub(super) fn upgrade(&self) -> Option<Reports> {
         self.0.upgrade().map(Reports)
     }
@@ -83,14 +83,14 @@ impl Reports {
     }
 
     pub(super) fn send(&self, report: Report) {
-        // The recorder outlives the lanes; only a hard end of the whole worker closes it before them.
+        // The recorder outlives the lanes, except after a hard stop.
         if self.0.send(report).is_err() {
-            tracing::warn!("a report came after the recorder had ended; the delivery will be repeated");
+            tracing::warn!("a result arrived after the recorder stopped; the delivery will be repeated");
         }
     }
 }
 
-/// The channel is unbounded: its size is bounded by the lanes in hand times the deliveries of one read.
+/// The queue is bounded in practice by the active lanes times the deliveries per read.
 pub(super) fn channel() -> (Reports, mpsc::UnboundedReceiver<Report>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     (Reports(sender), receiver)
@@ -99,11 +99,11 @@ pub(super) fn channel() -> (Reports, mpsc::UnboundedReceiver<Report>) {
 /// Reports waiting to be written, merged per lane.
 struct Waiting {
     lanes: HashMap<i64, Report>,
-    /// So many lanes are written in one transaction at most.
+    /// The current limit on lanes per transaction.
     group_max: usize,
-    /// Lanes that another had locked when they were last to be written: the others go first.
+    /// Lanes that were locked at the last flush. Other lanes take priority.
     locked: HashMap<i64, Locked>,
-    /// When it was last noted of an endpoint that something got through to it.
+    /// When each endpoint's last success was written.
     successes_noted: HashMap<Uuid, Instant>,
 }
 
@@ -131,11 +131,11 @@ impl Waiting {
                 let old = entry.get_mut();
                 match old.lane.as_ref().map_or(Ordering::Less, |old| old.epoch.cmp(&state.epoch)) {
                     Ordering::Equal => merge(old, report),
-                    // The lane was claimed anew meanwhile: what was said under the old claim counts no more.
+                    // The lane was claimed again, which voids the old claim's report.
                     Ordering::Less => {
                         entry.insert(report);
                     }
-                    // Claimed anew by this very worker, and the task of the earlier claim says its last word only now.
+                    // A late report from this worker's previous claim of the lane.
                     Ordering::Greater => {}
                 }
             }
@@ -157,7 +157,7 @@ impl Waiting {
         self.locked.retain(|id, _| self.lanes.contains_key(id));
     }
 
-    /// Takes up to `group_max` lanes that are due by then out as one batch.
+    /// Takes a batch of up to `group_max` lanes that are due by `due_by`.
     fn take(&mut self, due_by: Instant, first: Option<i64>) -> (Batch, HashMap<i64, Report>) {
         let is_due = |id: &i64| self.locked.get(id).is_none_or(|locked| locked.retry_at <= due_by);
         let mut ids: Vec<i64> = self.lanes.keys().copied().filter(is_due).collect();
@@ -203,7 +203,7 @@ pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Repo
     if lanes > 0 {
         tracing::warn!(
             lanes,
-            "stopping without the database: these lanes are free again when their lease ends, and may be delivered twice"
+            "stopping with unrecorded results; their lanes are released when the leases expire, and deliveries may be repeated"
         );
     }
     leave(&shared).await;
@@ -247,9 +247,9 @@ async fn gather(
         if let Err(error) = result
             && (failures == 1 || failures.is_multiple_of(200))
         {
-            tracing::warn!(error = %error_chain(&error), lanes, failures, "cannot record; keeping it and trying again");
+            tracing::warn!(error = %error_chain(&error), lanes, failures, "cannot record delivery results; retrying");
         }
-        // While reports keep coming they gather for a moment; an idle recorder writes the next one at once.
+        // Under load, let a batch fill. An idle recorder writes the next report immediately.
         if lanes > 0 || !inbox.is_empty() {
             tokio::time::sleep(if failures == 0 { GATHER } else { AGAIN }).await;
         }
@@ -312,13 +312,10 @@ async fn flush(
                 with_lane(&report, |lane| {
                     let lane_id = lane.lane_id;
                     shared.held.lose(lane_id, lane.epoch);
-                    tracing::warn!(
-                        lane_id,
-                        "this lane was taken over meanwhile; what this worker says of it is discarded"
-                    );
+                    tracing::warn!(lane_id, "the lane was taken over; discarding this worker's results");
                 });
             }
-            // What is left was locked by another: it waits for the next flush.
+            // The remaining lanes were locked, and wait for the next flush.
             waiting.group_max = (waiting.group_max * 2).min(GROUP_MAX);
             waiting.back_off(taken, Instant::now());
             if recorded.more_is_due() {
@@ -334,8 +331,8 @@ async fn flush(
     }
 }
 
-/// PostgreSQL will never take what one of these lanes says. Halves are tried, so that it is found and the others are recorded. Its claim
-/// ends then, and with it what was said after that: its delivery is tried again, and after the third time it is a dead letter.
+/// Bisects a batch with a value that PostgreSQL rejects, so that the valid reports are written. The offending lane
+/// loses its claim and its later reports. Its delivery is retried, and dead-lettered after the third time.
 async fn refused(
     shared: &Shared,
     waiting: &mut Waiting,
@@ -354,13 +351,12 @@ async fn refused(
             waiting.add(report);
             return freed.map(drop);
         }
-        tracing::error!(error = %error_chain(error), lane_id, "what came of a delivery cannot be recorded; it will be repeated (a defect: please report it)");
+        tracing::error!(error = %error_chain(error), lane_id, "the database rejected a delivery's result; the delivery will be repeated (this is a bug; please report it)");
     }
     Ok(())
 }
 
-/// Tells the lane's task how far it may go; a lane that was given back is held no longer. `began` lies before the write, so
-/// that the lease is rather too short than too long.
+/// Renews or removes the local claim after a write. `began` precedes the write, so the lease is underestimated.
 fn note(shared: &Shared, report: &Report, written: &Written, began: Instant) {
     with_lane(report, |lane| match (lane.release, written.lease_left) {
         (None, Some(left)) => {
@@ -368,7 +364,7 @@ fn note(shared: &Shared, report: &Report, written: &Written, began: Instant) {
                 grip.learn(written.last_seq, began + left);
             }
         }
-        // The lane gave itself up because nothing is left in it; its task learns that nobody listens any more.
+        // The write released the lane because it is empty, so its task must stop.
         (None, None) => shared.held.lose(lane.lane_id, lane.epoch),
         (Some(release), _) => {
             shared.held.remove(lane.lane_id, lane.epoch);
@@ -423,7 +419,7 @@ async fn note_success(
 async fn leave(shared: &Shared) {
     let left = async {
         let session = shared.database.worker_session().await?;
-        // Of a claim whose answer was lost lanes may bear our name that nobody here knows of.
+        // A claim whose response was lost may have left orphaned lanes.
         doubt::give_back_unknown(shared, &session, None).await?;
         // A heartbeat in flight would insert the row again, and the worker would be reported as lost.
         shared.stops.heartbeat_ended.cancelled().await;
@@ -431,9 +427,9 @@ async fn leave(shared: &Shared) {
     };
     match tokio::time::timeout(Duration::from_secs(2), left).await {
         Ok(Ok(())) => {}
-        // The others find out by the heartbeat.
-        Ok(Err(error)) => tracing::debug!(error = %error_chain(&error), "could not sign off"),
-        Err(_) => tracing::debug!("could not sign off in time"),
+        // Other workers will detect the missing heartbeat.
+        Ok(Err(error)) => tracing::debug!(error = %error_chain(&error), "cannot deregister the worker"),
+        Err(_) => tracing::debug!("timed out deregistering the worker"),
     }
 }
 

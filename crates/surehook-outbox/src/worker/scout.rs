@@ -1,5 +1,7 @@
-//! The scout: looks which endpoints have work, on a timer and when it is asked to, and tells the claim loop. A session of its
-//! own, so that a slow look holds up no claim: while an old snapshot is held this is what becomes slow.
+//! The poller: finds the endpoints that have work, periodically and on request. Metrics and logs call this loop
+//! `scout`.
+//!
+//! It uses its own connection, because an old snapshot slows its query and that must not delay claims.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,31 +17,31 @@ use crate::model::target::Target;
 use crate::store::DatabaseError;
 use crate::store::claim;
 
-/// An endpoint is looked at for this long after something was last delivered there.
+/// An endpoint stays in the workload for this long after its last delivery.
 const REMEMBER: Duration = Duration::from_secs(60);
-/// So many without work are remembered at most. Those beyond are found when a look shows their work.
+/// The maximum number of idle endpoints in the workload. Others return when a poll finds work for them.
 const REMEMBERED_MAX: usize = 64;
-/// After a look the scout rests for so many times what it took, however often it is asked: what becomes slow while an old
-/// snapshot is held must not take PostgreSQL's processors from those who deliver.
+/// After a poll, the poller pauses for this multiple of its duration, so that slow polls do not take the server's CPU
+/// from deliveries.
 const RESTS: u32 = 9;
-/// But no longer than this.
+/// The upper bound of that pause.
 const REST_MAX: Duration = Duration::from_secs(10);
-/// Failures in a row between two complaints.
+/// Consecutive failures between two warnings.
 const COMPLAIN_EVERY: u32 = 60;
 
-/// What the last look showed.
+/// The result of the last poll.
 #[derive(Debug, Default)]
 pub(super) struct Scene {
     pub(super) endpoints: HashMap<Uuid, Known>,
 }
 
-/// An endpoint that is active, and has or lately had work.
+/// An active endpoint with current or recent work.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
     pub(super) target: Arc<Target>,
     /// When its settings last changed.
     pub(super) version: Timestamp,
-    /// Since when its oldest due lane is due.
+    /// When its oldest due lane became due.
     pub(super) due_since: Option<Timestamp>,
     pub(super) has_suspect: bool,
 }
@@ -57,17 +59,17 @@ impl Default for Scout {
 }
 
 impl Scout {
-    /// Asks for a look now.
+    /// Requests a poll.
     pub(super) fn ask(&self) {
         self.asked.notify_one();
     }
 
-    /// Follows the scenes.
+    /// Subscribes to the results of polls.
     pub(super) fn follow(&self) -> watch::Receiver<Arc<Scene>> {
         self.scene.subscribe()
     }
 
-    /// An endpoint as it was last seen; None if it is paused, removed, or has had no work for long.
+    /// An endpoint's settings at the last poll; `None` if it is paused, removed or long idle.
     pub(super) fn target(&self, endpoint_id: Uuid) -> Option<Arc<Target>> {
         self.scene.borrow().endpoints.get(&endpoint_id).map(|known| Arc::clone(&known.target))
     }
@@ -78,7 +80,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut tracker = shared.settings.pulse.track_failures("scout");
     while !shared.stops.soft.is_cancelled() {
         shared.watched.scout.works();
-        // Registered before the look, so that who asks during it is heard.
+        // Registered before polling, so that a request made meanwhile is not missed.
         let asked = shared.scout.asked.notified();
         let began = Instant::now();
         let looked = tracker.record(look(&shared).await);
@@ -91,7 +93,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             Err(error) => {
                 failures += 1;
                 if failures == 1 || failures.is_multiple_of(COMPLAIN_EVERY) {
-                    tracing::warn!(error = %error_chain(&error), failures, "cannot look for work; trying again at every poll");
+                    tracing::warn!(error = %error_chain(&error), failures, "cannot poll for work; retrying");
                 }
             }
         }
@@ -121,7 +123,7 @@ async fn look(shared: &Shared) -> Result<(), DatabaseError> {
         shared.clock.set(now);
     }
     let mut scene = Scene::default();
-    // What only another process can handle is none of ours.
+    // Skip subscribers whose handlers are in other processes.
     let reachable = seen.endpoints.into_iter().filter(|seen| shared.settings.subscribers.can_reach(&seen.target.url));
     for endpoint in reachable {
         let endpoint_id = endpoint.target.endpoint_id;

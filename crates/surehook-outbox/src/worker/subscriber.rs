@@ -1,5 +1,5 @@
-//! Subscribers within the process: a handler instead of a URL, under the rules of every delivery (order, retry, dead letters,
-//! takeover). Runs what the service gives it; touches neither database nor network.
+//! In-process subscribers: handlers that receive events with the same ordering, retries, dead letters and takeover as
+//! HTTP endpoints.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,44 +17,44 @@ use crate::http::Sent;
 use crate::model::retry::{Answer, Head};
 use crate::store::claim::Delivery;
 
-/// What the URL of such an endpoint begins with; its name follows.
+/// The URL prefix of an in-process subscriber's endpoint. Its name follows.
 pub const SCHEME: &str = "subscriber:";
 
-/// A handler that fails is there, as a receiver is that answers so.
+/// A handler's failure counts as a rejection, not as an outage.
 const FAILED: Answer = Answer::Status(500, None);
 
-/// Why a handler did not do it, in words that are kept with the attempt.
+/// A handler's error. Its message is stored with the attempt.
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What a handler is told.
+/// An event as passed to a handler.
 #[derive(Clone, Debug)]
 pub struct Told {
-    /// The same at every retry and replay: by it a handler recognises a repeat.
+    /// Stays the same across retries and replays. Use it to detect duplicates.
     pub delivery_id: Uuid,
     /// The event.
     pub event_id: Uuid,
     /// Its type.
     pub event_type: String,
-    /// What it is about.
+    /// The id of the event's aggregate.
     pub aggregate_id: String,
-    /// The name of that.
+    /// The aggregate's name.
     pub aggregate_name: String,
     /// The exact bytes that were enqueued.
     pub payload: Bytes,
-    /// How often this was tried before.
+    /// The number of earlier attempts.
     pub tried: u32,
-    /// An earlier try may have got through although nobody heard of its end.
+    /// An earlier attempt may have succeeded without being recorded.
     pub may_be_repeat: bool,
 }
 
-/// Handles what it is told. Ok: the delivery has ended. Err, a panic, or more time than the endpoint's deadline: it is tried
-/// again, and a dead letter in the end. It may be told the same thing again after Ok, if the process dies at that moment.
+/// An event handler. An error, a panic or a timeout causes a retry, and eventually a dead letter. An event can be
+/// repeated after `Ok` if the process dies before recording the result.
 pub trait Subscriber: Send + Sync + 'static {
-    /// Handles one event. Events of one aggregate come one after another; those of others come beside it.
+    /// Handles one event. Events of one aggregate arrive in sequence, and different aggregates run concurrently.
     fn handle(&self, told: Told) -> Handling;
 }
 
-/// A handler at work.
+/// The future that a handler returns.
 pub type Handling = Pin<Box<dyn Future<Output = Result<(), HandlerError>> + Send>>;
 
 impl<Function, Running> Subscriber for Function
@@ -78,19 +78,19 @@ impl fmt::Debug for Subscribers {
 }
 
 impl Subscribers {
-    /// With one more handler. Its endpoint is made by [`subscribe`](crate::store::endpoints::subscribe).
+    /// Adds a handler. Create its endpoint with [`subscribe`](crate::store::endpoints::subscribe).
     #[must_use]
     pub fn with(mut self, name: &str, subscriber: impl Subscriber) -> Self {
         self.0.insert(name.to_owned(), Arc::new(subscriber));
         self
     }
 
-    /// Whether what goes to this URL can be handled here: HTTP always, a subscriber if it is one of these.
+    /// Whether this process can deliver to `url`, which requires HTTP or a registered handler.
     pub(crate) fn can_reach(&self, url: &str) -> bool {
         name_in(url).is_none_or(|name| self.0.contains_key(name))
     }
 
-    /// Tells a subscriber, within the deadline.
+    /// Calls a handler with a timeout.
     pub(crate) async fn tell(&self, name: &str, delivery: &Delivery, head: &Head, timeout: Duration) -> Sent {
         let started = Instant::now();
         let ended = match self.0.get(name) {
@@ -126,7 +126,7 @@ impl Subscribers {
     }
 }
 
-/// The name in the URL of a subscriber; None: it is an HTTP endpoint.
+/// The subscriber's name in a URL, or `None` for an HTTP endpoint.
 pub(crate) fn name_in(url: &str) -> Option<&str> {
     url.strip_prefix(SCHEME)
 }

@@ -1,35 +1,35 @@
-//! Lanes under suspicion, with which workers vanished: each is handled alone, so that none beside it is charged for what it may
-//! do. Pure; time enters as a value.
+//! Schedules suspect lanes, which were active when workers crashed. Each runs alone, so that another crash is not
+//! counted against other lanes.
 
 use std::time::Instant;
 
-/// Where the handling stands.
+/// The stage of isolating a suspect lane.
 #[derive(Debug, Default)]
 pub(super) enum Suspicion {
     #[default]
     None,
-    /// Lanes in hand come back, nothing is claimed.
+    /// Active lanes are being released, and nothing is claimed.
     MakingRoom { since: Instant },
-    /// One is in hand, alone.
+    /// The suspect lane is running alone.
     Alone { since: Instant },
-    /// The others have their turn, for as long as that took.
+    /// Other lanes run for as long as the isolation took.
     Resting { until: Instant },
 }
 
-/// Whose turn it is.
+/// The kind of lane to claim next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// The others': claim as always.
+    /// Ordinary lanes.
     Others,
-    /// That of a lane under suspicion, as soon as nothing else is in hand.
+    /// A suspect lane, once no other is active.
     Suspect,
 }
 
 impl Suspicion {
-    /// Whose turn it is; `suspect_is_due` says whether a lane under suspicion waits.
+    /// Decides which kind of lane to claim next.
     pub(super) fn turn(&mut self, suspect_is_due: bool, now: Instant) -> Turn {
         if let Self::Alone { since } = *self {
-            // It has ended: else nobody had asked.
+            // This is called only after the suspect lane has finished.
             *self = Self::Resting { until: now + now.duration_since(since) };
         }
         let rests = matches!(*self, Self::Resting { until } if now < until);
@@ -45,13 +45,13 @@ impl Suspicion {
         Turn::Suspect
     }
 
-    /// A lane under suspicion is taken, with nothing else in hand.
+    /// Records that a suspect lane starts running alone.
     pub(super) fn begins(&mut self, now: Instant) {
         let since = if let Self::MakingRoom { since } = *self { since } else { now };
         *self = Self::Alone { since };
     }
 
-    /// Whether one is in hand.
+    /// Whether a suspect lane is running.
     pub(super) fn is_alone(&self) -> bool {
         matches!(self, Self::Alone { .. })
     }

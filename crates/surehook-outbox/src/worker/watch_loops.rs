@@ -1,8 +1,8 @@
-//! A worker that is replaced when one of its loops dies: the old one is stopped at once, what it held is free as if its process
-//! had vanished, and a new one with a new id begins.
+//! Replaces a worker when one of its loops fails. The old worker stops, its lanes are freed, and a new one starts with
+//! a new id.
 //!
-//! As if it had vanished, because nobody knows what it was doing: a delivery that makes a loop panic again and again is counted
-//! as one that kills its worker, handled alone, and given up at the third time.
+//! The failure counts as a crash, because its cause is unknown. A delivery that keeps making a loop panic is therefore
+//! isolated, and dead-lettered after the third time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +18,15 @@ use crate::store::{Database, DatabaseError, workers};
 use crate::supervision::loops::{Again, Fault, Loops, Pulse};
 use crate::worker::wake::Wake;
 
-/// How often is looked at the loops.
+/// How often the loops are checked.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long a broken worker may take to write what it knows and to end.
+/// How long a failed worker may take to write its reports and end.
 const ENDS_WITHIN: Duration = Duration::from_secs(5);
 
-/// The name under which a worker without any of its loops is shown.
+/// The loop name that is reported while the whole worker is down.
 const WORKER: &str = "worker";
 
-/// The loops of one worker: their signs of life, and the first that died.
+/// The progress of a worker's loops, and the first fault.
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
     pub(super) scout: Pulse,
@@ -45,7 +45,7 @@ impl Default for Watched {
 }
 
 impl Watched {
-    /// Notes the end of a loop that nobody asked to end; the first counts, the others may follow from it.
+    /// Records a fault. Only the first is kept, because later ones may result from it.
     pub(super) fn note(&self, name: &'static str, fault: Fault) {
         self.died.send_if_modified(|first| {
             let is_first = first.is_none();
@@ -56,8 +56,8 @@ impl Watched {
         });
     }
 
-    /// Resolves when a loop has died, or takes longer than `still_after` for a turn. While the heartbeat stands still as well it is
-    /// the database that does, which no other worker would help; so that one has ten times as long.
+    /// Resolves when a loop fails or an iteration exceeds `still_after`. If the heartbeat stalls too, the database is
+    /// the likely cause and a new worker would not help, so the limit is ten times longer.
     pub(super) async fn broken(&self, still_after: Duration) -> (&'static str, Fault) {
         let mut died = self.died.subscribe();
         loop {
@@ -83,7 +83,8 @@ impl Watched {
     }
 }
 
-/// A worker that is replaced when it breaks. Dropping it stops it hard; [`KeptWorker::stop`] is the soft way.
+/// A worker that is replaced when it fails. Dropping it abandons requests in flight; [`KeptWorker::stop`] stops it
+/// gracefully.
 #[derive(Debug)]
 pub struct KeptWorker {
     soft: CancellationToken,
@@ -92,7 +93,7 @@ pub struct KeptWorker {
 }
 
 impl KeptWorker {
-    /// Starts it; the database need not be there yet. A loop that dies is told to `loops`.
+    /// Starts the worker and reports its failures to `loops`. The database need not be available yet.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake, loops: Loops) -> Self {
         let (soft, now, tasks) = (CancellationToken::new(), CancellationToken::new(), TaskTracker::new());
         tasks.spawn(keep(database, settings, wake, loops, soft.clone(), now.clone()));
@@ -149,13 +150,13 @@ async fn keep(
         loops.runs(name);
         loops.shows_down(WORKER, format!("{name}: {fault}"));
         if tokio::time::timeout(ENDS_WITHIN, worker.end_broken()).await.is_err() {
-            tracing::error!(worker = %worker.id, "a broken worker does not end; it is left behind, and nothing that it says counts any more");
+            tracing::error!(worker = %worker.id, "the failed worker did not stop; abandoning it and discarding its results");
         }
         match free(&database, worker.id).await {
-            Ok(lanes) => tracing::warn!(worker = %worker.id, lanes, "the lanes of the broken worker are free again"),
+            Ok(lanes) => tracing::warn!(worker = %worker.id, lanes, "released the failed worker's lanes"),
             Err(error) => tracing::warn!(
                 worker = %worker.id, error = %error_chain(&error),
-                "the lanes of the broken worker could not be freed; they are when another finds its heartbeat standing, or their lease ends"
+                "cannot release the failed worker's lanes; waiting for a takeover or for their leases to expire"
             ),
         }
         drop(worker);
@@ -165,6 +166,6 @@ async fn keep(
 }
 
 async fn free(database: &Database, worker: Uuid) -> Result<u64, DatabaseError> {
-    // A worker's, because that is not waited for without end.
+    // Worker connections have a response timeout.
     workers::free(&mut database.worker_session().await?, worker).await
 }

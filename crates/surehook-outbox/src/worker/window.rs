@@ -1,60 +1,60 @@
-//! The window of one endpoint: how many requests this worker may have under way there. Pure; time enters as a value.
+//! The adaptive concurrency limit and circuit breaker of one endpoint. Time is a parameter.
 //!
-//! It begins at a few requests and doubles with each round of answers while they come as fast as before. Silence halves
-//! it. An endpoint that stays silent has its circuit opened: nothing goes out but a probe now and then, and the first
-//! answer lets one request through, then two, then four. What has waited goes out at a pace that grows by the second: this is
-//! the slow start, which spares the receiver that has just come back, and everybody who shares a machine with this worker.
+//! The limit starts low and doubles with each round trip while latency stays flat. A transient failure halves it.
+//! Sustained failure opens the circuit, which allows only occasional probes. The first response closes it with a limit
+//! of one, and the backlog drains at a rate that rises every second. This slow start protects the recovering receiver
+//! and the worker's own machine.
 //!
-//! Silence among answers says that the way loses requests, not that the receiver has too many. So it halves the window only
-//! down to where it began, and only once in the time that it took to notice.
+//! Failures among successes suggest a lossy network rather than overload. They reduce the limit no further than its
+//! initial value, and at most once per duration of the failed request.
 
 use std::time::{Duration, Instant};
 
-/// This many silences one after another, and no success for [`DEAD_FOR`], open the circuit.
+/// This many consecutive failures, and no success for [`DEAD_FOR`], open the circuit.
 const SILENCES: u32 = 5;
 /// See [`SILENCES`].
 const DEAD_FOR: Duration = Duration::from_secs(15);
-/// This many silences one after another open it at once: where half of the requests are lost that does not happen. Who says
-/// that he is busy is there, so that does not count here.
+/// This many consecutive failures open the circuit immediately, which even 50% loss does not cause. A busy response
+/// does not trigger it, because the receiver is reachable.
 const SILENCES_SURE: u32 = 50;
-/// Waits between probes grow from the first to the second.
+/// The first and the longest delay between probes.
 const PROBE_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// A slow start allows so many requests in its first second, twice as many in the next, three times as many in the one after, …
+/// The initial rate of a slow start, which is added again every second.
 const SLOW_START_PER_S: u32 = 500;
-/// … and any number after this long.
+/// The duration of a slow start.
 const SLOW_START_FOR: Duration = Duration::from_secs(60);
-/// Answers are as fast as before if they take at most this many times the fastest of late, …
+/// Latency counts as flat up to this multiple of the recent minimum.
 const SLOWER_THAN: u32 = 2;
-/// … or no longer than this: below it, it is this machine that is slow.
+/// Latency below this always counts as flat, because local delays dominate it.
 const FAST_ENOUGH: Duration = Duration::from_millis(10);
-/// After this long the fastest answer is measured anew.
+/// The minimum latency is measured again after this long.
 const FASTEST_FOR: Duration = Duration::from_secs(10);
 
-/// What one request brought, as far as the way to the receiver is concerned.
+/// The result of a request, as evidence of the receiver's capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
-    /// It arrived, and the answer took this long.
+    /// A success with this latency.
     Success(Duration),
-    /// An answer that refuses: somebody is there.
+    /// A rejection, which shows that the receiver is reachable.
     Answer,
-    /// The receiver, or something before it, is busy or away, and said so after this long.
+    /// The receiver or a gateway reported overload or unavailability after this long.
     Busy(Duration),
-    /// No answer, for this long.
+    /// No response within this time.
     Silence(Duration),
 }
 
-/// Whether anything goes out.
+/// The state of the circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Circuit {
-    /// As much as the window allows.
+    /// Requests are sent up to the limit.
     Closed,
-    /// Nothing but probes.
+    /// Only probes are sent.
     Open {
-        /// Since when.
+        /// When it opened.
         since: Instant,
-        /// The next probe is due then.
+        /// When the next probe is due.
         probe_at: Instant,
-        /// The wait after it.
+        /// The current delay between probes.
         wait: Duration,
     },
 }
@@ -65,16 +65,16 @@ pub(super) struct Window {
     start: usize,
     circuit: Circuit,
     silences_in_a_row: u32,
-    /// The circuit was closed then.
+    /// When the circuit last closed.
     back_since: Option<Instant>,
     last_success: Instant,
     halved_at: Option<Instant>,
-    /// The fastest answer of late, and since when it is measured.
+    /// The recent minimum latency, and when its measurement began.
     fastest: Option<(Duration, Instant)>,
 }
 
 impl Window {
-    /// A window that begins at `start` requests.
+    /// Starts with a limit of `start` requests.
     pub(super) fn new(start: usize, now: Instant) -> Self {
         Self {
             limit: start.max(1),
@@ -88,7 +88,7 @@ impl Window {
         }
     }
 
-    /// How many requests may be under way.
+    /// How many requests may be in flight.
     pub(super) fn limit(&self, max: usize) -> usize {
         self.limit.min(max).max(1)
     }
@@ -101,7 +101,7 @@ impl Window {
         self.silences_in_a_row
     }
 
-    /// How many requests may be begun beside those that are under way.
+    /// How many more requests may start.
     pub(super) fn free(&self, under_way: usize, max: usize, now: Instant) -> usize {
         match self.circuit {
             Circuit::Closed => self.limit(max).saturating_sub(under_way),
@@ -109,14 +109,14 @@ impl Window {
         }
     }
 
-    /// How many requests a second may be begun, during a slow start.
+    /// The rate limit during a slow start.
     pub(super) fn rate_max_per_s(&self, now: Instant) -> Option<u32> {
         let back_for = now.duration_since(self.back_since?);
         let seconds = u32::try_from(back_for.as_secs()).unwrap_or(u32::MAX);
         (back_for < SLOW_START_FOR).then(|| SLOW_START_PER_S * (1 + seconds))
     }
 
-    /// Learns from one request; `under_way` counts it.
+    /// Adapts to the result of one request, which `in_flight` includes.
     pub(super) fn heard(&mut self, heard: Heard, under_way: usize, now: Instant) {
         match heard {
             Heard::Busy(took) => self.silence(took, u32::MAX, now),
@@ -127,7 +127,7 @@ impl Window {
             Heard::Success(took) => {
                 self.last_success = now;
                 let was_open = self.answered(now);
-                // Room that is not used is no reason for more.
+                // The limit grows only while it is being used.
                 if !was_open && under_way * 2 > self.limit && self.is_as_fast_as_before(took, now) {
                     self.limit += 1;
                 }
@@ -135,7 +135,7 @@ impl Window {
         }
     }
 
-    /// Closes the circuit if it was open, and says whether it was.
+    /// Closes the circuit, and returns whether it was open.
     fn answered(&mut self, now: Instant) -> bool {
         self.silences_in_a_row = 0;
         let was_open = self.circuit != Circuit::Closed;
@@ -145,11 +145,11 @@ impl Window {
         was_open
     }
 
-    /// So many in a row are `sure` to be the end.
+    /// `open_after` consecutive failures open the circuit immediately.
     fn silence(&mut self, took: Duration, sure: u32, now: Instant) {
         self.silences_in_a_row = self.silences_in_a_row.saturating_add(1);
         if let Circuit::Open { since, probe_at, wait } = self.circuit {
-            // What was under way when it opened says nothing new, however late; the probe does.
+            // Only a probe extends the delay, not a request that was in flight when the circuit opened.
             if now.checked_sub(took).is_some_and(|began| began >= probe_at) {
                 let wait = (wait * 2).min(PROBE_WAIT.1);
                 self.circuit = Circuit::Open { since, probe_at: now + wait, wait };

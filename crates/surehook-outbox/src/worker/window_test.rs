@@ -1,11 +1,11 @@
-//! The window: it finds the concurrency that a receiver bears, and opens the circuit of one that is gone.
+//! Tests of the adaptive concurrency limit and the circuit breaker.
 
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX: usize = 256;
 
-/// A receiver in a simulated time: each request takes `latency`, as many at once as the window allows.
+/// Simulates `count` round trips at the full concurrency limit.
 fn rounds(window: &mut Window, now: &mut Instant, count: usize, latency: impl Fn(usize) -> Duration) {
     for _ in 0..count {
         let under_way = window.limit(MAX);
@@ -22,7 +22,7 @@ fn it_finds_the_concurrency_that_a_slow_receiver_bears() {
     let (mut window, mut now) = (Window::new(8, Instant::now()), Instant::now());
     rounds(&mut window, &mut now, 5, |_| Duration::from_millis(50));
     assert_eq!(window.limit(MAX), 256, "five round trips of 50 ms are enough");
-    // This one works on 20 at once; what is more waits.
+    // This receiver handles 20 requests at once and queues the rest.
     let mut window = Window::new(8, now);
     rounds(&mut window, &mut now, 40, |under_way| {
         Duration::from_millis(50) * u32::try_from(under_way.div_ceil(20)).unwrap()
@@ -56,7 +56,7 @@ fn silence_halves_it_once_in_a_while_and_not_below_its_beginning_while_others_ar
         window.heard(Heard::Silence(TIMEOUT), 1, now);
         window.heard(Heard::Success(Duration::from_millis(5)), 1, now);
     }
-    assert_eq!(window.limit(MAX), 8, "a way that loses half of the requests still carries the others");
+    assert_eq!(window.limit(MAX), 8, "50% loss keeps the initial limit");
     assert_eq!(window.circuit(), Circuit::Closed);
 }
 
@@ -67,12 +67,12 @@ fn the_circuit_opens_after_silence_probes_and_ramps_up() {
     for _ in 0..7 {
         now += TIMEOUT;
         window.heard(Heard::Silence(TIMEOUT), 8, now);
-        assert_eq!(window.circuit(), Circuit::Closed, "a restart of the receiver is not the end");
+        assert_eq!(window.circuit(), Circuit::Closed, "a short outage keeps the circuit closed");
     }
     now += TIMEOUT;
     window.heard(Heard::Silence(TIMEOUT), 8, now);
     assert!(matches!(window.circuit(), Circuit::Open { .. }));
-    // Those that were under way change nothing; nothing goes out before the probe is due, and then one alone.
+    // Requests that were in flight change nothing. Only one probe is sent, when it is due.
     for late in [Duration::ZERO, TIMEOUT] {
         window.heard(Heard::Silence(TIMEOUT), 8, now + late);
     }
@@ -101,7 +101,7 @@ fn what_waited_for_a_receiver_that_is_back_goes_out_at_a_pace_that_grows() {
     let mut now = Instant::now();
     let mut window = Window::new(8, now);
     let second = Duration::from_secs(1);
-    assert_eq!(window.rate_max_per_s(now + second), None, "who was never away is not spared");
+    assert_eq!(window.rate_max_per_s(now + second), None, "no slow start without an outage");
     for _ in 0..50 {
         window.heard(Heard::Silence(TIMEOUT), 8, now);
     }
@@ -119,7 +119,7 @@ fn a_flood_of_refused_connections_opens_it_at_once() {
         window.heard(Heard::Silence(TIMEOUT), 8, now);
     }
     assert!(matches!(window.circuit(), Circuit::Open { .. }));
-    // One that answers that it is busy is there: it is asked less, and has its 15 seconds.
+    // Busy responses lower the limit, but open the circuit only after 15 seconds.
     let mut busy = Window::new(8, now);
     for n in 0..100 {
         let now = now + Duration::from_millis(10) * n;
@@ -129,7 +129,7 @@ fn a_flood_of_refused_connections_opens_it_at_once() {
     assert_eq!(busy.limit(MAX), 1);
     busy.heard(Heard::Busy(Duration::from_millis(10)), 1, now + DEAD_FOR);
     assert!(matches!(busy.circuit(), Circuit::Open { .. }));
-    // Refusing is an answer: somebody is there.
+    // A rejection shows that the receiver is reachable.
     window.heard(Heard::Answer, 1, now);
     assert_eq!(window.circuit(), Circuit::Closed);
 }

@@ -74,7 +74,7 @@ async fn endpoints_that_cannot_be_saved_and_names_that_are_unknown() {
     assert!(add("ci", "*", "http://127.0.0.1:9000/").0.contains("--allow-private"));
     assert!(add("ci", "*", "http://[::1]/").0.contains("not a public address"));
     assert!(add("ci", "*", "ftp://ci.example.com/").0.contains("http"));
-    assert!(add("c i", "*", "https://ci.example.com/").0.contains("no name"));
+    assert!(add("c i", "*", "https://ci.example.com/").0.contains("not a valid name"));
     world.text(&["endpoint", "add", "jenkins", "--repo", "*", "--url", "https://ci.example.com/"]);
     assert!(add("jenkins", "*", "https://ci.example.com/").0.contains("already"));
     for command in ["show", "pause", "resume", "remove", "set"] {

@@ -55,7 +55,7 @@ async fn the_timeout_doubles_unless_it_was_set() {
     enqueue(&world, "adaptive", "{}").await;
     enqueue(&world, "fixed", "{}").await;
     let _server = world.serve();
-    let raised = ["no answer within 500ms; timeout raised to 1s", "no answer within 1s; timeout raised to 2s"];
+    let raised = ["no response within 500ms; timeout raised to 1s", "no response within 1s; timeout raised to 2s"];
     assert_eq!(attempts(&world, "adaptive", "error", 2).await[..2], raised);
     assert!(attempts(&world, "fixed", "error", 2).await[1].contains("within 500ms"));
     let explained = world.run(&["delivery", "explain", &attempts(&world, "adaptive", "delivery_id", 1).await[0]]);

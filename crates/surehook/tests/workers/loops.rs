@@ -47,7 +47,7 @@ async fn a_claim_loop_that_panics_is_replaced_and_told_of() {
     assert_eq!(restarts(&worker, "claims").await, 1);
     assert_eq!(restarts(&worker, "recorder").await, 0, "what follows from it is not told twice");
     let log = yard.log();
-    assert!(log.contains("ERROR") && log.contains("it panicked: the crash point claim.chosen asks for it"), "{log}");
+    assert!(log.contains("ERROR") && log.contains("it panicked: panic requested at crash point claim.chosen"), "{log}");
     assert_eq!(yard.count("SELECT count(*) FROM charges").await, 0, "it held nothing yet");
     assert_eq!(worker.get("/readyz").await.0, 200);
     worker.signal("TERM");
@@ -125,7 +125,7 @@ async fn a_loop_that_stands_still_is_replaced_and_does_no_harm_when_it_goes_on()
     yard.drained().await;
     yard.all_published(60).await;
     assert_eq!(restarts(&worker, "claims").await, 1);
-    assert!(yard.log().contains("it has stood still for"), "{}", yard.log());
+    assert!(yard.log().contains("it has been stalled for"), "{}", yard.log());
     std::fs::remove_file(&reached).unwrap();
     yard.backlog(20, 1).await;
     yard.drained().await;

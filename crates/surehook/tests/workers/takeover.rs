@@ -72,7 +72,7 @@ async fn a_paused_workers_late_words_are_discarded_and_it_sends_nothing_old() {
     receiver.wait_for(before + 40).await;
     yard.drained().await;
     yard.all_published(240).await;
-    assert!(yard.log().contains("others took over what it held"), "{}", yard.log());
+    assert!(yard.log().contains("other workers took over its lanes"), "{}", yard.log());
 
     let requests = receiver.requests();
     for (body, times) in arrivals(&requests[..before]) {
@@ -100,7 +100,7 @@ async fn kills_and_pauses_of_three_workers_lose_and_double_nothing() {
         workers[(round + 1) % 3].signal("STOP");
         workers[round % 3] = yard.worker();
         // Lasts until the others have noticed.
-        let noticed = "a worker's heartbeat stands still";
+        let noticed = "a worker's heartbeat stopped";
         eventually(SOON, async || (yard.log().matches(noticed).count() >= 2 * (round + 1)).then_some(())).await;
         workers[(round + 1) % 3].signal("CONT");
         // It is the next to be killed, and who is killed before it has beaten again is nobody's loss to notice.
@@ -176,5 +176,5 @@ async fn a_takeover_is_noticed_although_lost_beats_raised_the_counter() {
     let recreate = "UPDATE outbox_workers SET started_at = now(), heartbeat = 1000";
     yard.sql.batch_execute(recreate).await.unwrap();
     yard.world.until("two more", "SELECT count(*) FROM outbox_workers WHERE heartbeat >= 1002").await;
-    assert!(yard.log().contains("others took over what it held"), "{}", yard.log());
+    assert!(yard.log().contains("other workers took over its lanes"), "{}", yard.log());
 }

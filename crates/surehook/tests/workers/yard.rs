@@ -134,7 +134,7 @@ impl Yard {
     }
 
     pub(crate) async fn nobody_was_declared_dead(&self) {
-        assert!(!self.log().contains("stands still"), "{}", self.log());
+        assert!(!self.log().contains("heartbeat stopped"), "{}", self.log());
         assert_eq!(self.count("SELECT count(*) FROM charges").await, 0, "no crash is charged");
     }
 }

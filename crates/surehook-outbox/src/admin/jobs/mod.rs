@@ -1,5 +1,5 @@
-//! The service that works on jobs: does whatever step is due, one after another, and waits where none is. Any number of
-//! processes run it side by side; they share the jobs by the locks of their rows (`store::jobs`).
+//! The job service: runs due job steps one at a time. Any number of processes can run it, because row locks divide the
+//! jobs among them (`store::jobs`).
 
 pub use crate::compat::in_jobs::*;
 
@@ -15,23 +15,23 @@ use crate::store::jobs::{JobKind, Stepped, release_lane_routed, step_routed};
 use crate::store::operate::SubjectOf;
 use crate::worker::wake::Wake;
 
-/// How long to wait at most before looking for work again: another process may have made a job.
+/// The longest wait between polls. Another process may have created a job.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Once stopped, how long a step may go on: one that counts what there is to do may take minutes.
+/// How long a step may continue during shutdown. Counting a job's items can take minutes.
 const STEP_ENDS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Told of every item that was enqueued or passed over: what the job does, how many were enqueued, how many passed over.
+/// Called after each step with the kind of job and the numbers of enqueued and skipped items.
 pub type JobObserver = Arc<dyn Fn(JobKind, i64, i64) + Send + Sync>;
 
 /// Settings of the service.
 #[derive(Clone)]
 pub struct JobSettings {
-    /// What a message is about, so that an older one is not sent after a newer one.
+    /// Extracts a payload's subject, so that an older message is not sent after a newer one.
     pub subject_of: SubjectOf,
-    /// How this process is called in lists.
+    /// The name of this process in listings.
     pub node: String,
-    /// Told of every step, for metrics.
+    /// Called after each step, for metrics.
     pub observer: Option<JobObserver>,
 }
 
@@ -41,7 +41,8 @@ impl std::fmt::Debug for JobSettings {
     }
 }
 
-/// Works on jobs until stopped; a step under way is finished first, or undone if it takes long. Failures are logged and tried again.
+/// Runs jobs until stopped. A step in progress is finished first, or rolled back if it takes too long. Failures are
+/// logged and retried.
 pub async fn run(database: Database, wake: Wake, settings: JobSettings, stop: CancellationToken) {
     run_routed(database, wake, settings, None, stop).await;
 }
@@ -67,7 +68,7 @@ pub async fn run_routed(
         let wait = match stepped {
             Ok(stepped) => note(&stepped, &database, &wake, &settings, router).await,
             Err(error) => {
-                tracing::debug!(error = %error_chain(&error), "jobs cannot be worked on for the moment");
+                tracing::debug!(error = %error_chain(&error), "cannot run jobs; retrying");
                 POLL
             }
         };
@@ -81,7 +82,7 @@ pub async fn run_routed(
     }
 }
 
-/// No step is due: lets go of a lane that no job holds any more, if there is one. Returns how long to wait for the next look.
+/// Releases one lane that no job holds any longer. Returns the delay before the next poll.
 async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>, router: Option<&dyn Router>) -> Duration {
     match release_lane_routed(database, router).await {
         Ok(Some(deliveries)) => {
@@ -90,16 +91,16 @@ async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>, router
             }
             Duration::ZERO
         }
-        // A job that others are at is due too: they go on with it, so there is no hurry.
+        // A job that another process is running also counts as due, so do not spin.
         Ok(None) => due_in.map_or(POLL, |due_in| due_in.clamp(Duration::from_millis(10), POLL)),
         Err(error) => {
-            tracing::debug!(error = %error_chain(&error), "lanes cannot be let go for the moment");
+            tracing::debug!(error = %error_chain(&error), "cannot release held lanes; retrying");
             POLL
         }
     }
 }
 
-/// Says what has happened to whoever wants to know; returns how long to wait for the next look.
+/// Reports a step to the log, the observer and the worker. Returns the delay before the next poll.
 async fn note(
     stepped: &Stepped,
     database: &Database,
@@ -114,7 +115,7 @@ async fn note(
                 wake.wake();
             }
             if *ended {
-                tracing::info!(job_id = %job_id, "a job is done");
+                tracing::info!(job_id = %job_id, "job finished");
             }
             if let Some(observer) = &settings.observer {
                 observer(*kind, *done, *skipped);
@@ -122,11 +123,11 @@ async fn note(
             Duration::ZERO
         }
         Stepped::Failed { job_id, error, given_up: true } => {
-            tracing::error!(job_id = %job_id, error, "a job is given up: the same step failed again and again");
+            tracing::error!(job_id = %job_id, error, "job failed: the same step failed repeatedly");
             Duration::ZERO
         }
         Stepped::Failed { job_id, error, given_up: false } => {
-            tracing::warn!(job_id = %job_id, error, "a step of a job failed; it is tried again");
+            tracing::warn!(job_id = %job_id, error, "job step failed; retrying");
             Duration::ZERO
         }
     }

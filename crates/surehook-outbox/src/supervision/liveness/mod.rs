@@ -1,5 +1,4 @@
-//! The pulse of a process: when each of its loops last came round. A loop that hangs cannot say so itself; whoever watches
-//! it can see it here. May read the monotonic clock, and touches nothing else.
+//! Tracks when each loop of a process last made progress, because a loop that hangs cannot report it.
 
 mod failures;
 
@@ -11,7 +10,7 @@ pub use self::failures::Failure;
 use self::failures::Failures;
 pub(crate) use self::failures::Tracker;
 
-/// The pulses of all loops of a process. Cloning shares them.
+/// The liveness of all loops of a process. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Pulse {
     since: Instant,
@@ -19,23 +18,23 @@ pub struct Pulse {
     failures: Failures,
 }
 
-/// The pulse of one loop: the loop beats, others look. Cloning shares it, so that a loop that is started anew goes on with it.
+/// The liveness of one loop. Clones share it, so a restarted loop can keep using it.
 #[derive(Clone, Debug)]
 pub struct Beat {
     name: &'static str,
     since: Instant,
-    /// Milliseconds after `since`; [`RESTS`] while the loop waits for something that may not come for long.
+    /// Milliseconds after `since`, or [`IDLE`] while the loop waits for work.
     at_ms: Arc<AtomicU64>,
 }
 
 const RESTS: u64 = u64::MAX;
 
-/// How long ago a loop came round.
+/// The time since a loop last made progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
     /// The loop.
     pub name: &'static str,
-    /// How long ago; zero while it rests.
+    /// Zero while the loop is idle.
     pub age: Duration,
 }
 
@@ -46,7 +45,7 @@ impl Default for Pulse {
 }
 
 impl Pulse {
-    /// A loop that rests until its first beat. Of loops with the same name the one that is furthest behind is shown.
+    /// Registers a loop, which is idle until its first beat. Among loops with the same name, the slowest is reported.
     pub fn of(&self, name: &'static str) -> Beat {
         let beat = Beat { name, since: self.since, at_ms: Arc::new(AtomicU64::new(RESTS)) };
         self.loops().push(beat.clone());
@@ -76,18 +75,18 @@ impl Pulse {
 }
 
 impl Beat {
-    /// The loop comes round and has something to do: it will beat or rest again soon.
+    /// Records progress. The loop is expected to call this or [`Self::rest`] again soon.
     pub fn beat(&self) {
         let ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(RESTS - 1);
         self.at_ms.store(ms, Ordering::Relaxed);
     }
 
-    /// The loop waits for something that may not come for long, or has come to its end as it should.
+    /// Marks the loop as waiting indefinitely, or as finished normally.
     pub fn rest(&self) {
         self.at_ms.store(RESTS, Ordering::Relaxed);
     }
 
-    /// How long ago it last came round.
+    /// The time since a loop last made progress.
     pub fn age(&self) -> Age {
         let age = match self.at_ms.load(Ordering::Relaxed) {
             RESTS => Duration::ZERO,
