@@ -39,7 +39,7 @@ tests:
       - { eval_time: 25m, alertname: SurehookUpkeepFails }
       - { eval_time: 25m, alertname: SurehookWatchdogUnheard }
       - { eval_time: 25m, alertname: SurehookRetentionLate }
-  - name: nobody works
+  - name: no worker is alive
     interval: 1m
     input_series:
       - { series: 'up{job="surehook",instance="a:8080"}', values: "1x20" }
@@ -54,16 +54,16 @@ tests:
             exp_annotations:
               summary: "deliveries are pending and no worker is alive"
               description: "Start `surehook serve` or `surehook worker`."
-              runbook: "docs/operating.md#workers_away"
+              runbook: "docs/runbook.md#workers_away"
       - eval_time: 12m
         alertname: SurehookNobodyTakesWork
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: "work has been due for 12m 0s and no worker takes it"
-              description: "Workers hang, or are far too few. `surehook doctor`."
-              runbook: "docs/operating.md#worker_stuck"
-  - name: one of three hangs
+              summary: "work has been due for 12m 0s and no worker has claimed it"
+              description: "Workers are stalled or overloaded. Run `surehook doctor`."
+              runbook: "docs/runbook.md#worker_stuck"
+  - name: one of three workers stalls
     interval: 1m
     input_series:
       - { series: 'surehook_workers_stuck{job="surehook",instance="a:8080"}', values: "1x10" }
@@ -76,18 +76,18 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "1 workers hang; others do their work"
+              summary: "1 workers are stalled; others take over their deliveries"
               description: "`surehook alert list` names them. Restart their processes."
-              runbook: "docs/operating.md#worker_stuck"
+              runbook: "docs/runbook.md#worker_stuck"
       - eval_time: 5m
         alertname: SurehookLoopStandsStill
         exp_alerts:
           - exp_labels: { severity: warning, instance: "b:8080", loop: claims }
             exp_annotations:
-              summary: "the loop claims of b:8080 has not come round for 5m 0s"
-              description: "Keep its log and restart this process."
-              runbook: "docs/operating.md#worker_stuck"
-  - name: every receiver is away, and the process is scraped by another job as well
+              summary: "the loop claims of b:8080 has made no progress for 5m 0s"
+              description: "Save the log and restart the process."
+              runbook: "docs/runbook.md#worker_stuck"
+  - name: every receiver is down, and the process is scraped by another job as well
     interval: 1m
     input_series:
       - { series: 'surehook_attempts_total{job="surehook",instance="a:8080",outcome="unanswered"}', values: "0+5x30" }
@@ -99,18 +99,18 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: "no delivery has got through for 15 minutes, although some were tried"
-              description: "Every receiver refuses or is away: look at the network first."
-              runbook: "docs/operating.md#oldest_pending"
+              summary: "every delivery attempt has failed for 15 minutes"
+              description: "All receivers are failing. Check the network first."
+              runbook: "docs/runbook.md#oldest_pending"
       - eval_time: 20m
         alertname: SurehookOldestPending
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "a delivery has waited for 20m 0s"
-              description: "`surehook delivery list --state pending` and `surehook delivery explain ID` say why."
-              runbook: "docs/operating.md#oldest_pending"
-  - name: dead letters, and a lane that waits for a person
+              description: "`surehook delivery list --state pending` and `surehook delivery explain ID` show the cause."
+              runbook: "docs/runbook.md#oldest_pending"
+  - name: dead letters, and a blocked lane
     interval: 1m
     input_series:
       - { series: 'surehook_outbox_dead_letters{job="surehook",instance="a:8080"}', values: "3x10" }
@@ -123,16 +123,16 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "3 dead letters"
-              description: "`surehook dlq list`; when the receiver is mended: `surehook dlq replay`."
-              runbook: "docs/operating.md#dead_letters"
+              description: "Run `surehook dlq list`, fix the receiver, then run `surehook dlq replay`."
+              runbook: "docs/runbook.md#dead_letters"
       - eval_time: 6m
         alertname: SurehookLanesBlocked
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "1 lanes stopped at a dead letter"
+              summary: "1 lanes are blocked by a dead letter"
               description: "`surehook delivery list --state failed`; then retry, replay or skip."
-              runbook: "docs/operating.md#dead_letters"
+              runbook: "docs/runbook.md#dead_letters"
       - eval_time: 6m
         alertname: SurehookAlertOpen
         exp_alerts:
@@ -140,7 +140,7 @@ tests:
             exp_annotations:
               summary: "surehook has an open alert: dead_letters"
               description: "`surehook alert list`."
-              runbook: "docs/operating.md#dead_letters"
+              runbook: "docs/runbook.md#dead_letters"
   - name: the database cannot clean up
     interval: 1m
     input_series:
@@ -153,17 +153,17 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "a transaction in surehook's database has been open for 10m 0s"
-              description: "PostgreSQL cleans up nothing meanwhile. Find it in pg_stat_activity by xact_start: a dump, or a session that somebody forgot."
-              runbook: "docs/operating.md#the-database-gets-slow"
+              description: "It blocks vacuum. Find it in pg_stat_activity by xact_start: it is often a dump or a forgotten session."
+              runbook: "docs/runbook.md#slow-database"
       - eval_time: 20m
         alertname: SurehookDeadRows
         exp_alerts:
           - exp_labels: { severity: warning, table: outbox_lanes }
             exp_annotations:
               summary: "300000 dead rows in outbox_lanes"
-              description: "Something keeps vacuum from cleaning up: a long transaction, a replication slot that nobody reads, or autovacuum is off."
-              runbook: "docs/operating.md#the-database-gets-slow"
-  - name: upkeep fails, and nobody hears the watchdog
+              description: "Check for a long transaction, an inactive replication slot, or disabled autovacuum."
+              runbook: "docs/runbook.md#slow-database"
+  - name: maintenance and the watchdog fail
     interval: 1m
     input_series:
       - { series: 'surehook_upkeep_total{job="surehook",instance="a:8080",task="repack",ended="failed"}', values: "0+1x30" }
@@ -175,18 +175,18 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, task: repack }
             exp_annotations:
-              summary: "upkeep of repositories fails again and again: repack"
-              description: "The warn lines of `serve` name the repository and the reason. Pushes go on."
-              runbook: "docs/operating.md#upkeep-of-hosted-repositories"
+              summary: "repository maintenance keeps failing: repack"
+              description: "The server's log names the repository and the cause. Pushes are not affected."
+              runbook: "docs/runbook.md#maintenance-fails"
       - eval_time: 20m
         alertname: SurehookWatchdogUnheard
         exp_alerts:
           - exp_labels: { severity: warning, instance: "a:8080" }
             exp_annotations:
-              summary: "the watchdog of a:8080 wants to page somebody and is not heard"
-              description: "Something is wrong there, and the address in [watchdog] does not take it. The log says both."
-              runbook: "docs/operating.md#watchdog"
-  - name: old rows stay
+              summary: "the watchdog of a:8080 cannot deliver an alert"
+              description: "The log shows the alert, and why the URL in [watchdog] did not accept it."
+              runbook: "docs/runbook.md#watchdog-cannot-send"
+  - name: retention is late
     interval: 1m
     input_series:
       - { series: 'surehook_retention_lag_seconds{job="surehook",instance="a:8080"}', values: "172800+60x150" }
@@ -196,9 +196,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "old rows should have been gone for 2d 2h 0m 0s"
-              description: "`surehook doctor` says why. A transaction that stays open on these tables holds their removal up."
-              runbook: "docs/operating.md#retention"
+              summary: "retention is overdue by 2d 2h 0m 0s"
+              description: "`surehook doctor` shows the cause. An open transaction can block the removal of partitions."
+              runbook: "docs/runbook.md#retention-is-late"
   - name: the process is gone
     interval: 1m
     input_series:
@@ -209,14 +209,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: surehook, instance: "a:8080" }
             exp_annotations:
-              summary: "a:8080 cannot be scraped: the process or its database is away"
-              description: "Nothing that was accepted is lost; pushes are refused and deliveries wait. Look at /readyz and the log."
-              runbook: "docs/operating.md#database_away"
+              summary: "a:8080 cannot be scraped: the process or its database is unavailable"
+              description: "Pushes are rejected and deliveries wait, but nothing is lost. Check /readyz and the log."
+              runbook: "docs/runbook.md#database_away"
       - eval_time: 10m
         alertname: SurehookMetricsMissing
         exp_alerts:
           - exp_labels: { severity: critical, job: surehook }
             exp_annotations:
-              summary: "no surehook is scraped"
-              description: "Either none runs, or the scrape configuration does not know it."
-              runbook: "docs/operating.md#database_away"
+              summary: "no surehook metrics are being scraped"
+              description: "surehook is not running, or is missing from the scrape configuration."
+              runbook: "docs/runbook.md#database_away"

@@ -14,5 +14,6 @@ pub(crate) mod in_git {
 }
 
 pub(crate) mod in_store {
+    pub use crate::alerting::monitor as watch;
     pub use crate::receiver::store::{self as inbox, INBOX};
 }

@@ -1,5 +1,4 @@
-//! Serves HTTP/1.1 on a listener, to a bounded number of clients, none of whom can hold a connection by saying nothing. Starts a task
-//! for each connection and joins it.
+//! Serves HTTP/1.1 with a connection limit, and with timeouts so that idle clients cannot exhaust it.
 
 use std::time::Duration;
 
@@ -13,13 +12,14 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 const CONNECTIONS_MAX: usize = 1024;
-/// Longer than clients keep an idle connection (90 s is usual), so that it is they who close it.
+/// Longer than the usual client idle timeout of 90 s, so that the client closes first.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// What was sent must be taken within.
+/// How long sent data may stay unacknowledged.
 const WRITE_TIMEOUT_MS: u32 = 300_000;
 
-/// Serves until `closing`; then idle connections close at once, and what is in flight has the grace time. Dropping the future cuts all off.
+/// Serves until `closing`, then closes idle connections and gives requests in flight the grace period. Dropping the
+/// future aborts them all.
 pub(crate) async fn serve(listener: TcpListener, router: Router, closing: CancellationToken, grace: Duration) {
     let mut connections = JoinSet::new();
     loop {
@@ -27,13 +27,13 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, closing: Cancel
             biased;
             () = closing.cancelled() => break,
             Some(ended) = connections.join_next() => if let Err(error) = ended {
-                tracing::error!(%error, "the handler of a connection broke down");
+                tracing::error!(%error, "a connection handler panicked");
             },
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(converse(stream, router.clone(), closing.clone()))),
+                Ok((stream, _)) => drop(connections.spawn(serve_connection(stream, router.clone(), closing.clone()))),
                 Err(error) => {
-                    // Out of file descriptors, most likely; it passes when connections end.
-                    tracing::warn!(%error, "a connection cannot be accepted");
+                    // Probably out of file descriptors, which closing connections will free.
+                    tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             },
@@ -42,15 +42,15 @@ pub(crate) async fn serve(listener: TcpListener, router: Router, closing: Cancel
     drop(listener);
     let all_ended = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(grace, all_ended).await.is_err() {
-        tracing::warn!("requests in flight were cut off at shutdown");
+        tracing::warn!("requests in flight were aborted at shutdown");
         connections.shutdown().await;
     }
 }
 
-async fn converse(stream: TcpStream, router: Router, closing: CancellationToken) {
-    // Small answers must not wait for the acknowledgement of the ones before.
+async fn serve_connection(stream: TcpStream, router: Router, closing: CancellationToken) {
+    // Small responses must not wait for earlier acknowledgements.
     let _ = stream.set_nodelay(true);
-    // Who does not read what he asked for is let go as well.
+    // Disconnects a client that stops reading.
     let _ = set_tcp_user_timeout(&stream, WRITE_TIMEOUT_MS);
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

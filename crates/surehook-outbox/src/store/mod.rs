@@ -1,6 +1,7 @@
 //! The outbox's SQL, by table. No other module of this crate may query PostgreSQL.
 #![expect(clippy::disallowed_methods, reason = "SQL is confined to this module")]
 
+pub mod audience;
 pub mod claim;
 mod claim_statements;
 mod connection;
@@ -13,6 +14,7 @@ mod guarantees;
 pub mod jobs;
 pub mod listen;
 pub mod migrate;
+pub mod monitor;
 pub mod operate;
 pub mod options;
 mod plans;
@@ -27,6 +29,7 @@ pub mod routing;
 mod schema;
 pub mod session;
 pub(crate) mod staged;
+pub mod undelivered;
 pub mod upkeep;
 pub mod windows;
 pub mod workers;

@@ -1,5 +1,5 @@
-//! The configuration file: one struct per concern, every key optional, an unknown key is an error. The defaults printed
-//! by [`reference()`] are the reference.
+//! The configuration file: one struct per section. Every key is optional, and an unknown key is an error.
+//! [`reference()`] prints the defaults.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,9 +10,9 @@ use surehook_outbox::Pooler;
 use surehook_outbox::maintenance::retention::RetentionSettings;
 
 pub use super::watchdog::WatchdogConfig;
-use crate::store::alerts::AlertKind;
+use crate::model::alert::AlertKind;
 
-/// Settings beyond those that have an option on the command line.
+/// The contents of the configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -24,17 +24,19 @@ pub struct Config {
     pub git: GitConfig,
     /// The database.
     pub database: DatabaseConfig,
-    /// The look for changes that no push told of.
+    /// The periodic scan for ref updates that no push reported.
     pub scan: ScanConfig,
-    /// The upkeep of hosted repositories.
+    /// Maintenance of hosted repositories.
+    #[serde(rename = "maintenance", alias = "upkeep")]
     pub upkeep: UpkeepConfig,
-    /// How long what has ended is kept.
+    /// Retention of finished events and deliveries.
     pub retention: RetentionConfig,
-    /// When something is an alert.
+    /// Alert thresholds.
     pub alerts: AlertsConfig,
-    /// Who is told past the outbox.
+    /// Alerts that are sent without the database.
     pub watchdog: WatchdogConfig,
-    /// How a stop goes.
+    /// Graceful shutdown.
+    #[serde(rename = "shutdown", alias = "stop")]
     pub stop: StopConfig,
 }
 
@@ -44,19 +46,21 @@ pub struct Config {
 pub struct WorkerConfig {
     /// Workers in this process.
     pub count: u16,
-    /// How long a worker waits at most before it looks for work, in milliseconds.
+    /// The longest interval between polls for work, in milliseconds.
     pub poll_ms: u64,
-    /// Whether workers of other processes are told of new work, and theirs heard: it is found sooner. Without it they poll.
+    /// Whether processes notify each other of new work with LISTEN and NOTIFY. Otherwise they only poll.
     pub notify: bool,
     /// Lanes claimed at once from one endpoint.
     pub lanes_per_claim: usize,
-    /// Deliveries taken at once from a lane.
+    /// Deliveries read from a lane at a time.
     pub deliveries_per_read: usize,
-    /// Lanes in hand at once, over all endpoints.
+    /// The most lanes claimed at a time, across all endpoints.
     pub lanes_in_flight_max: usize,
-    /// Requests at once with which the window of an endpoint begins.
+    /// The initial concurrency limit of an endpoint.
+    #[serde(rename = "initial_concurrency", alias = "window_start")]
     pub window_start: usize,
-    /// A worker one of whose loops takes longer than this for a turn is replaced, in seconds.
+    /// A worker is replaced when one of its loops makes no progress for this many seconds.
+    #[serde(rename = "stall_timeout_s", alias = "still_after_s")]
     pub still_after_s: u64,
 }
 
@@ -66,13 +70,13 @@ pub struct WorkerConfig {
 pub struct GitConfig {
     /// The git program: a path, or a name to look up in `PATH`. `SUREHOOK_GIT` takes precedence.
     pub program: String,
-    /// git processes for clones and fetches at once.
+    /// The most concurrent clones and fetches.
     pub fetches_max: usize,
-    /// git processes for pushes at once.
+    /// The most concurrent pushes.
     pub pushes_max: usize,
     /// Largest packfile of one push, in bytes.
     pub pack_bytes_max: u64,
-    /// How long a push's success is held back for its events, in seconds.
+    /// How long the response to a push waits for its events to be recorded, in seconds.
     pub hold_max_s: u64,
 }
 
@@ -80,19 +84,20 @@ pub struct GitConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DatabaseConfig {
-    /// Sessions of this process with PostgreSQL at most.
+    /// The most PostgreSQL connections that this process opens.
+    #[serde(rename = "connections_max", alias = "sessions_max")]
     pub sessions_max: usize,
-    /// What stands between this process and the PostgreSQL of `--database-url`.
+    /// The kind of connection pooler in front of PostgreSQL.
     pub pooler: PoolerKind,
 }
 
-/// What stands between this process and PostgreSQL.
+/// The kind of connection pooler in front of PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum PoolerKind {
-    /// Nothing, or a pooler in session mode
+    /// No pooler, or one in session mode
     None,
-    /// A pooler in transaction mode: no statement is prepared, nothing is listened for
+    /// A pooler in transaction mode; disables prepared statements and LISTEN
     Transaction,
 }
 
@@ -105,69 +110,71 @@ impl From<PoolerKind> for Pooler {
     }
 }
 
-/// The look for changes that no push told of.
+/// The periodic scan for ref updates that no push reported.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ScanConfig {
-    /// How often every repository is looked at, in seconds.
+    /// The interval between scans, in seconds.
     pub every_s: u64,
 }
 
-/// The upkeep of hosted repositories.
+/// Maintenance of hosted repositories.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct UpkeepConfig {
-    /// How often each repository is looked at, in seconds.
+    /// The interval between checks of a repository, in seconds.
     pub every_s: u64,
-    /// More loose refs than this are packed.
+    /// Loose refs are packed above this number.
     pub loose_refs_max: usize,
-    /// More packs than this are joined.
+    /// Packs are combined above this number.
     pub packs_max: usize,
-    /// More loose objects than this are packed.
+    /// Loose objects are packed above this number.
     pub loose_objects_max: usize,
-    /// How often a repository that has changed is gone through as a whole, in days.
+    /// The interval between full repacks of a repository that has changed, in days.
+    #[serde(rename = "full_repack_days", alias = "whole_every_days")]
     pub whole_every_days: u16,
-    /// How long objects are kept that nothing reaches, in days.
+    /// How long unreachable objects are kept, in days.
     pub unreachable_days: u16,
-    /// How long lines of reflogs are kept that are told, in days.
+    /// How long captured reflog entries are kept, in days.
+    #[serde(rename = "reflog_days", alias = "log_days")]
     pub log_days: u16,
 }
 
-/// How long what has ended is kept.
+/// Retention of finished events and deliveries.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RetentionConfig {
-    /// Events and deliveries that ended longer ago than this go, week by week, in days.
+    /// How long finished events and deliveries are kept, in days. They are dropped by weekly partition.
     pub published_days: u16,
-    /// The answers of receivers go earlier, in days.
+    /// How long response bodies are kept, in days.
     pub attempt_bodies_days: u16,
-    /// How often is looked for what can go, in seconds.
+    /// The interval between retention runs, in seconds.
     pub every_s: u64,
 }
 
-/// When something is an alert.
+/// Alert thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AlertsConfig {
-    /// How often the outbox is looked at, in seconds.
+    /// The interval between checks, in seconds.
     pub every_s: u64,
-    /// How long a delivery may wait before that is an alert, in seconds.
+    /// Alert when a delivery has been pending for this many seconds.
     pub oldest_pending_s: u32,
-    /// How long a loop of a worker may stand still, or a worker be lost, before that is an alert, in seconds.
+    /// Alert when a worker has been stalled or lost for this many seconds.
     pub worker_stuck_s: u32,
-    /// How long nothing more of a drift must be seen until it counts as over, in seconds.
+    /// Resolve a drift alert after this many seconds without further drift.
     pub drift_quiet_s: u32,
-    /// Kinds of alerts that are recorded and told to nobody.
+    /// Alert kinds that are recorded but not sent.
     pub mute: Vec<String>,
-    /// Where the runbook is read, a URL; alerts link to its sections. Empty: they name the section of the manual.
+    /// The URL of the runbook that alerts link to. If empty, they name the section of the manual.
     pub runbook_url: String,
 }
 
-/// How a stop goes.
+/// Graceful shutdown.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StopConfig {
-    /// How long requests and pushes under way may go on, in seconds.
+    /// How long requests and pushes in flight may take to finish, in seconds.
     pub grace_s: u64,
 }
 
@@ -251,13 +258,13 @@ impl Default for StopConfig {
 }
 
 impl Config {
-    /// How long what has ended is kept.
+    /// Retention of finished events and deliveries.
     pub fn retention(&self) -> RetentionSettings {
         let RetentionConfig { published_days, attempt_bodies_days, every_s } = self.retention;
         RetentionSettings { published_days, attempt_bodies_days, every: Duration::from_secs(every_s) }
     }
 
-    /// The grace time of a stop.
+    /// The grace period of a shutdown.
     pub fn grace(&self) -> Duration {
         Duration::from_secs(self.stop.grace_s)
     }
@@ -266,20 +273,20 @@ impl Config {
 /// Why a configuration file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// It cannot be read.
-    #[error("the configuration file {path} cannot be read: {source}")]
+    /// The file cannot be read.
+    #[error("cannot read the configuration file {path}: {source}")]
     Read {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It says something that is not understood.
-    #[error("the configuration file {path} is wrong: {message}")]
+    /// The file has a syntax error, an unknown key or an invalid value.
+    #[error("the configuration file {path} is invalid: {message}")]
     Wrong {
-        /// Which file.
+        /// The path of the file.
         path: PathBuf,
-        /// Where and what.
+        /// The location and description of the error.
         message: String,
     },
 }
@@ -304,7 +311,7 @@ fn check(config: &Config) -> Result<(), &'static str> {
         (worker.lanes_per_claim, "worker.lanes_per_claim must be at least 1"),
         (worker.deliveries_per_read, "worker.deliveries_per_read must be at least 1"),
         (worker.lanes_in_flight_max, "worker.lanes_in_flight_max must be at least 1"),
-        (worker.window_start, "worker.window_start must be at least 1"),
+        (worker.window_start, "worker.initial_concurrency must be at least 1"),
         (config.git.fetches_max, "git.fetches_max must be at least 1"),
         (config.git.pushes_max, "git.pushes_max must be at least 1"),
     ];
@@ -315,13 +322,13 @@ fn check(config: &Config) -> Result<(), &'static str> {
         return Err("worker.poll_ms must be at least 10");
     }
     if worker.still_after_s == 0 {
-        return Err("worker.still_after_s must be at least 1");
+        return Err("worker.stall_timeout_s must be at least 1");
     }
     if config.scan.every_s == 0 {
         return Err("scan.every_s must be at least 1");
     }
     if config.upkeep.every_s == 0 {
-        return Err("upkeep.every_s must be at least 1");
+        return Err("maintenance.every_s must be at least 1");
     }
     if config.retention.published_days == 0 || config.retention.attempt_bodies_days == 0 {
         return Err("retention.published_days and retention.attempt_bodies_days must be at least 1");
@@ -330,14 +337,14 @@ fn check(config: &Config) -> Result<(), &'static str> {
         return Err("retention.every_s must be at least 1");
     }
     if config.alerts.mute.iter().any(|kind| AlertKind::parse(kind).is_none()) {
-        return Err("alerts.mute names a kind that there is not; they stand in docs/operating.md");
+        return Err("alerts.mute contains an unknown alert kind; see docs/alerts.md#alert-kinds");
     }
     if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {
         return Err("alerts.runbook_url must be a URL");
     }
     if config.database.sessions_max < 4 {
         return Err(
-            "database.sessions_max must be at least 4: claiming, recording, the heartbeat and a push each need one",
+            "database.connections_max must be at least 4: claiming, recording, the heartbeat and a push each need one",
         );
     }
     Ok(())
@@ -351,6 +358,23 @@ pub fn reference() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn renamed_keys_keep_their_old_names() {
+        for (old, new) in [
+            ("worker.window_start", "worker.initial_concurrency"),
+            ("worker.still_after_s", "worker.stall_timeout_s"),
+            ("database.sessions_max", "database.connections_max"),
+            ("upkeep.whole_every_days", "maintenance.full_repack_days"),
+            ("upkeep.log_days", "maintenance.reflog_days"),
+            ("stop.grace_s", "shutdown.grace_s"),
+            ("watchdog.database_away_s", "watchdog.database_unavailable_s"),
+        ] {
+            let parse = |key| toml::from_str::<Config>(&format!("{key} = 99")).unwrap();
+            assert_eq!(parse(old), parse(new));
+            assert_ne!(parse(new), Config::default());
+        }
+    }
 
     #[test]
     fn the_reference_is_the_default_and_unknown_keys_are_errors() {

@@ -1,6 +1,6 @@
-//! Settings: defaults, the configuration file, the environment. The only place that reads the environment, apart from the
-//! options of the command line that say so (`env = "SUREHOOK_…"`).
-#![expect(clippy::disallowed_methods, reason = "this is the door for the environment")]
+//! Settings from defaults, the configuration file and the environment. Only this module and the `env` attributes of
+//! command-line options read the environment.
+#![expect(clippy::disallowed_methods, reason = "only this module reads the environment")]
 
 pub mod file;
 pub(crate) mod input;
@@ -9,8 +9,8 @@ mod watchdog;
 
 use std::path::PathBuf;
 
-/// Where data lies unless somebody says otherwise: `/var/lib/surehook` for root, whose home is closed to the account that
-/// PostgreSQL runs under; else `$XDG_DATA_HOME/surehook`, or `~/.local/share/surehook`.
+/// The default data directory: `$XDG_DATA_HOME/surehook` or `~/.local/share/surehook`. For root it is
+/// `/var/lib/surehook`, because PostgreSQL's account cannot access root's home.
 pub fn default_data_dir() -> PathBuf {
     let system = PathBuf::from("/var/lib/surehook");
     if rustix::process::geteuid().is_root() {
@@ -25,23 +25,23 @@ pub fn default_data_dir() -> PathBuf {
     }
 }
 
-/// What this machine calls itself, for people who look at more than one.
+/// The host name.
 pub fn node_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// What `SUREHOOK_LOG` says about how much is logged.
+/// The log filter in `SUREHOOK_LOG`.
 pub fn log_filter() -> Option<String> {
     std::env::var("SUREHOOK_LOG").ok().filter(|text| !text.is_empty())
 }
 
-/// The folder in which tests arm crash points; it is told to this process and, being no `SUREHOOK_…`, to its runners.
+/// The directory in which tests arm crash points. The variable has no `SUREHOOK_` prefix, so build runners inherit it.
 #[cfg(feature = "crash-points")]
 pub fn crash_points() -> Option<PathBuf> {
     std::env::var_os("CRASH_POINTS").map(PathBuf::from)
 }
 
-/// Where programs are looked for, for a git that acts for the person at the terminal.
+/// The user's `PATH`, or a default.
 pub fn search_path() -> std::ffi::OsString {
     std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into())
 }

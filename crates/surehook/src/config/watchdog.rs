@@ -8,41 +8,41 @@ use surehook_outbox::http::PAGERDUTY;
 use surehook_outbox::http::direct::Direct;
 use surehook_webhook::Secret;
 
-/// PagerDuty's own address.
-const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
+use crate::model::alert::PAGERDUTY_URL;
+
 /// PagerDuty's routing keys have this length.
 const ROUTING_KEY_CHARS: usize = 32;
-/// One attempt to tell must not take longer.
-const SEND_WITHIN: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whom the watchdog tells, and when. It is off while neither `url` nor a secret is set.
+/// The watchdog's destination and thresholds. It is disabled unless `url` or a secret is set.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WatchdogConfig {
-    /// Where it POSTs; PagerDuty's own address if it is empty and the format is PagerDuty's.
+    /// The URL that alerts are sent to. The `pagerduty` format defaults to PagerDuty's Events API.
     pub url: String,
     /// `native` (a signed webhook) or `pagerduty`.
     pub format: String,
-    /// Signs, or is the routing key.
+    /// The signing secret, or the PagerDuty routing key.
     pub secret: Hidden,
-    /// A file that holds it instead.
+    /// A file to read the secret from.
     pub secret_file: String,
-    /// The URL may lead to a loopback or private address.
+    /// Allows a loopback or private address.
     pub allow_private: bool,
-    /// How this process is called, in messages and in the key by which they are told apart; empty: the host name. Processes
-    /// of one machine that have a watchdog each need different ones.
+    /// The name of this process in alerts and deduplication keys; the host name by default. Watchdogs on the same host
+    /// need different names.
     pub name: String,
-    /// How often it looks, in seconds.
+    /// The interval between checks, in seconds.
     pub every_s: u64,
-    /// How long the database must be away, in seconds.
+    /// Alert when the database has been unavailable for this many seconds.
+    #[serde(rename = "database_unavailable_s", alias = "database_away_s")]
     pub database_away_s: u64,
-    /// How long a loop must stand still, in seconds.
+    /// Alert when a loop has been stalled for this many seconds.
     pub worker_stuck_s: u64,
-    /// How long a delivery must wait, in seconds.
+    /// Alert when a delivery has been pending for this many seconds.
     pub oldest_pending_s: u32,
 }
 
-/// A text that is not shown where settings are printed for debugging.
+/// A string that `Debug` output omits.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(transparent)]
 pub struct Hidden(String);
@@ -71,21 +71,22 @@ impl Default for WatchdogConfig {
 }
 
 impl WatchdogConfig {
-    /// Where its messages go. None: it is off. Err: what is wrong with the settings. Reads the secret's file.
+    /// Validates the settings, reads the secret file and returns the destination, or `None` if the watchdog is
+    /// disabled.
     pub fn direct(&self) -> Result<Option<Direct>, String> {
         let is_pagerduty = self.format == PAGERDUTY;
         if self.url.is_empty() && self.secret.0.is_empty() && self.secret_file.is_empty() {
             return Ok(None);
         }
         if !is_pagerduty && self.format != "native" {
-            return Err(format!("watchdog.format is native or pagerduty, not {}", self.format));
+            return Err(format!("watchdog.format must be native or pagerduty, not {}", self.format));
         }
         if self.every_s == 0 {
             return Err("watchdog.every_s must be at least 1".into());
         }
         let url = match self.url.trim() {
             "" if is_pagerduty => PAGERDUTY_URL,
-            "" => return Err("watchdog.url says where alerts are POSTed; it is missing".into()),
+            "" => return Err("watchdog.url is required".into()),
             url if url.starts_with("http://") || url.starts_with("https://") => url,
             _ => return Err("watchdog.url must begin with https:// or http://".into()),
         };
@@ -95,13 +96,13 @@ impl WatchdogConfig {
                 .and_then(crate::config::input::read_secret)
                 .map_err(|error| format!("watchdog.secret_file {file} cannot be read: {error}"))?,
             (text, "") => text.to_owned(),
-            _ => return Err("watchdog.secret and watchdog.secret_file exclude each other".into()),
+            _ => return Err("set only one of watchdog.secret and watchdog.secret_file".into()),
         };
         if is_pagerduty && text.chars().count() != ROUTING_KEY_CHARS {
-            return Err(format!("watchdog: a routing key of PagerDuty has {ROUTING_KEY_CHARS} characters"));
+            return Err(format!("watchdog: a PagerDuty routing key has {ROUTING_KEY_CHARS} characters"));
         }
-        let secret = Secret::parse(&text).map_err(|error| format!("watchdog: the secret cannot be used: {error}"))?;
+        let secret = Secret::parse(&text).map_err(|error| format!("watchdog: invalid secret: {error}"))?;
         let (format, allow_private) = (self.format.clone(), self.allow_private);
-        Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_WITHIN }))
+        Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_TIMEOUT }))
     }
 }

@@ -4,20 +4,20 @@ use jiff::Timestamp;
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::routing::Event;
 use surehook_outbox::store::operate::show_event;
-use surehook_outbox::store::routing;
+use surehook_outbox::store::{routing, undelivered};
 use surehook_outbox::{Database, DatabaseError, Transaction};
 use uuid::Uuid;
 
 use super::Routing;
 use super::rule::Rule;
 use super::source::{Identities, Source};
-use crate::alerting;
+use crate::model::alert::ALERT_EVENT;
 use crate::model::filter::PushFilter;
+use crate::payload::alert;
 use crate::payload::formats::template::{Context, Template};
 use crate::payload::formats::{Forge, ForgeEvent, Format, sample};
 use crate::payload::native::EVENT_TYPE;
 use crate::store::routes;
-use crate::store::watch::ALERT_EVENT;
 
 /// Why the settings were not saved.
 #[derive(Debug, thiserror::Error)]
@@ -104,7 +104,7 @@ fn samples(endpoint: &Endpoint, filter: &PushFilter) -> Vec<(&'static str, Conte
     let may_receive_tags =
         !(filter.refs.has_inclusions() && filter.refs.tags.is_empty() && filter.refs.refs.is_empty());
     let time = Timestamp::UNIX_EPOCH;
-    let alert = |resolved_at| Context::of_event(ALERT_EVENT, alerting::sample(time, resolved_at));
+    let alert = |resolved_at| Context::of_event(ALERT_EVENT, alert::sample(time, resolved_at));
     let mut samples = Vec::new();
     for name in endpoint.event_types.as_deref().unwrap_or(&[EVENT_TYPE.to_owned()]) {
         if is_push_type(name) {
@@ -140,7 +140,7 @@ pub(crate) struct Rerendered {
 /// Applies an endpoint's current templates to its dead letters and pending deliveries. May be repeated.
 pub(crate) async fn render_undelivered(database: &Database, endpoint_id: Uuid) -> Result<Rerendered, DatabaseError> {
     let subscription = routing::subscription(&database.session().await?, endpoint_id).await?;
-    let undelivered = routes::undelivered(&database.session().await?, endpoint_id).await?;
+    let undelivered = undelivered::list(&database.session().await?, endpoint_id).await?;
     let rule = Rule::new(&subscription);
     let mut identities = Identities::new();
     let mut result = Rerendered::default();
@@ -156,7 +156,7 @@ pub(crate) async fn render_undelivered(database: &Database, endpoint_id: Uuid) -
             result.failed += 1;
             continue;
         }
-        routes::replace_rendering(&session, &delivery, &webhook).await?;
+        undelivered::replace_rendering(&session, &delivery, &webhook).await?;
         result.dead_letters += i64::from(delivery.is_dead);
     }
     Ok(result)

@@ -2,14 +2,14 @@
 
 use serde::Serialize;
 use surehook_outbox::routing::Decision;
+use surehook_outbox::store::audience::{self, DeliveryStatus, EndpointMatch};
 use surehook_outbox::store::operate::Event;
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::preview;
-use crate::store::routes::{self, DeliveryStatus, EndpointMatch};
 
-/// What became of an event at one endpoint.
+/// The outcome of an event at one endpoint.
 #[derive(Debug, Serialize)]
 pub(crate) struct Outcome {
     pub(crate) endpoint_id: Uuid,
@@ -21,7 +21,7 @@ pub(crate) struct Outcome {
 
 /// The outcome at every endpoint that exists or has a delivery of the event. Those in scope come first.
 pub(crate) async fn outcomes(database: &Database, event: &Event) -> Result<Vec<Outcome>, DatabaseError> {
-    let endpoints = routes::endpoint_matches(&database.session().await?, event).await?;
+    let endpoints = audience::endpoint_matches(&database.session().await?, event).await?;
     let mut outcomes = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let reason =

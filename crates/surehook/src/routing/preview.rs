@@ -11,11 +11,11 @@ use uuid::Uuid;
 use super::configure::is_for_alerts;
 use super::rule::Rule;
 use super::source::{Identities, Source};
-use crate::alerting;
+use crate::model::alert::ALERT_EVENT;
+use crate::payload::alert;
 use crate::payload::formats::template::Context;
 use crate::payload::formats::{Forge, ForgeEvent, Format, github, sample, slack};
 use crate::store::identity;
-use crate::store::watch::ALERT_EVENT;
 
 /// The event type of a test request in the native format.
 pub(crate) const PING_EVENT: &str = "surehook.ping";
@@ -44,7 +44,7 @@ pub(crate) async fn ping(database: &Database, endpoint: &Endpoint) -> Result<Web
         }
         Some(Format::Slack) => slack::message(&format!("This is a test of the surehook endpoint {}.", endpoint.name)),
         Some(Format::Template) if is_for_alerts(endpoint) => {
-            rule.render_template(Ok(Context::of_event(ALERT_EVENT, alerting::sample(now, Some(now)))))
+            rule.render_template(Ok(Context::of_event(ALERT_EVENT, alert::sample(now, Some(now)))))
         }
         Some(Format::Template) => rule.render_template(Ok(Context::of_push(&push))),
         // Resolving an incident that does not exist pages nobody.

@@ -4,10 +4,10 @@ use surehook_outbox::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
 use super::source::Source;
+use crate::model::alert::ALERT_EVENT;
 use crate::payload::formats::template::Context;
 use crate::payload::formats::{Forge, ForgeEvent, Format, slack};
 use crate::payload::native::EVENT_TYPE;
-use crate::store::watch::ALERT_EVENT;
 
 /// An endpoint's subscription with its patterns compiled.
 pub(super) struct Rule<'a> {

@@ -7,10 +7,10 @@ use uuid::Uuid;
 
 use super::Routing;
 use super::configure::is_push_type;
+use crate::model::alert::ALERT_EVENT;
 use crate::model::filter::{RefFilter, is_review_ref};
 use crate::payload::formats::{Forge, ForgeEvent, Format};
 use crate::store::routes;
-use crate::store::watch::ALERT_EVENT;
 
 /// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
 pub(crate) async fn review_ref_warning(

@@ -1,6 +1,7 @@
-//! Drift: refs of a hosted repository that the scan found changed, and no push told of. What the scan finds is innocent where
-//! a push of the same repository was being announced at that moment, comes to announce it a moment later, or could not
-//! record it and left it to the scan; so each find is judged at the next turn. Knows no database and no disk.
+//! Detects drift: ref updates in a hosted repository that no push accounts for. Performs no I/O.
+//!
+//! A scan can also find the updates of a push that is being captured, is about to be, or failed to be. Each finding is
+//! therefore confirmed only at the next scan.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,64 +9,64 @@ use std::time::Instant;
 
 use uuid::Uuid;
 
-/// What the pushes to this server and the scan tell each other. Cloning shares it.
+/// State shared by pushes and the scan.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Drift(Arc<Mutex<HashMap<Uuid, Repository>>>);
 
 #[derive(Debug, Default)]
 struct Repository {
-    /// Announces of pushes that are under way.
+    /// Captures of pushes in flight.
     announcing: usize,
     /// When the last of them ended.
     ended_at: Option<Instant>,
-    /// One of them failed: what it should have told is told by whoever comes next.
-    owes: bool,
-    suspect: Option<Suspect>,
+    /// The last capture failed, so the next scan is expected to find its updates.
+    capture_failed: bool,
+    finding: Option<Finding>,
 }
 
-/// What a scan found.
+/// An unconfirmed finding of a scan.
 #[derive(Clone, Copy, Debug)]
-struct Suspect {
-    looked_at: Instant,
+struct Finding {
+    scanned_at: Instant,
     events: usize,
 }
 
-/// An announce of a push, until it is dropped. Unless it says [`Announcing::done`], it failed.
+/// Guards the capture of a push. Dropping it without calling `done` records a failure.
 #[derive(Debug)]
-pub(super) struct Announcing {
+pub(super) struct CaptureGuard {
     drift: Drift,
     repository_id: Uuid,
     is_done: bool,
 }
 
 impl Drift {
-    /// A push begins to announce.
-    pub(super) fn announcing(&self, repository_id: Uuid) -> Announcing {
+    /// Records that the capture of a push has started.
+    pub(super) fn announcing(&self, repository_id: Uuid) -> CaptureGuard {
         self.repositories().entry(repository_id).or_default().announcing += 1;
-        Announcing { drift: self.clone(), repository_id, is_done: false }
+        CaptureGuard { drift: self.clone(), repository_id, is_done: false }
     }
 
-    /// A scan whose look at the repository began at `looked_at` has told this many events.
-    pub(super) fn found(&self, repository_id: Uuid, looked_at: Instant, events: usize) {
+    /// Records that a scan that started at `scanned_at` captured this many events.
+    pub(super) fn found(&self, repository_id: Uuid, scanned_at: Instant, events: usize) {
         let mut repositories = self.repositories();
         let repository = repositories.entry(repository_id).or_default();
-        if !std::mem::take(&mut repository.owes) {
-            repository.suspect = Some(Suspect { looked_at, events });
+        if !std::mem::take(&mut repository.capture_failed) {
+            repository.finding = Some(Finding { scanned_at, events });
         }
     }
 
-    /// What the turn before found and no push has claimed since: repository and number of events.
-    pub(super) fn judge(&self) -> Vec<(Uuid, usize)> {
-        let mut guilty = Vec::new();
+    /// Returns the previous scan's findings that no push accounts for, as repository and event count.
+    pub(super) fn confirm(&self) -> Vec<(Uuid, usize)> {
+        let mut confirmed = Vec::new();
         let mut repositories = self.repositories();
         for (repository_id, repository) in repositories.iter_mut() {
-            let Some(suspect) = repository.suspect.take() else { continue };
-            if repository.announcing == 0 && repository.ended_at.is_none_or(|at| at < suspect.looked_at) {
-                guilty.push((*repository_id, suspect.events));
+            let Some(finding) = repository.finding.take() else { continue };
+            if repository.announcing == 0 && repository.ended_at.is_none_or(|at| at < finding.scanned_at) {
+                confirmed.push((*repository_id, finding.events));
             }
         }
-        repositories.retain(|_, repository| repository.announcing > 0 || repository.owes);
-        guilty
+        repositories.retain(|_, repository| repository.announcing > 0 || repository.capture_failed);
+        confirmed
     }
 
     fn repositories(&self) -> MutexGuard<'_, HashMap<Uuid, Repository>> {
@@ -73,20 +74,20 @@ impl Drift {
     }
 }
 
-impl Announcing {
+impl CaptureGuard {
     /// Everything that the push moved is recorded.
     pub(super) fn done(mut self) {
         self.is_done = true;
     }
 }
 
-impl Drop for Announcing {
+impl Drop for CaptureGuard {
     fn drop(&mut self) {
         let mut repositories = self.drift.repositories();
         let repository = repositories.entry(self.repository_id).or_default();
         repository.announcing = repository.announcing.saturating_sub(1);
         repository.ended_at = Some(Instant::now());
-        repository.owes = !self.is_done;
+        repository.capture_failed = !self.is_done;
     }
 }
 
@@ -98,29 +99,29 @@ mod tests {
     fn only_what_no_push_claims_is_drift() {
         let (drift, id) = (Drift::default(), Uuid::nil());
         drift.found(id, Instant::now(), 2);
-        assert_eq!(drift.judge(), [(id, 2)]);
-        assert_eq!(drift.judge(), []);
+        assert_eq!(drift.confirm(), [(id, 2)]);
+        assert_eq!(drift.confirm(), []);
 
-        // The push announces while the scan does, or a moment later.
+        // The push is captured during the scan, or just after it.
         let push = drift.announcing(id);
         drift.found(id, Instant::now(), 1);
         push.done();
-        assert_eq!(drift.judge(), []);
+        assert_eq!(drift.confirm(), []);
         drift.found(id, Instant::now(), 1);
         drift.announcing(id).done();
-        assert_eq!(drift.judge(), []);
+        assert_eq!(drift.confirm(), []);
 
-        // It could not: once, the scan does it for it.
+        // A failed capture accounts for one finding.
         drop(drift.announcing(id));
-        assert_eq!(drift.judge(), []);
+        assert_eq!(drift.confirm(), []);
         drift.found(id, Instant::now(), 1);
-        assert_eq!(drift.judge(), []);
+        assert_eq!(drift.confirm(), []);
         drift.found(id, Instant::now(), 1);
-        assert_eq!(drift.judge(), [(id, 1)]);
+        assert_eq!(drift.confirm(), [(id, 1)]);
 
-        // A push before the look says nothing about what is found afterwards.
+        // A push that finished before the scan accounts for nothing.
         drift.announcing(id).done();
         drift.found(id, Instant::now(), 1);
-        assert_eq!(drift.judge(), [(id, 1)]);
+        assert_eq!(drift.confirm(), [(id, 1)]);
     }
 }

@@ -1,9 +1,8 @@
-//! Listens for rings and announces the repository that each names. The scan finds what no ring told of, so a ring that is
-//! lost only delays.
+//! Captures an imported repository when its hook sends a notification. A lost notification only delays the capture
+//! until the next scan.
 //!
-//! Whoever may ring can do little with it: an id that is no imported repository is dropped, the rings for one repository share
-//! one announce, and between two of these lies a rest that grows with what the last one took. Rings cost the server at most
-//! a fifth of a processor per repository, however many there are.
+//! Senders are not trusted. Unknown ids are dropped, notifications for one repository are coalesced, and a cooldown
+//! limits captures to a fifth of a CPU per repository.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -22,85 +21,85 @@ use crate::repository::hook_socket::{Bell, parse_ring, socket_path};
 use crate::repository::hosted::Storage;
 use crate::store::repositories::{self, Origin};
 
-/// No ring is longer than an id.
-const RING_BYTES_MAX: usize = 64;
-/// Announces that rings have begun and that run at once.
-const ANNOUNCES_MAX: usize = 4;
-/// The rest after an announce, as a multiple of what it took, and at least this.
-const REST_FACTOR: u32 = 4;
-const REST_MIN: Duration = Duration::from_millis(20);
-/// How often an unknown id makes us ask the database which there are.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A notification holds only a repository id.
+const MESSAGE_BYTES_MAX: usize = 64;
+/// The most concurrent captures.
+const CAPTURES_MAX: usize = 4;
+/// The cooldown after a capture, as a multiple of its duration.
+const COOLDOWN_FACTOR: u32 = 4;
+const COOLDOWN_MIN: Duration = Duration::from_millis(20);
+/// An unknown id reloads the repository list at most this often.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Hangs the doorbell and listens until stopped. Without it the server works too: then the scan finds everything.
+/// Binds the socket and listens until stopped. If binding fails, the server relies on the scan.
 pub(super) async fn run(storage: Storage, announcer: Arc<Announcer>, database: Database, stop: CancellationToken) {
     let path = socket_path(&storage.root, storage.storage_id);
-    let hung = Bell::hang(&path).and_then(|bell| Ok((UnixDatagram::from_std(bell.socket()?)?, bell)));
-    match hung {
-        Ok((socket, bell)) => {
-            tracing::info!(path = %bell.path().display(), "listening for rings of imported repositories");
+    let bound = Bell::hang(&path).and_then(|binding| Ok((UnixDatagram::from_std(binding.socket()?)?, binding)));
+    match bound {
+        Ok((socket, binding)) => {
+            tracing::info!(path = %binding.path().display(), "listening for hook notifications from imported repositories");
             let storage_id = storage.storage_id;
             let known = HashSet::new();
-            Listener { bell, database, storage_id, announcer, known, looked_at: None }.run(socket, stop).await;
+            Listener { binding, database, storage_id, announcer, known, reloaded_at: None }.run(socket, stop).await;
         }
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "no doorbell: pushes to imported repositories are told by the scan alone");
+            tracing::warn!(path = %path.display(), %error, "cannot bind the hook socket; only the scan captures imported repositories");
             stop.cancelled().await;
         }
     }
 }
 
 struct Listener {
-    bell: Bell,
+    binding: Bell,
     database: Database,
     storage_id: Uuid,
     announcer: Arc<Announcer>,
     known: HashSet<Uuid>,
-    looked_at: Option<Instant>,
+    reloaded_at: Option<Instant>,
 }
 
-/// Whether it rang again for a repository while its announce ran or rested.
+/// Whether another notification arrived during a repository's capture or cooldown.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Rang {
+enum Notified {
     Once,
     Again,
 }
 
 impl Listener {
     async fn run(mut self, socket: UnixDatagram, stop: CancellationToken) {
-        let mut busy: HashMap<Uuid, Rang> = HashMap::new();
+        let mut busy: HashMap<Uuid, Notified> = HashMap::new();
         let mut running: JoinSet<Uuid> = JoinSet::new();
-        let slots = Arc::new(Semaphore::new(ANNOUNCES_MAX));
-        let mut bytes = [0; RING_BYTES_MAX];
+        let slots = Arc::new(Semaphore::new(CAPTURES_MAX));
+        let mut bytes = [0; MESSAGE_BYTES_MAX];
         loop {
             let begin = tokio::select! {
                 received = socket.recv(&mut bytes) => match received {
-                    Ok(length) => self.heard(&bytes[..length]).await,
+                    Ok(length) => self.repository_of(&bytes[..length]).await,
                     Err(error) => {
-                        tracing::warn!(path = %self.bell.path().display(), %error, "the doorbell cannot be heard any more");
+                        tracing::warn!(path = %self.binding.path().display(), %error, "cannot read from the hook socket");
                         return;
                     }
                 },
-                Some(Ok(id)) = running.join_next() => busy.remove(&id).filter(|rang| *rang == Rang::Again).map(|_| id),
+                Some(Ok(id)) = running.join_next() => busy.remove(&id).filter(|notified| *notified == Notified::Again).map(|_| id),
                 () = stop.cancelled() => break,
             };
             let Some(id) = begin else { continue };
-            if let Some(rang) = busy.get_mut(&id) {
-                *rang = Rang::Again;
+            if let Some(notified) = busy.get_mut(&id) {
+                *notified = Notified::Again;
                 continue;
             }
-            busy.insert(id, Rang::Once);
-            running.spawn(answer(Arc::clone(&self.announcer), id, Arc::clone(&slots)));
+            busy.insert(id, Notified::Once);
+            running.spawn(capture(Arc::clone(&self.announcer), id, Arc::clone(&slots)));
         }
-        // Abandoning an announce is safe: the next start finds what it had not committed.
+        // Cancelling is safe: the next start finds any uncommitted updates.
         running.shutdown().await;
     }
 
-    /// The imported repository that a ring is about.
-    async fn heard(&mut self, ring: &[u8]) -> Option<Uuid> {
-        let id = parse_ring(ring)?;
-        if !self.known.contains(&id) && self.looked_at.is_none_or(|at| at.elapsed() >= LOOK_EVERY) {
-            self.looked_at = Some(Instant::now());
+    /// The imported repository that a notification names.
+    async fn repository_of(&mut self, message: &[u8]) -> Option<Uuid> {
+        let id = parse_ring(message)?;
+        if !self.known.contains(&id) && self.reloaded_at.is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL) {
+            self.reloaded_at = Some(Instant::now());
             match repositories::list_of_storage(&self.database, self.storage_id).await {
                 Ok(rows) => {
                     let imported = rows.into_iter().filter(|row| row.origin == Origin::Imported);
@@ -108,7 +107,7 @@ impl Listener {
                 }
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
-                    tracing::warn!(error, "a ring could not be answered; the scan will find what moved");
+                    tracing::warn!(error, "cannot handle a hook notification; the next scan captures the push");
                 }
             }
         }
@@ -116,17 +115,17 @@ impl Listener {
     }
 }
 
-/// Announces, and rests.
-async fn answer(announcer: Arc<Announcer>, repository_id: Uuid, slots: Arc<Semaphore>) -> Uuid {
-    // It is never closed.
+/// Captures the repository, then waits for the cooldown.
+async fn capture(announcer: Arc<Announcer>, repository_id: Uuid, slots: Arc<Semaphore>) -> Uuid {
+    // The semaphore is never closed.
     let slot = slots.acquire().await;
-    let begun = Instant::now();
+    let started = Instant::now();
     if let Err(error) = announcer.announce(repository_id).await {
         let error = &error as &dyn std::error::Error;
-        tracing::warn!(%repository_id, error, "this repository could not be announced");
+        tracing::warn!(%repository_id, error, "cannot capture the repository");
     }
-    let took = begun.elapsed();
+    let took = started.elapsed();
     drop(slot);
-    tokio::time::sleep((took * REST_FACTOR).max(REST_MIN)).await;
+    tokio::time::sleep((took * COOLDOWN_FACTOR).max(COOLDOWN_MIN)).await;
     repository_id
 }

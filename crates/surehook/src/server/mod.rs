@@ -1,16 +1,15 @@
-//! Puts the parts together: `serve` (Git over HTTP, capture, delivery) and `worker` (delivery alone). Starts the tasks,
-//! stops them in order, joins every one.
+//! Assembles `serve` (Git over HTTP, capture and delivery) and `worker` (delivery only), and starts and joins their
+//! tasks.
 //!
-//! Order of start: schema, half-made repositories, workers, the first look at every repository, and only then the
-//! listener: when the server answers, deliveries are on their way. Order of stop: no new pushes; pushes and requests under
-//! way within the grace time; what is left is ended uncharged; last the sessions with PostgreSQL.
+//! Startup order: migrations, interrupted repository operations, workers, the scan, then the listener, so a server that
+//! responds is also delivering. Shutdown order: reject new pushes, let work in flight finish within the grace period,
+//! abort the rest without counting it as failed, then close the database connections.
 #![expect(clippy::disallowed_methods, reason = "this is where tasks are started and joined")]
 
 mod backend;
 mod drift;
-mod health;
 mod hook_socket;
-pub(crate) mod loops;
+mod loops;
 mod scan;
 mod watchdog;
 
@@ -29,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::drift::Drift;
-use self::loops::Keeper;
+use self::loops::Supervisor;
 use self::scan::Scan;
 pub use self::watchdog::WatchdogSettings;
 use self::watchdog::WatchdogThread;
@@ -44,31 +43,32 @@ use crate::repository::maintenance::{GiveWay, Upkeep};
 use crate::store;
 use crate::telemetry::metrics::Metrics;
 use crate::web::git::{GitHttpSettings, GitService};
+use crate::web::health::{self, Health};
 
-/// What a server needs.
+/// The settings of a server.
 #[derive(Debug)]
 pub struct ServeSettings {
     /// Where to listen; port 0 takes a free one.
     pub listen: SocketAddr,
     /// The pool; it is closed when the server has stopped.
     pub database: Database,
-    /// Repositories lie in `repositories/` below it.
+    /// The data directory, which contains `repositories/`.
     pub data: PathBuf,
-    /// Who is told past the outbox, if anybody is.
+    /// The watchdog, if it is enabled.
     pub watchdog: Option<WatchdogSettings>,
-    /// Everything else.
+    /// The configuration file's settings.
     pub config: Config,
 }
 
-/// Why there is no server.
+/// Why the server did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The address cannot be listened on.
+    /// The address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why not.
+        /// The cause.
         source: std::io::Error,
     },
     /// The database cannot be used.
@@ -88,9 +88,9 @@ pub enum ServeError {
     Metrics(#[from] prometheus::Error),
 }
 
-/// A running server. Dropping it stops it hard; [`Server::stop`] is the soft way.
+/// A running server. Call [`Server::stop`] to shut it down gracefully.
 pub struct Server {
-    /// Where it listens.
+    /// The bound address.
     pub address: SocketAddr,
     database: Database,
     engine: Engine,
@@ -100,12 +100,12 @@ pub struct Server {
     grace: Duration,
 }
 
-/// What `serve` and `worker` have in common: workers, sweep, retention, jobs, metrics.
+/// The parts that `serve` and `worker` share: workers, background loops and metrics.
 struct Engine {
     workers: Vec<KeptWorker>,
     wake: Wake,
     metrics: Metrics,
-    keeper: Keeper,
+    supervisor: Supervisor,
     pulse: Pulse,
     ready: Arc<AtomicBool>,
     watchdog: Option<WatchdogThread>,
@@ -136,34 +136,44 @@ impl Engine {
         let loops = Loops::new(Arc::new(move |name| counted.observe_restart(name)));
         let start = |_| KeptWorker::start(database.clone(), settings.clone(), wake.clone(), loops.clone());
         let workers = (0..config.worker.count).map(start).collect();
-        let keeper = Keeper { loops: loops.clone(), tasks: TaskTracker::new(), stop: CancellationToken::new() };
+        let supervisor = Supervisor { loops: loops.clone(), tasks: TaskTracker::new(), stop: CancellationToken::new() };
         let observed = metrics.clone();
         let job_settings = JobSettings {
             subject_of,
             node,
             observer: Some(Arc::new(move |kind, done, skipped| observed.observe_job(kind, done, skipped))),
         };
-        keeper.keep_outbox(database, config, &wake, &metrics, &pulse);
-        keeper.keep_jobs(database, &wake, job_settings);
+        supervisor.start_outbox(database, config, &wake, &metrics, &pulse);
+        supervisor.start_jobs(database, &wake, job_settings);
         let beat = pulse.of("runtime");
-        keeper.tasks.spawn(watchdog::come_round(beat, keeper.stop.clone()));
+        supervisor.tasks.spawn(watchdog::runtime_heartbeat(beat, supervisor.stop.clone()));
         let watchdog = watchdog
-            .map(|settings| WatchdogThread::start(settings, config, &pulse, &metrics, &keeper.stop))
+            .map(|settings| WatchdogThread::start(settings, config, &pulse, &metrics, &supervisor.stop))
             .transpose();
         let watchdog = watchdog.map_err(ServeError::Watchdog)?;
-        Ok(Self { workers, wake, metrics, keeper, pulse, watchdog, ready: Arc::new(AtomicBool::new(false)) })
+        Ok(Self { workers, wake, metrics, supervisor, pulse, watchdog, ready: Arc::new(AtomicBool::new(false)) })
+    }
+
+    fn health_router(&self, database: &Database) -> Router {
+        health::router(Health {
+            database: database.clone(),
+            metrics: self.metrics.clone(),
+            loops: self.supervisor.loops.clone(),
+            pulse: self.pulse.clone(),
+            ready: Arc::clone(&self.ready),
+        })
     }
 
     async fn stop(&self, now: bool) {
         self.ready.store(false, Ordering::SeqCst);
-        self.keeper.stop.cancel();
-        self.keeper.tasks.close();
+        self.supervisor.stop.cancel();
+        self.supervisor.tasks.close();
         let workers = futures_util::future::join_all(
             self.workers
                 .iter()
                 .map(|worker| async move { if now { worker.stop_now().await } else { worker.stop().await } }),
         );
-        tokio::join!(workers, self.keeper.tasks.wait());
+        tokio::join!(workers, self.supervisor.tasks.wait());
         if let Some(watchdog) = &self.watchdog {
             watchdog.join().await;
         }
@@ -171,7 +181,8 @@ impl Engine {
 }
 
 impl Server {
-    /// Starts Git over HTTP, capture and delivery. Ok: it answers. Err: nothing is left running.
+    /// Starts Git over HTTP, capture and delivery, and returns once requests are accepted. On error nothing keeps
+    /// running.
     pub async fn start(settings: ServeSettings) -> Result<Self, ServeError> {
         let ServeSettings { listen, database, data, watchdog, config } = settings;
         let program = crate::config::git_program(&config.git.program);
@@ -184,7 +195,7 @@ impl Server {
             tracing::info!(
                 created = finished.created,
                 deleted = finished.deleted,
-                "finished what had been interrupted"
+                "completed interrupted repository operations"
             );
         }
         let listener = bind(listen).await?;
@@ -206,11 +217,11 @@ impl Server {
             backend::Backend::new(database.clone(), &storage, Arc::clone(&announcer), give_way.clone(), drift.clone());
         let backend = Arc::new(backend);
         let service = GitService::new(git.clone(), backend, git_settings(&config));
-        let upkeep = upkeep(&database, &storage, &config, &engine, git, give_way);
+        let maintenance = maintenance(&database, &storage, &config, &engine, git, give_way);
         let pulse = engine.pulse.of("scan");
         let scan = Scan { announcer, storage: storage.clone(), database: database.clone(), drift, pulse };
-        engine.keeper.keep_storage(&config, scan, upkeep);
-        let router = health::router(&database, &engine).merge(service.router());
+        engine.supervisor.start_storage(&config, scan, maintenance);
+        let router = engine.health_router(&database).merge(service.router());
         let server = Self::listen(listener, database, engine, Some(service), Some(router), config.grace())?;
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
         Ok(server)
@@ -229,7 +240,7 @@ impl Server {
             None => None,
         };
         let engine = Engine::start(&database, &config, watchdog)?;
-        let router = listener.is_some().then(|| health::router(&database, &engine));
+        let router = listener.is_some().then(|| engine.health_router(&database));
         let server = match listener {
             Some(listener) => Self::listen(listener, database, engine, None, router, config.grace())?,
             None => {
@@ -255,9 +266,9 @@ impl Server {
         let address = listener.local_addr().map_err(|source| ServeError::Listen { address: unknown, source })?;
         let closing = CancellationToken::new();
         let router = router.unwrap_or_default();
-        // Kept, so that a listener that dies can be begun again without others getting in between.
+        // The socket stays bound while a failed listener restarts, so no other process can take the port.
         let kept = listener.into_std().map_err(|source| ServeError::Listen { address, source })?;
-        let (loops, stop) = (engine.keeper.loops.clone(), closing.clone());
+        let (loops, stop) = (engine.supervisor.loops.clone(), closing.clone());
         let http = tokio::spawn(async move {
             let begin = |_| serve_http(kept.try_clone(), router.clone(), stop.clone());
             loops.keep("listener", None, stop.clone(), begin).await;
@@ -266,8 +277,7 @@ impl Server {
         Ok(Self { address, database, engine, git, http: Some(http), closing, grace })
     }
 
-    /// Stops softly: nothing new is taken, what is under way has the grace time, every task is joined, no session with
-    /// PostgreSQL stays open. May be called again.
+    /// Shuts down gracefully: gives work in flight the grace period, joins every task and closes the pool. Idempotent.
     pub async fn stop(&mut self) {
         self.engine.ready.store(false, Ordering::SeqCst);
         let grace = self.grace;
@@ -281,7 +291,7 @@ impl Server {
         self.database.close().await;
     }
 
-    /// Stops at once: requests and pushes under way are abandoned. Nothing that was accepted is lost, the next start goes on.
+    /// Aborts requests and pushes in flight. Accepted pushes are delivered after the next start.
     pub async fn stop_now(&mut self) {
         let pushes = async {
             if let Some(git) = &self.git {
@@ -293,7 +303,7 @@ impl Server {
         self.database.close().await;
     }
 
-    /// Idle connections close at once; those in the middle of an answer have `wait`.
+    /// Closes idle connections immediately, and active ones after `wait` at the latest.
     async fn close_http(&mut self, wait: Duration) {
         self.closing.cancel();
         if let Some(mut http) = self.http.take()
@@ -308,13 +318,13 @@ impl Server {
 
 async fn serve_http(listener: std::io::Result<std::net::TcpListener>, router: Router, closing: CancellationToken) {
     match listener.and_then(TcpListener::from_std) {
-        // Whoever closes decides how long it may take.
+        // `close_http` enforces the deadline.
         Ok(listener) => listener::serve(listener, router, closing, Duration::MAX).await,
         Err(error) => tracing::error!(%error, "the listener cannot be used"),
     }
 }
 
-fn upkeep(
+fn maintenance(
     database: &Database,
     storage: &Storage,
     config: &Config,

@@ -1,5 +1,5 @@
-//! The scan: announces every repository of this storage at start and then at intervals, so that what no push told of
-//! (a crash, `git update-ref`, a push past the hook) is told all the same.
+//! Captures every repository at startup and then periodically, to find ref updates that no push reported: after a
+//! crash, `git update-ref`, or a push that bypassed the hook.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,22 +30,22 @@ type Outcomes = Vec<(Uuid, Result<Announced, AnnounceError>)>;
 impl Scan {
     /// Scans until stopped.
     pub(super) async fn run(self, every: Duration, stop: CancellationToken) {
-        // What the first one finds happened while nobody served: no push could have told of it.
+        // The first scan finds updates made while the server was down, which are not drift.
         let mut is_first = true;
         loop {
             self.pulse.beat();
-            let begun = Instant::now();
+            let started = Instant::now();
             tokio::select! {
-                outcome = self.turn() => match outcome {
+                outcome = self.scan_once() => match outcome {
                     Ok(outcomes) => {
-                        self.report(&outcomes, (!is_first).then_some(begun)).await;
+                        self.report(&outcomes, (!is_first).then_some(started)).await;
                         is_first = false;
                     }
                     Err(error) => {
-                        tracing::warn!(error = &error as &dyn std::error::Error, "the scan could not begin; it runs again");
+                        tracing::warn!(error = &error as &dyn std::error::Error, "cannot start the scan; retrying");
                     }
                 },
-                // Abandoning a scan is safe: what it had not committed is found by the next.
+                // Cancelling is safe: the next scan finds any uncommitted updates.
                 () = stop.cancelled() => break,
             }
             tokio::select! {
@@ -56,61 +56,61 @@ impl Scan {
         self.pulse.rest();
     }
 
-    /// Where the whole storage is in doubt, one alert says so for all of its repositories.
-    async fn turn(&self) -> Result<Outcomes, AnnounceError> {
+    /// An unavailable storage raises one alert, not one per repository.
+    async fn scan_once(&self) -> Result<Outcomes, AnnounceError> {
         let storage_id = self.storage.storage_id;
         if let Err(reason) = self.storage.check() {
             if repositories::mark_storage_unavailable(&self.database, storage_id, &reason).await? == AlertChange::Opened
             {
-                tracing::error!(%storage_id, reason, "Nothing of this storage is served or announced until this is put right");
+                tracing::error!(%storage_id, reason, "the storage is unavailable; its repositories are not served or captured");
             }
             return Ok(Outcomes::new());
         }
         if repositories::mark_storage_available(&self.database, storage_id).await? == AlertChange::Resolved {
-            tracing::info!(%storage_id, "The storage is there again");
+            tracing::info!(%storage_id, "the storage is available again");
         }
         self.announcer.scan(storage_id).await
     }
 
-    /// `looked_at`: when a look began at what pushes should have told of.
-    async fn report(&self, outcomes: &Outcomes, looked_at: Option<Instant>) {
-        for (repository_id, events) in self.drift.judge() {
+    /// Logs the outcomes. With `scanned_at`, the start of the scan, its findings are candidates for drift.
+    async fn report(&self, outcomes: &Outcomes, scanned_at: Option<Instant>) {
+        for (repository_id, events) in self.drift.confirm() {
             if let Err(error) = self.alert(repository_id, events).await {
                 let error = &error as &dyn std::error::Error;
-                tracing::warn!(%repository_id, error, "changes past surehook were found and told, but no alert could be opened");
+                tracing::warn!(%repository_id, error, "cannot open a drift alert");
             }
         }
         for (repository_id, outcome) in outcomes {
             match outcome {
                 Ok(announced) if announced.events > 0 => {
                     let events = announced.events;
-                    tracing::info!(%repository_id, events, "the scan found changes that no push had told of");
-                    if let Some(looked_at) = looked_at {
-                        self.drift.found(*repository_id, looked_at, events);
+                    tracing::info!(%repository_id, events, "the scan captured ref updates that no push reported");
+                    if let Some(scanned_at) = scanned_at {
+                        self.drift.found(*repository_id, scanned_at, events);
                     }
                 }
                 Ok(_) => {}
                 Err(error) => {
                     let error = error as &dyn std::error::Error;
-                    tracing::warn!(%repository_id, error, "this repository could not be announced");
+                    tracing::warn!(%repository_id, error, "cannot capture the repository");
                 }
             }
         }
     }
 
-    /// Imported repositories are changed past surehook by their nature.
+    /// Opens a drift alert, except for imported repositories, which always change externally.
     async fn alert(&self, repository_id: Uuid, events: usize) -> Result<(), DatabaseError> {
         let Some(repository) = repositories::find_by_id(&self.database, repository_id).await? else { return Ok(()) };
         if repository.origin != Origin::Hosted {
             return Ok(());
         }
         let name = &repository.name;
-        let changes = if events == 1 { "a change".to_owned() } else { format!("{events} changes") };
-        let details = format!("{name}: the scan found {changes} of refs that no push to this server told of");
+        let changes = if events == 1 { "1 ref update".to_owned() } else { format!("{events} ref updates") };
+        let details = format!("{name}: the scan found {changes} made without a push to this server");
         let session = self.database.session().await?;
         let change = alerts::open(&session, AlertKind::Drift, &repository_id.to_string(), name, &details).await?;
         if change == AlertChange::Opened {
-            tracing::warn!(repository = %name, events, "refs changed past surehook; they are told, and an alert is open");
+            tracing::warn!(repository = %name, events, "refs changed without a push; opened a drift alert");
         }
         Ok(())
     }

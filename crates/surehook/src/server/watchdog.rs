@@ -1,4 +1,4 @@
-//! Starts the watchdog on a thread of its own and joins it; and the task that shows that the runtime of the server runs.
+//! The watchdog's thread, and the heartbeat that shows it that the main runtime is responsive.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::alerting::watchdog::Watchdog;
 use crate::config::file::Config;
 use crate::telemetry::metrics::Metrics;
 
-/// What the watchdog needs beside the settings.
+/// The watchdog's resources.
 #[derive(Debug)]
 pub struct WatchdogSettings {
-    /// Where its messages go.
+    /// The destination of its alerts.
     pub to: Direct,
-    /// A pool of its own, which must not have been used: its sessions live on the watchdog's thread. It closes it.
+    /// An unused pool, so that its connections run on the watchdog's thread. The watchdog closes it.
     pub database: Database,
 }
 
-/// The thread of the watchdog; told to end when dropped.
+/// The watchdog's thread. Dropping this cancels it.
 pub(super) struct WatchdogThread {
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
     _stop: DropGuard,
@@ -53,18 +53,18 @@ impl WatchdogThread {
         Ok(Self { thread: Mutex::new(Some(thread)), _stop: stop.drop_guard() })
     }
 
-    /// Waits until it has ended; it must have been told to.
+    /// Waits for the thread, which must have been cancelled.
     pub(super) async fn join(&self) {
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
-            // One that panicked has said so in the log.
+            // A panic has already been logged.
             let _ = tokio::task::spawn_blocking(move || thread.join()).await;
         }
     }
 }
 
 /// Shows that the runtime runs its tasks.
-pub(super) async fn come_round(beat: Beat, stop: CancellationToken) {
+pub(super) async fn runtime_heartbeat(beat: Beat, stop: CancellationToken) {
     while !stop.is_cancelled() {
         beat.beat();
         tokio::select! {

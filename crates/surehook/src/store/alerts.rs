@@ -1,100 +1,25 @@
-//! The table `alerts`: what an operator must know of or act on. [`super::watch`] tells of it.
+//! The `alerts` table.
 
 use jiff::Timestamp;
-use serde::Serialize;
+use surehook_outbox::store::monitor::Problem;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
-/// What is wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AlertKind {
-    /// The folder of all repositories of a node is missing or another one.
-    StorageUnavailable,
-    /// The folder of one repository is missing, unreadable, or another one.
-    RepositoryUnavailable,
-    /// So many refs are gone at once that an operator must confirm it.
-    RepositoryHeld,
-    /// Some refs cannot be read; the others are told.
-    RefsUnreadable,
-    /// Some refs cannot be recorded; the others are told.
-    RefsSetAside,
-    /// An endpoint has dead letters that nobody has replayed.
-    DeadLetters,
-    /// An endpoint answered 410 and is paused.
-    EndpointGone,
-    /// An endpoint does not answer: nothing but probes goes out to it.
-    CircuitOpen,
-    /// What waits for an endpoint has waited for too long.
-    OldestPending,
-    /// Work is due, and no worker is alive.
-    WorkersAway,
-    /// A worker hangs: its heartbeat stands still, or one of its loops does.
-    WorkerStuck,
-    /// Refs of a hosted repository changed, and no push told of it.
-    Drift,
-}
+pub use crate::model::alert::{Alert, AlertKind, KINDS};
 
-/// All kinds, with their names in the database.
-pub const KINDS: [(AlertKind, &str); 12] = [
-    (AlertKind::StorageUnavailable, "storage_unavailable"),
-    (AlertKind::RepositoryUnavailable, "repository_unavailable"),
-    (AlertKind::RepositoryHeld, "repository_held"),
-    (AlertKind::RefsUnreadable, "refs_unreadable"),
-    (AlertKind::RefsSetAside, "refs_set_aside"),
-    (AlertKind::DeadLetters, "dead_letters"),
-    (AlertKind::EndpointGone, "endpoint_gone"),
-    (AlertKind::CircuitOpen, "circuit_open"),
-    (AlertKind::OldestPending, "oldest_pending"),
-    (AlertKind::WorkersAway, "workers_away"),
-    (AlertKind::WorkerStuck, "worker_stuck"),
-    (AlertKind::Drift, "drift"),
-];
-
-impl AlertKind {
-    /// As the database says it.
-    pub fn as_str(self) -> &'static str {
-        KINDS.iter().find(|(kind, _)| *kind == self).map_or("", |(_, text)| text)
-    }
-
-    /// What the database says. None: a newer program opened it.
-    pub fn parse(text: &str) -> Option<Self> {
-        KINDS.iter().find(|(_, known)| *known == text).map(|(kind, _)| *kind)
-    }
-}
-
-/// What a call changed.
+/// The effect of opening or resolving an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlertChange {
-    /// An alert is open that was not before.
+    /// A new alert was opened.
     Opened,
-    /// Alerts that were open are resolved.
+    /// Open alerts were resolved.
     Resolved,
-    /// It stands as it stood; the wording may be newer.
+    /// No state changed, although the details may have.
     Unchanged,
 }
 
-/// An occurrence of something that is wrong. Serialised with the names of the columns.
-#[derive(Clone, Debug, Serialize)]
-pub struct Alert {
-    /// Names this occurrence.
-    pub alert_id: Uuid,
-    /// Its kind, as the database says it.
-    pub kind: String,
-    /// The id of what it is about.
-    pub subject: String,
-    /// How people and commands call that; empty where it has no name.
-    pub name: String,
-    /// In words.
-    pub details: String,
-    /// Since when.
-    pub opened_at: Timestamp,
-    /// Until when; None: it is open.
-    pub resolved_at: Option<Timestamp>,
-}
-
 impl Alert {
-    pub(super) fn read(row: &tokio_postgres::Row) -> Result<Self, DatabaseError> {
+    fn read(row: &tokio_postgres::Row) -> Result<Self, DatabaseError> {
         Ok(Self {
             alert_id: row.try_get("alert_id")?,
             kind: row.try_get("kind")?,
@@ -107,7 +32,7 @@ impl Alert {
     }
 }
 
-/// Opens an alert, or brings the wording of the open one up to date. May be repeated.
+/// Opens an alert, or updates the details of the open one. Idempotent.
 pub async fn open(
     client: &impl Sql,
     kind: AlertKind,
@@ -144,7 +69,7 @@ pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError>
     list(database, "resolved_at IS NULL ORDER BY opened_at, kind, subject").await
 }
 
-/// Alerts with those that are resolved, newest first.
+/// Open and resolved alerts, newest first.
 pub async fn list_all(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
     list(database, "true ORDER BY opened_at DESC, kind, subject").await
 }
@@ -157,7 +82,7 @@ async fn list(database: &Database, which: &str) -> Result<Vec<Alert>, DatabaseEr
     session.query(&sql, &[]).await?.iter().map(Alert::read).collect()
 }
 
-/// How many alerts of each kind are open, each kind named.
+/// The number of open alerts of every kind.
 pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, DatabaseError> {
     let rows = client.query("SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind", &[]).await?;
     let mut counts: Vec<(&'static str, i64)> = KINDS.iter().map(|(_, name)| (*name, 0)).collect();
@@ -168,4 +93,92 @@ pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, D
         }
     }
     Ok(counts)
+}
+
+/// The alert with this id, or else the oldest open alert of this kind.
+pub(crate) async fn find(
+    client: &impl Sql,
+    id: Option<Uuid>,
+    kind: Option<AlertKind>,
+) -> Result<Option<Alert>, DatabaseError> {
+    let sql = "SELECT * FROM alerts WHERE alert_id = $1 OR (kind = $2 AND resolved_at IS NULL) ORDER BY opened_at, subject LIMIT 1";
+    client.query_opt(sql, &[&id, &kind.map(AlertKind::as_str)]).await?.as_ref().map(Alert::read).transpose()
+}
+
+/// A page of open alerts, oldest first, or of all alerts, newest first. `after` is the opening time, kind and subject of
+/// the previous page's last alert.
+pub(crate) async fn page(
+    client: &impl Sql,
+    include_resolved: bool,
+    after: Option<(Timestamp, String, String)>,
+    limit: i64,
+) -> Result<Vec<Alert>, DatabaseError> {
+    let (filter, follows, order) =
+        if include_resolved { ("true", "<", "DESC") } else { ("resolved_at IS NULL", ">", "ASC") };
+    let sql = format!(
+        "SELECT * FROM alerts
+          WHERE {filter} AND ($1::timestamptz IS NULL OR opened_at {follows} $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
+          ORDER BY opened_at {order}, kind, subject LIMIT $4"
+    );
+    let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
+    client.query(&sql, &[&opened_at, &kind, &subject, &limit]).await?.iter().map(Alert::read).collect()
+}
+
+/// Tries to take the installation's monitor lock for this transaction. In the `public` schema it is the lock that version
+/// 0.1.0 takes, for rolling upgrades.
+pub(crate) async fn try_lock(transaction: &impl Sql) -> Result<bool, DatabaseError> {
+    let sql = "SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts', nullif(relnamespace, to_regnamespace('public')::oid))))
+                 FROM pg_class WHERE oid = 'alerts'::regclass";
+    Ok(transaction.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Makes the open alerts of the `monitored` kinds match `problems`. A recovering problem keeps an alert open, but opens none.
+pub(crate) async fn reconcile(
+    transaction: &impl Sql,
+    monitored: &[AlertKind],
+    problems: &[Problem],
+) -> Result<(), DatabaseError> {
+    let column = |field: fn(&Problem) -> &str| problems.iter().map(field).collect::<Vec<_>>();
+    let (kinds, subjects) = (column(|problem| &problem.kind), column(|problem| &problem.subject));
+    let (details, names) = (column(|problem| &problem.details), column(|problem| &problem.name));
+    let recovering: Vec<_> = problems.iter().map(|problem| problem.is_recovering).collect();
+    let open = "
+        INSERT INTO alerts (kind, subject, details, name)
+        SELECT kind, subject, details, name
+          FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::boolean[]) AS p (kind, subject, details, name, is_recovering)
+         WHERE NOT is_recovering OR (kind, subject) IN (SELECT a.kind, a.subject FROM alerts AS a WHERE a.resolved_at IS NULL)
+            ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
+            DO UPDATE SET details = excluded.details, name = excluded.name, seen_at = now() WHERE alerts.details <> excluded.details";
+    transaction.execute(open, &[&kinds, &subjects, &details, &names, &recovering]).await?;
+    let resolve = "
+        UPDATE alerts SET resolved_at = greatest(now(), opened_at)
+         WHERE resolved_at IS NULL AND kind = ANY ($1) AND (kind, subject) NOT IN (SELECT * FROM unnest($2::text[], $3::text[]))";
+    let monitored: Vec<_> = monitored.iter().map(|kind| kind.as_str()).collect();
+    transaction.execute(resolve, &[&monitored, &kinds, &subjects]).await.map(drop)
+}
+
+/// Resolves drift alerts that no scan has renewed for `quiet_s` seconds.
+pub(crate) async fn expire_drift(client: &impl Sql, quiet_s: u32) -> Result<(), DatabaseError> {
+    let sql = "UPDATE alerts SET resolved_at = greatest(now(), opened_at)
+                WHERE resolved_at IS NULL AND kind = 'drift' AND seen_at < clock_timestamp() - $1 * interval '1 second'";
+    client.execute(sql, &[&f64::from(quiet_s)]).await.map(drop)
+}
+
+/// Marks unsent state changes as sent, and returns them in the order in which they happened.
+///
+/// A pager keeps one incident per subject, so a late resolve would close a newer alert. For the same reason, an alert that
+/// was resolved and reopened before it was sent is muted.
+pub(crate) async fn take_unsent(transaction: &impl Sql, mute: &[String]) -> Result<Vec<Alert>, DatabaseError> {
+    let sql = "
+        WITH changed AS (
+            UPDATE alerts AS a SET told = CASE
+                   WHEN told IS NOT NULL THEN 'resolved'
+                   WHEN kind = ANY ($1) THEN 'muted'
+                   WHEN EXISTS (SELECT FROM alerts AS l WHERE l.kind = a.kind AND l.subject = a.subject AND l.alert_id <> a.alert_id AND l.opened_at >= a.resolved_at) THEN 'muted'
+                   ELSE 'open' END
+             WHERE told IS NULL OR (told = 'open' AND resolved_at IS NOT NULL)
+            RETURNING alert_id, kind, subject, name, details, opened_at, CASE told WHEN 'resolved' THEN resolved_at END AS resolved_at, told
+        )
+        SELECT * FROM changed WHERE told <> 'muted' ORDER BY coalesce(resolved_at, opened_at), resolved_at";
+    transaction.query(sql, &[&mute]).await?.iter().map(Alert::read).collect()
 }

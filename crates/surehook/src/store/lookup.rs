@@ -182,39 +182,17 @@ pub struct Standing {
 
 /// Reads it in one statement. A read: may be repeated.
 pub async fn standing(database: &Database, endpoint_id: Uuid) -> Result<Standing, DatabaseError> {
-    let session = database.session().await?;
-    let row = session
-        .query_one(
-            "WITH waiting AS (
-                 SELECT * FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at IS NOT NULL
-             ), staged AS (
-                 SELECT s.staged_at FROM (SELECT * FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
-                   JOIN outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m ON m.endpoint_id = $1
-             ), failing AS (
-                 SELECT last_error, updated_at FROM waiting WHERE last_error IS NOT NULL ORDER BY updated_at DESC LIMIT 1
-             )
-             SELECT coalesce(sum(last_seq - done_seq), 0)::bigint + (SELECT count(*) FROM staged) AS pending, count(*) AS lanes,
-                    count(*) FILTER (WHERE ready_at = 'infinity') AS blocked, count(last_error) AS failing,
-                    min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at,
-                    (SELECT least(min(d.created_at), (SELECT min(staged_at) FROM staged)) FROM (SELECT lane_id, done_seq FROM waiting LIMIT 10000) AS l
-                       JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
-                    (SELECT last_error FROM failing) AS last_error, (SELECT updated_at FROM failing) AS last_error_at,
-                    (SELECT count(*) FROM outbox_dlq WHERE endpoint_id = $1 AND state = 'dead') AS dead,
-                    (SELECT count(*) FROM outbox_lanes WHERE endpoint_id = $1 AND held_since IS NOT NULL) AS held
-               FROM waiting",
-            &[&endpoint_id],
-        )
-        .await?;
+    let backlog = surehook_outbox::store::monitor::endpoint_backlog(&database.session().await?, endpoint_id).await?;
     Ok(Standing {
-        pending: row.try_get("pending")?,
-        oldest_pending_at: row.try_get("oldest_pending_at")?,
-        lanes_with_work: row.try_get("lanes")?,
-        lanes_blocked: row.try_get("blocked")?,
-        lanes_failing: row.try_get("failing")?,
-        last_error: row.try_get("last_error")?,
-        last_error_at: row.try_get("last_error_at")?,
-        next_try_at: row.try_get("next_try_at")?,
-        dead_letters: row.try_get("dead")?,
-        lanes_held: row.try_get("held")?,
+        pending: backlog.pending,
+        oldest_pending_at: backlog.oldest_pending_at,
+        lanes_with_work: backlog.lanes_with_work,
+        lanes_blocked: backlog.lanes_blocked,
+        lanes_failing: backlog.lanes_failing,
+        last_error: backlog.last_error,
+        last_error_at: backlog.last_error_at,
+        next_try_at: backlog.next_try_at,
+        dead_letters: backlog.dead_letters,
+        lanes_held: backlog.lanes_held,
     })
 }

@@ -15,7 +15,6 @@ pub(crate) mod routes;
 pub(crate) mod scopes;
 pub(crate) mod sequence;
 pub mod tokens;
-pub mod watch;
 
 use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
 use surehook_outbox::store::{Database, DatabaseError};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::{Database, DatabaseError, endpoints};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -27,19 +27,21 @@ impl fmt::Display for UnmatchedEndpoint {
 ///
 /// An aggregate id that was never a repository belongs to another producer and is not reported.
 pub(crate) async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
+    let scopes = scopes_json(database).await?;
     let session = database.session().await?;
     let rows = session
         .query(
-            "WITH live AS (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached'))
+            "WITH live AS (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached')),
+                  e AS (SELECT * FROM json_to_recordset($1::text::json) AS s (endpoint_id uuid, name text, aggregate_id text, aggregate_group text))
              SELECT e.endpoint_id, e.name, r.name AS scope, r.state, r.name IN (SELECT name FROM live) AS name_reused
-               FROM endpoints AS e JOIN repositories AS r ON r.repository_id::text = e.aggregate_id
-              WHERE e.state <> 'removed' AND r.state IN ('deleted', 'detached')
+               FROM e JOIN repositories AS r ON r.repository_id::text = e.aggregate_id
+              WHERE r.state IN ('deleted', 'detached')
              UNION ALL
-             SELECT e.endpoint_id, e.name, e.aggregate_group || '/*', NULL, false FROM endpoints AS e
-              WHERE e.state <> 'removed' AND e.aggregate_group IS NOT NULL
+             SELECT e.endpoint_id, e.name, e.aggregate_group || '/*', NULL, false FROM e
+              WHERE e.aggregate_group IS NOT NULL
                 AND NOT EXISTS (SELECT FROM live WHERE starts_with(live.name, e.aggregate_group || '/'))
              ORDER BY name",
-            &[],
+            &[&scopes],
         )
         .await?;
     rows.iter().map(describe).collect()
@@ -70,11 +72,12 @@ pub(crate) async fn unmatched_grants(database: &Database, token_id: Uuid) -> Res
 
 /// Names the endpoints and tokens whose patterns match the repository name `old` but not `new`.
 pub(crate) async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result<Vec<String>, DatabaseError> {
+    let scopes = scopes_json(database).await?;
     let session = database.session().await?;
     let rows = session
         .query(
             "WITH patterns (subscriber, pattern) AS (
-                 SELECT 'endpoint ' || name, aggregate_group || '/*' FROM endpoints WHERE state <> 'removed'
+                 SELECT 'endpoint ' || name, aggregate_group || '/*' FROM json_to_recordset($3::text::json) AS s (name text, aggregate_group text)
                  UNION ALL
                  SELECT 'the ' || access || ' grant of token ' || token_id, repository
                    FROM token_grants JOIN tokens USING (token_id) WHERE revoked_at IS NULL AND NOT is_admin
@@ -83,10 +86,23 @@ pub(crate) async fn lost_by_rename(database: &Database, old: &str, new: &str) ->
                   WHERE pattern = name OR (right(pattern, 1) = '*' AND starts_with(name, left(pattern, -1)))
              )
              SELECT subscriber FROM matches WHERE name = $1 EXCEPT SELECT subscriber FROM matches WHERE name = $2 ORDER BY 1",
-            &[&old, &new],
+            &[&old, &new, &scopes],
         )
         .await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The scopes of all endpoints, as a query parameter.
+async fn scopes_json(database: &Database) -> Result<String, DatabaseError> {
+    let scopes = endpoints::list(database, false).await?.into_iter().map(|endpoint| {
+        serde_json::json!({
+            "endpoint_id": endpoint.endpoint_id,
+            "name": endpoint.name,
+            "aggregate_id": endpoint.aggregate_id,
+            "aggregate_group": endpoint.aggregate_group,
+        })
+    });
+    Ok(serde_json::Value::from_iter(scopes).to_string())
 }
 
 fn describe(row: &Row) -> Result<UnmatchedEndpoint, DatabaseError> {

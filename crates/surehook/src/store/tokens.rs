@@ -1,11 +1,11 @@
-//! The tables `tokens` and `token_grants`: passwords of machines and people, and what each may do.
+//! The `tokens` and `token_grants` tables: access tokens and their permissions.
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-/// What somebody wants to do with a repository.
+/// A kind of access to a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Clone and fetch.
@@ -15,7 +15,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// The word in the database.
+    /// The stored name.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -24,25 +24,25 @@ impl Access {
     }
 }
 
-/// Whether a token opens a door.
+/// The result of an authorization check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It does.
+    /// Access is allowed.
     Granted {
-        /// The token's name in logs.
+        /// Identifies the token in logs.
         token_id: Uuid,
-        /// What it is for; shown as the pusher.
+        /// The token's description, which is shown as the pusher.
         note: Option<String>,
-        /// Whether it may do everything.
+        /// Whether the token has every permission.
         is_admin: bool,
     },
-    /// There is no such token, or it was revoked: ask for a password (401).
+    /// The token is unknown or revoked (401).
     Unknown,
-    /// The token is good, but not for this (403).
+    /// The token is valid but lacks this permission (403).
     Forbidden,
 }
 
-/// A token as it is listed: never the token itself, of which only the hash is kept.
+/// A token's metadata. Only a hash of its value is stored.
 #[derive(Clone, Debug, serde::Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct Token {
@@ -58,32 +58,32 @@ pub struct Token {
     pub revoked_at: Option<Timestamp>,
 }
 
-/// What a new token may do.
+/// The description and permissions of a new token.
 #[derive(Clone, Debug, Default)]
 pub struct NewToken {
-    /// What it is for.
+    /// The token's description, which is shown as the pusher.
     pub note: Option<String>,
-    /// Whether it may do everything.
+    /// Whether the token has every permission.
     pub is_admin: bool,
     /// Repository names, `GROUP/*` or `*`.
     pub push: Vec<String>,
-    /// The same, to read only.
+    /// Like `push`, but read-only.
     pub read: Vec<String>,
 }
 
-/// Why a token was not made.
+/// Why a token was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    /// A grant names no repository.
-    #[error("{0:?} is no repository name, no GROUP/* and not *")]
+    /// A grant is malformed.
+    #[error("{0:?} is not a repository name, GROUP/* or *")]
     Pattern(String),
-    /// The token would open nothing.
+    /// The token would have no permissions.
     #[error("a token needs at least one of --push, --read and --admin")]
     NoGrant,
-    /// The system gives no random numbers.
-    #[error("the system gives no random numbers: {0}")]
+    /// The system's random number generator failed.
+    #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),
-    /// The database refused or was away.
+    /// A database operation failed.
     #[error(transparent)]
     Database(#[from] DatabaseError),
 }
@@ -94,18 +94,18 @@ impl From<tokio_postgres::Error> for TokenError {
     }
 }
 
-/// What [`revoke`] did.
+/// The result of [`revoke`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Revoked {
-    /// It opens nothing from now on.
+    /// This call revoked the token.
     Now,
-    /// It had been revoked before.
+    /// The token was already revoked.
     Before,
     /// There is no such token.
     Unknown,
 }
 
-/// Makes a token. Ok: it is stored, and its text is returned this once. Err: nothing was stored.
+/// Creates a token and returns its value, which cannot be retrieved later. On error nothing is stored.
 pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String), TokenError> {
     if !new.is_admin && new.push.is_empty() && new.read.is_empty() {
         return Err(TokenError::NoGrant);
@@ -135,7 +135,7 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
     Ok((token, text))
 }
 
-/// Tokens, the newest first; revoked ones only if asked for.
+/// Lists tokens, newest first.
 pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>, DatabaseError> {
     let session = database.session().await?;
     let rows = session
@@ -163,7 +163,7 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
         .collect()
 }
 
-/// Revokes a token. Ok: what was done, committed. May be repeated.
+/// Revokes a token. Idempotent.
 pub async fn revoke(database: &Database, token_id: Uuid) -> Result<Revoked, DatabaseError> {
     let session = database.session().await?;
     let row = session
@@ -181,17 +181,16 @@ pub async fn revoke(database: &Database, token_id: Uuid) -> Result<Revoked, Data
     }
 }
 
-/// Whether the token with this text may do this with the repository of this name (without `.git`). Notes that it was
-/// used, at most once a minute. Err: the database is away; nobody can be let in.
+/// Checks a token's access to a repository, named without `.git`. Updates `last_used_at` at most once a minute.
 ///
-/// The token is looked up by its SHA-256: how long that takes says nothing about the 256 random bits behind it.
+/// The lookup uses the token's SHA-256, so its timing reveals nothing about the token.
 pub async fn authorize(
     database: &Database,
     text: &str,
     repository: &str,
     access: Access,
 ) -> Result<Verdict, DatabaseError> {
-    // Anything else is not looked up: a token has one length and one beginning.
+    // A malformed token needs no query.
     if text.len() != TEXT_BYTES || !text.starts_with(PREFIX) {
         return Ok(Verdict::Unknown);
     }
@@ -220,7 +219,7 @@ pub async fn authorize(
     Ok(Verdict::Granted { token_id, note: row.try_get("note")?, is_admin: row.try_get("is_admin")? })
 }
 
-/// What every token begins with, so that secret scanners can find one that was published by mistake.
+/// Lets secret scanners recognize a leaked token.
 const PREFIX: &str = "sh_";
 /// The prefix and 32 bytes in base64 without padding.
 const TEXT_BYTES: usize = PREFIX.len() + 43;

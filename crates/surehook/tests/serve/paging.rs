@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use surehook::alerting::monitor::{RenderedAlert, WatchSettings, watch};
 use surehook::store::alerts::Alert;
-use surehook::store::watch::{RenderedAlert, WatchSettings, watch};
 use surehook_outbox::Database;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
@@ -152,7 +152,7 @@ async fn a_ref_that_moves_past_the_server_pages_and_a_push_does_not() {
     let page = pager.until(&world, "surehook:drift:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
     let summary = page["payload"]["summary"].as_str().unwrap();
-    assert!(summary.starts_with("app: the scan found a change of refs"), "{summary}");
+    assert!(summary.starts_with("app: the scan found 1 ref update"), "{summary}");
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type <> 'surehook.alert'").await, 21);
     pager.until(&world, "surehook:drift:", 1, 1).await;
 }
@@ -188,7 +188,7 @@ async fn a_worker_that_hangs_pages_until_it_moves_again() {
     }
     let page = pager.until(&world, "surehook:worker_stuck:", 1, 0).await;
     let summary = page["payload"]["summary"].as_str().unwrap();
-    assert!(summary.contains("its loop claims stands still"), "{summary}");
+    assert!(summary.contains("its claims loop is stalled"), "{summary}");
     assert!(summary.contains(&format!("(process {})", hangs.id())), "{summary}");
     looked_at_again(&world).await;
     std::fs::remove_file(&reached).unwrap();

@@ -1,76 +1,72 @@
-//! One thing that the watchdog watches: since when it is wrong, what the receiver knows of it, and what it must be told.
-//! Pure: time comes in as a value.
+//! The state machine of one watchdog condition: when it opens and resolves, and which message is due. Pure.
 
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-/// The longest wait between two attempts to tell.
+/// The longest delay between attempts to send a message.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// What a look showed.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Seen {
-    /// All is well.
-    Fine,
-    /// It is wrong, in words.
-    Wrong(String),
-    /// It cannot be seen at the moment: what holds, holds on.
+pub(super) enum Reading {
+    Healthy,
+    /// Carries a description of the problem.
+    Failing(String),
+    /// The check was inconclusive, so the state does not change.
     Unknown,
 }
 
-/// What the receiver is to be told.
+/// A message for the receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Say {
-    /// It begins, with the newest words.
+pub(super) enum Message {
+    /// Carries the latest description.
     Trigger(String),
-    /// It has ended.
     Resolve,
 }
 
 /// A message that is due: the same id at every attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Due {
-    pub(super) say: Say,
+    pub(super) message: Message,
     pub(super) message_id: Uuid,
     pub(super) began: Instant,
     /// An earlier attempt at this message may have arrived.
     pub(super) may_have_arrived: bool,
 }
 
-/// What came of an attempt.
+/// The outcome of an attempt to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
-    /// It was accepted.
-    Yes,
+pub(super) enum Outcome {
+    Accepted,
     /// It is invalid, and sending it again would not help.
     Rejected,
-    /// It was not, and the receiver may have seen it or not.
-    No {
-        /// Whether it may have arrived all the same.
-        perhaps: bool,
-        /// The receiver asks for so much time.
+    /// The attempt failed and will be retried.
+    Failed {
+        /// Whether the message may have arrived anyway.
+        uncertain: bool,
+        /// The value of `Retry-After`.
         wait: Option<Duration>,
     },
 }
 
-/// What the receiver knows.
+/// The state of the incident at the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Knows {
-    Nothing,
+enum Remote {
+    Resolved,
     Trigger,
-    /// Something was sent, and no answer came.
-    Perhaps,
+    /// A message was sent but not acknowledged.
+    Unknown,
 }
 
 #[derive(Debug)]
 pub(super) struct Incident {
-    /// For how long it must be wrong.
+    /// How long checks must fail before the incident opens.
     hold: Duration,
-    wrong_since: Option<Instant>,
-    /// Since when it counts as wrong, and in which words.
+    failing_since: Option<Instant>,
+    /// The start and description of the open incident.
     open: Option<(Instant, String)>,
-    knows: Knows,
+    remote: Remote,
     message_id: Uuid,
     may_have_arrived: bool,
     is_rejected: bool,
@@ -79,14 +75,13 @@ pub(super) struct Incident {
 }
 
 impl Incident {
-    /// `may_be_open`: the receiver may have been told of one by a process before this one, so that the first good look
-    /// resolves it.
+    /// With `may_be_open`, the first healthy check resolves an incident that an earlier process may have left open.
     pub(super) fn new(hold: Duration, may_be_open: bool) -> Self {
         Self {
             hold,
-            wrong_since: None,
+            failing_since: None,
             open: None,
-            knows: if may_be_open { Knows::Perhaps } else { Knows::Nothing },
+            remote: if may_be_open { Remote::Unknown } else { Remote::Resolved },
             message_id: Uuid::new_v4(),
             may_have_arrived: false,
             is_rejected: false,
@@ -95,28 +90,27 @@ impl Incident {
         }
     }
 
-    /// Whether it counts as wrong.
     pub(super) fn is_open(&self) -> bool {
         self.open.is_some()
     }
 
-    /// Takes a look in, which began at `began` and took until `now`: a database that does not answer makes it long.
-    pub(super) fn see(&mut self, seen: Seen, began: Instant, now: Instant) {
-        match seen {
-            Seen::Unknown => {}
-            Seen::Fine => {
-                self.wrong_since = None;
+    /// Records a check that ran from `began` to `now`. An unresponsive database makes that interval long.
+    pub(super) fn observe(&mut self, reading: Reading, began: Instant, now: Instant) {
+        match reading {
+            Reading::Unknown => {}
+            Reading::Healthy => {
+                self.failing_since = None;
                 if self.open.take().is_some() {
-                    self.anew();
+                    self.start_message();
                 }
             }
-            Seen::Wrong(words) => {
-                let since = *self.wrong_since.get_or_insert(began);
+            Reading::Failing(details) => {
+                let since = *self.failing_since.get_or_insert(began);
                 match &mut self.open {
-                    Some((_, old)) => *old = words,
+                    Some((_, old)) => *old = details,
                     None if now.saturating_duration_since(since) >= self.hold => {
-                        self.open = Some((since, words));
-                        self.anew();
+                        self.open = Some((since, details));
+                        self.start_message();
                     }
                     None => {}
                 }
@@ -124,35 +118,37 @@ impl Incident {
         }
     }
 
-    /// What is to be told now.
+    /// The message to send now, if any.
     pub(super) fn due(&self, now: Instant) -> Option<Due> {
         if self.is_rejected || self.next_try.is_some_and(|at| now < at) {
             return None;
         }
-        let (say, began) = match (&self.open, self.knows) {
-            (Some((began, words)), Knows::Nothing | Knows::Perhaps) => (Say::Trigger(words.clone()), *began),
-            // A look that shows that it is well comes first.
-            (None, Knows::Trigger | Knows::Perhaps) if self.wrong_since.is_none() => (Say::Resolve, now),
+        let (message, began) = match (&self.open, self.remote) {
+            (Some((began, details)), Remote::Resolved | Remote::Unknown) => (Message::Trigger(details.clone()), *began),
+            // Resolve only after a healthy check.
+            (None, Remote::Trigger | Remote::Unknown) if self.failing_since.is_none() => (Message::Resolve, now),
             _ => return None,
         };
-        Some(Due { say, message_id: self.message_id, began, may_have_arrived: self.may_have_arrived })
+        Some(Due { message, message_id: self.message_id, began, may_have_arrived: self.may_have_arrived })
     }
 
-    /// Notes what came of telling it.
-    pub(super) fn told(&mut self, say: &Say, told: Told, now: Instant) {
-        match (told, say) {
-            (Told::Yes, Say::Trigger(_)) => self.knows = Knows::Trigger,
-            (Told::Yes, Say::Resolve) => self.knows = Knows::Nothing,
-            (Told::No { perhaps: true, .. }, _) => (self.knows, self.may_have_arrived) = (Knows::Perhaps, true),
-            (Told::Rejected, _) => (self.knows, self.is_rejected) = (Knows::Perhaps, true),
-            (Told::No { perhaps: false, .. }, _) => {}
+    /// Records the outcome of an attempt.
+    pub(super) fn record(&mut self, message: &Message, outcome: Outcome, now: Instant) {
+        match (outcome, message) {
+            (Outcome::Accepted, Message::Trigger(_)) => self.remote = Remote::Trigger,
+            (Outcome::Accepted, Message::Resolve) => self.remote = Remote::Resolved,
+            (Outcome::Failed { uncertain: true, .. }, _) => {
+                (self.remote, self.may_have_arrived) = (Remote::Unknown, true)
+            }
+            (Outcome::Rejected, _) => (self.remote, self.is_rejected) = (Remote::Unknown, true),
+            (Outcome::Failed { uncertain: false, .. }, _) => {}
         }
-        self.next_try = match told {
-            Told::Yes | Told::Rejected => {
+        self.next_try = match outcome {
+            Outcome::Accepted | Outcome::Rejected => {
                 self.failures = 0;
                 None
             }
-            Told::No { wait, .. } => {
+            Outcome::Failed { wait, .. } => {
                 self.failures += 1;
                 let pause = Duration::from_secs(1 << self.failures.saturating_sub(1).min(6)).min(RETRY_MAX);
                 Some(now + pause.max(wait.unwrap_or_default().min(RETRY_MAX)))
@@ -160,8 +156,8 @@ impl Incident {
         };
     }
 
-    /// Something new is to be told: under an id of its own, and at once.
-    fn anew(&mut self) {
+    /// Starts a new message, with its own id and no delay.
+    fn start_message(&mut self) {
         self.message_id = Uuid::new_v4();
         (self.may_have_arrived, self.is_rejected) = (false, false);
         self.failures = 0;
@@ -175,90 +171,90 @@ mod tests {
 
     const S: Duration = Duration::from_secs(1);
 
-    fn wrong() -> Seen {
-        Seen::Wrong("it is away".into())
+    fn failing() -> Reading {
+        Reading::Failing("unavailable".into())
     }
 
-    fn say(incident: &Incident, now: Instant) -> Option<Say> {
-        incident.due(now).map(|due| due.say)
+    fn message(incident: &Incident, now: Instant) -> Option<Message> {
+        incident.due(now).map(|due| due.message)
     }
 
     #[test]
-    fn it_is_told_after_its_hold_once_and_resolved_once() {
+    fn triggers_once_after_the_hold_and_resolves_once() {
         let start = Instant::now();
         let mut incident = Incident::new(10 * S, false);
-        incident.see(wrong(), start, start);
-        incident.see(wrong(), start + 9 * S, start + 9 * S);
-        assert_eq!(say(&incident, start + 9 * S), None);
-        incident.see(wrong(), start + 10 * S, start + 10 * S);
+        incident.observe(failing(), start, start);
+        incident.observe(failing(), start + 9 * S, start + 9 * S);
+        assert_eq!(message(&incident, start + 9 * S), None);
+        incident.observe(failing(), start + 10 * S, start + 10 * S);
         let due = incident.due(start + 10 * S).unwrap();
-        assert_eq!((due.say.clone(), due.began), (Say::Trigger("it is away".into()), start));
-        incident.told(&due.say, Told::Yes, start + 10 * S);
-        incident.see(wrong(), start + 20 * S, start + 20 * S);
-        assert_eq!(say(&incident, start + 20 * S), None, "once");
-        incident.see(Seen::Unknown, start + 21 * S, start + 21 * S);
+        assert_eq!((due.message.clone(), due.began), (Message::Trigger("unavailable".into()), start));
+        incident.record(&due.message, Outcome::Accepted, start + 10 * S);
+        incident.observe(failing(), start + 20 * S, start + 20 * S);
+        assert_eq!(message(&incident, start + 20 * S), None, "once");
+        incident.observe(Reading::Unknown, start + 21 * S, start + 21 * S);
         assert!(incident.is_open());
-        incident.see(Seen::Fine, start + 22 * S, start + 22 * S);
+        incident.observe(Reading::Healthy, start + 22 * S, start + 22 * S);
         let resolve = incident.due(start + 22 * S).unwrap();
-        assert_eq!(resolve.say, Say::Resolve);
+        assert_eq!(resolve.message, Message::Resolve);
         assert_ne!(resolve.message_id, due.message_id);
-        incident.told(&resolve.say, Told::Yes, start + 22 * S);
-        assert_eq!(say(&incident, start + 99 * S), None);
+        incident.record(&resolve.message, Outcome::Accepted, start + 22 * S);
+        assert_eq!(message(&incident, start + 99 * S), None);
     }
 
     #[test]
-    fn what_is_short_is_not_told() {
+    fn a_brief_failure_sends_nothing() {
         let start = Instant::now();
         let mut incident = Incident::new(10 * S, false);
-        incident.see(wrong(), start, start);
-        incident.see(Seen::Fine, start + 9 * S, start + 9 * S);
-        incident.see(wrong(), start + 11 * S, start + 11 * S);
-        incident.see(wrong(), start + 20 * S, start + 20 * S);
-        assert_eq!(say(&incident, start + 20 * S), None);
+        incident.observe(failing(), start, start);
+        incident.observe(Reading::Healthy, start + 9 * S, start + 9 * S);
+        incident.observe(failing(), start + 11 * S, start + 11 * S);
+        incident.observe(failing(), start + 20 * S, start + 20 * S);
+        assert_eq!(message(&incident, start + 20 * S), None);
     }
 
     #[test]
-    fn it_is_told_again_until_it_is_accepted_and_what_never_arrived_needs_no_end() {
+    fn retries_a_trigger_and_resolves_only_if_it_may_have_arrived() {
         let start = Instant::now();
         let mut incident = Incident::new(Duration::ZERO, false);
-        incident.see(wrong(), start, start);
+        incident.observe(failing(), start, start);
         let first = incident.due(start).unwrap();
-        let not_arrived = Told::No { perhaps: false, wait: None };
-        incident.told(&first.say, not_arrived, start);
+        let not_arrived = Outcome::Failed { uncertain: false, wait: None };
+        incident.record(&first.message, not_arrived, start);
         assert_eq!(incident.due(start), None);
         assert_eq!(incident.due(start + S).unwrap().message_id, first.message_id);
-        incident.told(&first.say, Told::No { perhaps: false, wait: Some(20 * S) }, start + S);
-        assert_eq!(incident.due(start + 20 * S), None, "it asked for time");
-        incident.see(Seen::Fine, start + 5 * S, start + 5 * S);
-        assert_eq!(incident.due(start + 30 * S), None, "nobody heard of it");
+        incident.record(&first.message, Outcome::Failed { uncertain: false, wait: Some(20 * S) }, start + S);
+        assert_eq!(incident.due(start + 20 * S), None, "Retry-After applies");
+        incident.observe(Reading::Healthy, start + 5 * S, start + 5 * S);
+        assert_eq!(incident.due(start + 30 * S), None, "the trigger never arrived");
 
-        // One that may have arrived is ended.
-        incident.see(wrong(), start + 40 * S, start + 40 * S);
+        // A trigger that may have arrived must be resolved.
+        incident.observe(failing(), start + 40 * S, start + 40 * S);
         let due = incident.due(start + 40 * S).unwrap();
-        incident.told(&due.say, Told::No { perhaps: true, wait: None }, start + 40 * S);
-        incident.see(Seen::Fine, start + 41 * S, start + 41 * S);
-        assert_eq!(say(&incident, start + 41 * S), Some(Say::Resolve));
+        incident.record(&due.message, Outcome::Failed { uncertain: true, wait: None }, start + 40 * S);
+        incident.observe(Reading::Healthy, start + 41 * S, start + 41 * S);
+        assert_eq!(message(&incident, start + 41 * S), Some(Message::Resolve));
     }
 
     #[test]
-    fn an_end_that_may_have_arrived_is_no_reason_to_be_silent_about_the_next_beginning() {
+    fn triggers_again_after_an_unacknowledged_resolve() {
         let start = Instant::now();
         let mut incident = Incident::new(Duration::ZERO, false);
-        incident.see(wrong(), start, start);
-        incident.told(&Say::Trigger("it is away".into()), Told::Yes, start);
-        incident.see(Seen::Fine, start + S, start + S);
-        incident.told(&Say::Resolve, Told::No { perhaps: true, wait: None }, start + S);
-        incident.see(wrong(), start + 2 * S, start + 2 * S);
-        assert_eq!(say(&incident, start + 2 * S), Some(Say::Trigger("it is away".into())));
+        incident.observe(failing(), start, start);
+        incident.record(&Message::Trigger("unavailable".into()), Outcome::Accepted, start);
+        incident.observe(Reading::Healthy, start + S, start + S);
+        incident.record(&Message::Resolve, Outcome::Failed { uncertain: true, wait: None }, start + S);
+        incident.observe(failing(), start + 2 * S, start + 2 * S);
+        assert_eq!(message(&incident, start + 2 * S), Some(Message::Trigger("unavailable".into())));
     }
 
     #[test]
-    fn what_an_earlier_process_left_open_ends_at_the_first_good_look() {
+    fn the_first_healthy_check_resolves_an_inherited_incident() {
         let start = Instant::now();
         let mut incident = Incident::new(5 * S, true);
-        incident.see(wrong(), start, start);
-        assert_eq!(say(&incident, start), None);
-        incident.see(Seen::Fine, start + S, start + S);
-        assert_eq!(say(&incident, start + S), Some(Say::Resolve));
+        incident.observe(failing(), start, start);
+        assert_eq!(message(&incident, start), None);
+        incident.observe(Reading::Healthy, start + S, start + S);
+        assert_eq!(message(&incident, start + S), Some(Message::Resolve));
     }
 }

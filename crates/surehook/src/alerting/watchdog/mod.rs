@@ -1,13 +1,12 @@
-//! The watchdog: tells a person, without the outbox and without the database, that the database is away, that nobody works,
-//! that this process hangs, or that something waits for far too long. It runs on a thread and a runtime of its own, so that
-//! it goes on where those of the process stand still, and has a database session of its own.
+//! The watchdog sends alerts directly, without the outbox: when the database is unavailable, no worker runs, this
+//! process stalls, or a delivery is long overdue. It has its own thread, runtime and connection, so it survives a stall
+//! of the main runtime.
 //!
-//! What it cannot do: it dies with its process and its machine. That is what the rules for Prometheus are for.
+//! It cannot report the loss of its own process or host. The Prometheus rules in `deploy/` cover that.
 
 mod incident;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -18,51 +17,44 @@ use surehook_outbox::model::retry::Answer;
 use surehook_outbox::{Database, Pulse};
 use tokio_util::sync::CancellationToken;
 
-use self::incident::{Due, Incident, Say, Seen, Told};
-use crate::alerting::Page;
-use crate::alerting::runbook::{self, Severity};
+use self::incident::{Due, Incident, Message, Outcome, Reading};
+use super::monitor::{self, Vitals};
 use crate::config::file::WatchdogConfig;
-use crate::store::alerts::AlertKind;
-use crate::store::watch::{self, ALERT_EVENT, Vitals};
+use crate::model::alert::{ALERT_EVENT, AlertKind};
+use crate::model::runbook::{self, Severity};
+use crate::payload::alert::Page;
+pub use crate::telemetry::metrics::Counts;
 
-/// A look at the database must not take longer.
-const LOOK_WITHIN: Duration = Duration::from_secs(5);
-/// At a stop, what is due is tried for so long.
-const LAST_WORDS_WITHIN: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time allowed for unsent messages at shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What it needs.
+/// A watchdog that is ready to run.
 pub(crate) struct Watchdog {
     pub(crate) config: WatchdogConfig,
     pub(crate) to: Direct,
-    /// Nobody else uses its sessions.
+    /// A pool that only the watchdog uses.
     pub(crate) database: Database,
     pub(crate) pulse: Pulse,
     pub(crate) runbook_url: String,
     pub(crate) counts: Counts,
 }
 
-/// What it sent. Cloning shares the counts.
-#[derive(Clone, Debug, Default)]
-pub struct Counts {
-    pub(crate) accepted: Arc<AtomicU64>,
-    pub(crate) failed: Arc<AtomicU64>,
-}
-
-/// What it watches.
+/// The monitored conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Vital {
-    DatabaseAway,
+enum Condition {
+    DatabaseUnavailable,
     WorkersAway,
     WorkerStuck,
     OldestPending,
 }
 
-impl Vital {
-    const ALL: [Self; 4] = [Self::DatabaseAway, Self::WorkersAway, Self::WorkerStuck, Self::OldestPending];
+impl Condition {
+    const ALL: [Self; 4] = [Self::DatabaseUnavailable, Self::WorkersAway, Self::WorkerStuck, Self::OldestPending];
 
     fn kind(self) -> Option<AlertKind> {
         match self {
-            Self::DatabaseAway => None,
+            Self::DatabaseUnavailable => None,
             Self::WorkersAway => Some(AlertKind::WorkersAway),
             Self::WorkerStuck => Some(AlertKind::WorkerStuck),
             Self::OldestPending => Some(AlertKind::OldestPending),
@@ -73,10 +65,10 @@ impl Vital {
         self.kind().map_or(runbook::DATABASE_AWAY, AlertKind::as_str)
     }
 
-    /// Higher than that of the same kind through the outbox: here nothing goes out any more.
+    /// At least that of the same kind sent through the outbox, because here delivery has stopped.
     fn severity(self) -> Severity {
         match self {
-            Self::DatabaseAway | Self::WorkersAway => Severity::Critical,
+            Self::DatabaseUnavailable | Self::WorkersAway => Severity::Critical,
             Self::WorkerStuck | Self::OldestPending => Severity::Error,
         }
     }
@@ -84,26 +76,26 @@ impl Vital {
     fn advice(self) -> Vec<String> {
         match self.kind() {
             None => runbook::database_away(),
-            // Those that name an endpoint have none to name here.
-            Some(AlertKind::OldestPending) => vec!["See what waits, and for what: surehook doctor".into()],
+            // The usual advice names an endpoint, which is unknown here.
+            Some(AlertKind::OldestPending) => vec!["Find the cause: surehook doctor".into()],
             Some(kind) => runbook::advice(kind, ""),
         }
     }
 }
 
-/// What a turn saw.
-struct Look {
+/// The measurements of one check.
+struct Check {
     vitals: Result<Vitals, String>,
     stuck: Vec<String>,
 }
 
 impl Watchdog {
-    /// Watches until stopped. Blocks: for a thread of its own.
+    /// Runs until stopped, blocking the calling thread.
     pub(crate) fn run(self, stop: &CancellationToken) {
         let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
             Err(error) => {
-                tracing::error!(%error, "there is no watchdog: its runtime could not be made");
+                tracing::error!(%error, "cannot start the watchdog's runtime");
                 return;
             }
         };
@@ -113,33 +105,34 @@ impl Watchdog {
     async fn watch(self, stop: &CancellationToken) {
         let every = Duration::from_secs(self.config.every_s);
         let may_be_open = self.to.format == PAGERDUTY;
-        let mut incidents = Vital::ALL.map(|vital| {
-            let hold = match vital {
-                Vital::DatabaseAway => Duration::from_secs(self.config.database_away_s),
-                // What these show has lasted already; one look more, so that a moment in between is no alarm.
+        let mut incidents = Condition::ALL.map(|condition| {
+            let hold = match condition {
+                Condition::DatabaseUnavailable => Duration::from_secs(self.config.database_away_s),
+                // These conditions already include a duration. A second check filters out momentary readings.
                 _ => every / 2,
             };
-            (vital, Incident::new(hold, may_be_open))
+            (condition, Incident::new(hold, may_be_open))
         });
         let (sender, clock) = (Sender::new(), DatabaseClock::default());
         while !stop.is_cancelled() {
             let began = Instant::now();
-            let look = tokio::select! {
-                look = self.look(&clock) => look,
+            let check = tokio::select! {
+                check = self.check(&clock) => check,
                 () = stop.cancelled() => break,
             };
             let now = Instant::now();
-            for (vital, incident) in &mut incidents {
+            for (condition, incident) in &mut incidents {
                 let was_open = incident.is_open();
-                incident.see(self.judge(*vital, &look), began, now);
+                incident.observe(self.evaluate(*condition, &check), began, now);
                 if incident.is_open() != was_open {
-                    let (kind, is_open) = (vital.as_str(), incident.is_open());
-                    tracing::warn!(kind, is_open, "the watchdog sees a change, and tells it");
+                    let (kind, is_open) = (condition.as_str(), incident.is_open());
+                    tracing::warn!(kind, is_open, "a watchdog alert changed state");
                 }
             }
-            let telling = incidents.iter_mut().map(|(vital, incident)| self.tell(&sender, &clock, *vital, incident));
+            let sends =
+                incidents.iter_mut().map(|(condition, incident)| self.send(&sender, &clock, *condition, incident));
             tokio::select! {
-                _ = futures_util::future::join_all(telling) => {}
+                _ = futures_util::future::join_all(sends) => {}
                 () = stop.cancelled() => break,
             }
             tokio::select! {
@@ -147,103 +140,105 @@ impl Watchdog {
                 () = stop.cancelled() => {}
             }
         }
-        // What was seen last is said once more; what stays open is resolved by the next process of this name.
-        let telling = incidents.iter_mut().map(|(vital, incident)| self.tell(&sender, &clock, *vital, incident));
-        let _ = tokio::time::timeout(LAST_WORDS_WITHIN, futures_util::future::join_all(telling)).await;
+        // One last attempt. The next process with this name resolves incidents that stay open.
+        let sends = incidents.iter_mut().map(|(condition, incident)| self.send(&sender, &clock, *condition, incident));
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, futures_util::future::join_all(sends)).await;
         self.database.close().await;
     }
 
-    async fn look(&self, clock: &DatabaseClock) -> Look {
+    async fn check(&self, clock: &DatabaseClock) -> Check {
         let stuck_after = Duration::from_secs(self.config.worker_stuck_s);
         let ages = self.pulse.ages().into_iter().filter(|age| runbook::MUST_COME_ROUND.contains(&age.name));
         let stuck = ages
             .filter(|age| age.age >= stuck_after)
             .map(|age| format!("{} for {} s", age.name, age.age.as_secs()))
             .collect();
-        let vitals = match tokio::time::timeout(LOOK_WITHIN, watch::vitals(&self.database)).await {
+        let vitals = match tokio::time::timeout(CHECK_TIMEOUT, monitor::vitals(&self.database)).await {
             Ok(Ok(vitals)) => {
                 clock.set(vitals.now);
                 Ok(vitals)
             }
             Ok(Err(error)) => {
-                tracing::debug!(error = &error as &dyn std::error::Error, "the watchdog does not reach the database");
-                // Not the words of the driver: they may name hosts and accounts, and this goes out.
-                Err("the database is away or refuses".to_owned())
+                tracing::debug!(error = &error as &dyn std::error::Error, "the watchdog cannot reach the database");
+                // The driver's message may name hosts and roles, which must not reach a third party.
+                Err("the database is unavailable".to_owned())
             }
-            Err(_) => Err(format!("the database does not answer within {} s", LOOK_WITHIN.as_secs())),
+            Err(_) => Err(format!("the database does not respond within {} s", CHECK_TIMEOUT.as_secs())),
         };
-        Look { vitals, stuck }
+        Check { vitals, stuck }
     }
 
-    fn judge(&self, vital: Vital, look: &Look) -> Seen {
+    fn evaluate(&self, condition: Condition, check: &Check) -> Reading {
         let name = &self.config.name;
-        match (vital, &look.vitals) {
-            (Vital::DatabaseAway, Ok(_)) => Seen::Fine,
-            (Vital::DatabaseAway, Err(reason)) => {
+        match (condition, &check.vitals) {
+            (Condition::DatabaseUnavailable, Ok(_)) => Reading::Healthy,
+            (Condition::DatabaseUnavailable, Err(reason)) => {
                 let after = self.config.database_away_s;
-                Seen::Wrong(format!("{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait"))
+                Reading::Failing(format!(
+                    "{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait"
+                ))
             }
-            // Loops that wait for the database do not hang.
-            (_, Err(_)) => Seen::Unknown,
-            (Vital::WorkerStuck, Ok(_)) if look.stuck.is_empty() => Seen::Fine,
-            (Vital::WorkerStuck, Ok(_)) => {
-                Seen::Wrong(format!("{name}: this process hangs: {} without coming round", look.stuck.join(", ")))
+            // A loop that waits for the database is not stalled.
+            (_, Err(_)) => Reading::Unknown,
+            (Condition::WorkerStuck, Ok(_)) if check.stuck.is_empty() => Reading::Healthy,
+            (Condition::WorkerStuck, Ok(_)) => {
+                Reading::Failing(format!("{name}: this process is stalled: no progress in {}", check.stuck.join(", ")))
             }
-            (Vital::WorkersAway, Ok(vitals)) if vitals.is_work_without_workers => {
-                Seen::Wrong("deliveries are due, and no worker has been alive for 30 seconds".into())
+            (Condition::WorkersAway, Ok(vitals)) if vitals.is_work_without_workers => {
+                Reading::Failing("deliveries are due, and no worker has been alive for 30 seconds".into())
             }
-            (Vital::OldestPending, Ok(vitals))
+            (Condition::OldestPending, Ok(vitals))
                 if vitals.oldest_pending_age_s >= f64::from(self.config.oldest_pending_s) =>
             {
                 let minutes = vitals.oldest_pending_age_s / 60.0;
-                Seen::Wrong(format!(
-                    "the oldest of {} deliveries that wait has waited for {minutes:.0} minutes",
+                Reading::Failing(format!(
+                    "the oldest of {} pending deliveries has waited for {minutes:.0} minutes",
                     vitals.pending
                 ))
             }
-            (Vital::WorkersAway | Vital::OldestPending, Ok(_)) => Seen::Fine,
+            (Condition::WorkersAway | Condition::OldestPending, Ok(_)) => Reading::Healthy,
         }
     }
 
-    async fn tell(&self, sender: &Sender, clock: &DatabaseClock, vital: Vital, incident: &mut Incident) {
+    async fn send(&self, sender: &Sender, clock: &DatabaseClock, condition: Condition, incident: &mut Incident) {
         let Some(due) = incident.due(Instant::now()) else { return };
-        let body = self.render(vital, &due, clock);
+        let body = self.render(condition, &due, clock);
         let sent = sender.send_direct(&self.to, due.message_id, body, clock.now()).await;
-        let told = match sent.answer {
-            Answer::Status(200..=299, _) => Told::Yes,
-            Answer::Status(409, _) if due.may_have_arrived => Told::Yes,
-            Answer::Status(400, _) if self.to.format == PAGERDUTY => Told::Rejected,
-            Answer::Status(409 | 429, wait) => Told::No { perhaps: false, wait },
-            Answer::Status(_, wait) => Told::No { perhaps: true, wait },
-            Answer::Silence { sent } => Told::No { perhaps: sent, wait: None },
-            Answer::Unsendable => Told::No { perhaps: false, wait: None },
+        let outcome = match sent.answer {
+            Answer::Status(200..=299, _) => Outcome::Accepted,
+            Answer::Status(409, _) if due.may_have_arrived => Outcome::Accepted,
+            Answer::Status(400, _) if self.to.format == PAGERDUTY => Outcome::Rejected,
+            Answer::Status(409 | 429, wait) => Outcome::Failed { uncertain: false, wait },
+            Answer::Status(_, wait) => Outcome::Failed { uncertain: true, wait },
+            Answer::Silence { sent } => Outcome::Failed { uncertain: sent, wait: None },
+            Answer::Unsendable => Outcome::Failed { uncertain: false, wait: None },
         };
-        incident.told(&due.say, told, Instant::now());
-        let kind = vital.as_str();
-        if told == Told::Yes {
+        incident.record(&due.message, outcome, Instant::now());
+        let kind = condition.as_str();
+        if outcome == Outcome::Accepted {
             self.counts.accepted.fetch_add(1, Ordering::Relaxed);
-            tracing::info!(kind, "the watchdog was heard");
+            tracing::info!(kind, "delivered a watchdog alert");
         } else {
             self.counts.failed.fetch_add(1, Ordering::Relaxed);
             let error = sent.error.unwrap_or_default();
-            if told == Told::Rejected {
+            if outcome == Outcome::Rejected {
                 tracing::error!(kind, error, "PagerDuty rejected the watchdog's event; check the routing key");
             } else {
-                tracing::warn!(kind, error, "the watchdog was not heard; it says it again");
+                tracing::warn!(kind, error, "cannot deliver a watchdog alert; retrying");
             }
         }
     }
 
-    fn render(&self, vital: Vital, due: &Due, clock: &DatabaseClock) -> Vec<u8> {
-        let (kind, severity, name) = (vital.as_str(), vital.severity().as_str(), &self.config.name);
+    fn render(&self, condition: Condition, due: &Due, clock: &DatabaseClock) -> Vec<u8> {
+        let (kind, severity, name) = (condition.as_str(), condition.severity().as_str(), &self.config.name);
         let dedup_key = format!("surehook:watchdog:{kind}:{name}");
-        let (link, advice) = (runbook::link_to(&self.runbook_url, kind), vital.advice());
+        let (link, advice) = (runbook::link_to(&self.runbook_url, kind), condition.advice());
         let began = clock.at(due.began).to_string();
-        let body = match (&due.say, self.to.format == PAGERDUTY) {
-            (Say::Resolve, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),
-            (Say::Trigger(words), true) => Page {
+        let body = match (&due.message, self.to.format == PAGERDUTY) {
+            (Message::Resolve, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),
+            (Message::Trigger(details), true) => Page {
                 dedup_key: &dedup_key,
-                summary: words,
+                summary: details,
                 source: name,
                 severity,
                 timestamp: &began,
@@ -252,22 +247,22 @@ impl Watchdog {
                 link: (!self.runbook_url.is_empty()).then_some(&link),
             }
             .trigger(),
-            (say, false) => {
-                let is_over = *say == Say::Resolve;
+            (message, false) => {
+                let is_resolved = *message == Message::Resolve;
                 json!({
                     "event_type": ALERT_EVENT,
                     "alert_id": due.message_id,
-                    "state": if is_over { "resolved" } else { "open" },
+                    "state": if is_resolved { "resolved" } else { "open" },
                     "kind": kind,
                     "subject": name,
                     "name": name,
                     "severity": severity,
-                    "details": match say { Say::Trigger(words) => words, Say::Resolve => "it is over" },
+                    "details": match message { Message::Trigger(details) => details, Message::Resolve => "resolved" },
                     "what_to_do": advice,
                     "runbook": link,
                     "dedup_key": dedup_key,
-                    "opened_at": (!is_over).then_some(&began),
-                    "resolved_at": is_over.then_some(&began),
+                    "opened_at": (!is_resolved).then_some(&began),
+                    "resolved_at": is_resolved.then_some(&began),
                     "told_by": "watchdog",
                 })
             }

@@ -26,35 +26,11 @@ use crate::config::file::UpkeepConfig;
 use crate::git::command::{Git, GitError, GitUpkeep};
 use crate::git::lock::{self, Locked};
 use crate::git::stale;
+pub use crate::model::maintenance::{Ended, Task};
 use crate::store::announce::read_refs;
 use crate::store::repositories::{self, Origin, Repository, RepositoryState};
 pub use give_way::GiveWay;
-pub use plan::{STAMP_FILE, Task};
-
-/// The outcome of a maintenance task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// The task completed.
-    Done,
-    /// A push interrupted the task. The next pass retries it.
-    GaveWay,
-    /// The task failed. The next pass retries it.
-    Failed,
-}
-
-impl Ended {
-    /// Every outcome.
-    pub const ALL: [Self; 3] = [Self::Done, Self::GaveWay, Self::Failed];
-
-    /// Its name in logs and metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::GaveWay => "gave_way",
-            Self::Failed => "failed",
-        }
-    }
-}
+pub use plan::STAMP_FILE;
 
 /// Called after each maintenance task.
 pub type Observer = Arc<dyn Fn(Task, Ended) + Send + Sync>;

@@ -7,40 +7,13 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use crate::config::file::UpkeepConfig;
+use crate::model::maintenance::Task;
 
 /// The modification time of this file records the last full repack.
 pub const STAMP_FILE: &str = "surehook-upkeep";
 /// Object ids are uniformly distributed, so one of the 256 directories is a fair sample.
 const SAMPLE_FOLDER: &str = "objects/17";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// A maintenance task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Task {
-    /// Removes old reflog entries that have been captured.
-    TrimLogs,
-    /// Packs loose refs.
-    PackRefs,
-    /// Combines small packs and loose objects into larger packs.
-    Repack,
-    /// Repacks everything. Unreachable objects move to a cruft pack until they expire.
-    RepackAll,
-}
-
-impl Task {
-    /// Every task.
-    pub const ALL: [Self; 4] = [Self::TrimLogs, Self::PackRefs, Self::Repack, Self::RepackAll];
-
-    /// Its name in logs and metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::TrimLogs => "trim_logs",
-            Self::PackRefs => "pack_refs",
-            Self::Repack => "repack",
-            Self::RepackAll => "repack_all",
-        }
-    }
-}
 
 /// A repository's file counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,31 +12,27 @@ use axum::routing::get;
 use surehook_outbox::store::{retention, upkeep};
 use surehook_outbox::{Database, DatabaseError, Loops, Pulse};
 
-use super::Engine;
-use super::loops::NEEDED;
 use crate::store::alerts;
 use crate::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
 
-/// A scrape or a question must not hang where the database does.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Probes and scrapes must not hang when the database does.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Without these loops, webhooks are not delivered or are late. `worker` covers all loops of a worker.
+const ESSENTIAL_LOOPS: [&str; 2] = ["worker", "scan"];
+
+/// The state that the routes report.
 #[derive(Clone)]
-struct Health {
-    database: Database,
-    metrics: Metrics,
-    loops: Loops,
-    pulse: Pulse,
-    ready: Arc<AtomicBool>,
+pub(crate) struct Health {
+    pub(crate) database: Database,
+    pub(crate) metrics: Metrics,
+    pub(crate) loops: Loops,
+    pub(crate) pulse: Pulse,
+    /// False during shutdown.
+    pub(crate) ready: Arc<AtomicBool>,
 }
 
-pub(super) fn router(database: &Database, engine: &Engine) -> Router {
-    let state = Health {
-        database: database.clone(),
-        metrics: engine.metrics.clone(),
-        loops: engine.keeper.loops.clone(),
-        pulse: engine.pulse.clone(),
-        ready: Arc::clone(&engine.ready),
-    };
+pub(crate) fn router(state: Health) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
@@ -44,21 +40,21 @@ pub(super) fn router(database: &Database, engine: &Engine) -> Router {
         .with_state(state)
 }
 
-/// Ready: not stopping, no loop down without which nothing is delivered or told, the database responds, and it accepts the
-/// statements of the workers. Other loops that are down are named.
+/// Ready means: not shutting down, no essential loop is down, and the database responds and accepts the workers'
+/// statements. Other loops that are down are listed in the response.
 async fn ready(State(health): State<Health>) -> Response {
     if !health.ready.load(Ordering::SeqCst) {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
     }
     let down = health.loops.down();
-    let named = |(name, fault): &(&str, String)| format!("{name} is down and begun again: {fault}\n");
-    if down.iter().any(|(name, _)| NEEDED.contains(name)) {
+    let named = |(name, fault): &(&str, String)| format!("{name} is down and restarting: {fault}\n");
+    if down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name)) {
         return (StatusCode::SERVICE_UNAVAILABLE, down.iter().map(named).collect::<String>()).into_response();
     }
     let failures = health.pulse.failures().into_iter();
     let failures: String =
         failures.map(|failure| format!("the {} loop keeps failing: {}\n", failure.name, failure.cause)).collect();
-    match ask(async || upkeep::ping(&health.database.session().await?).await).await {
+    match with_timeout(async || upkeep::ping(&health.database.session().await?).await).await {
         Ok(()) if !failures.is_empty() => (StatusCode::SERVICE_UNAVAILABLE, failures).into_response(),
         Ok(()) => format!("ready\n{}", down.iter().map(named).collect::<String>()).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
@@ -73,7 +69,7 @@ async fn metrics(State(health): State<Health>) -> Response {
         let (gauges, bloat) = (upkeep::gauges(&session).await?, upkeep::bloat(&session, &BUSY_TABLES).await?);
         Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }))
     };
-    let text = match ask(read).await {
+    let text = match with_timeout(read).await {
         Ok((gauges, bloat, alerts, retention)) => {
             health.metrics.render(&gauges, &bloat, &alerts, &retention).map_err(|error| error.to_string())
         }
@@ -85,16 +81,16 @@ async fn metrics(State(health): State<Health>) -> Response {
     }
 }
 
-/// Asks the database; the error is a line for whoever asked us.
-async fn ask<T>(question: impl AsyncFnOnce() -> Result<T, DatabaseError>) -> Result<T, String> {
-    match tokio::time::timeout(ANSWER_WITHIN, question()).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => Err(away(&error)),
-        Err(_) => Err(format!("the database did not answer within {ANSWER_WITHIN:?}")),
+/// Runs a query with a timeout. The error is safe to show to unauthenticated clients.
+async fn with_timeout<T>(query: impl AsyncFnOnce() -> Result<T, DatabaseError>) -> Result<T, String> {
+    match tokio::time::timeout(QUERY_TIMEOUT, query()).await {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(error)) => Err(unavailable(&error)),
+        Err(_) => Err(format!("the database did not respond within {QUERY_TIMEOUT:?}")),
     }
 }
 
-fn away(error: &DatabaseError) -> String {
-    tracing::debug!(error = error as &dyn std::error::Error, "the database could not be asked");
-    "the database is away".into()
+fn unavailable(error: &DatabaseError) -> String {
+    tracing::debug!(error = error as &dyn std::error::Error, "a health query failed");
+    "the database is unavailable".into()
 }

@@ -1,0 +1,227 @@
+//! Read-only queries for monitoring: current problems, overall progress, and the backlog of an endpoint.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::{DatabaseError, Sql};
+
+/// A condition that needs an operator's attention.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Problem {
+    /// `dead_letters`, `endpoint_gone`, `circuit_open`, `oldest_pending`, `workers_away` or `worker_stuck`.
+    pub kind: String,
+    /// The id of the endpoint or worker, or `outbox`.
+    pub subject: String,
+    /// The subject's name, or empty.
+    pub name: String,
+    /// A description for operators.
+    pub details: String,
+    /// Only replays remain, and they have not been delivered yet.
+    pub is_recovering: bool,
+}
+
+/// Whether the outbox as a whole keeps up.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The database's current time.
+    pub now: Timestamp,
+    /// Pending deliveries of active endpoints.
+    pub pending: i64,
+    /// The age of the oldest, among the first 10,000 lanes; 0 if there is none.
+    pub oldest_pending_age_s: f64,
+    /// Work has been due for 30 seconds, and no worker was alive in that time.
+    pub is_work_without_workers: bool,
+}
+
+/// The undelivered work of an endpoint.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Pending deliveries, plus published events that await fan-out.
+    pub pending: i64,
+    /// When the oldest was enqueued, among the first 10,000 lanes.
+    pub oldest_pending_at: Option<Timestamp>,
+    /// Lanes with pending deliveries.
+    pub lanes_with_work: i64,
+    /// Lanes blocked by a dead letter.
+    pub lanes_blocked: i64,
+    /// Lanes whose first delivery has failed at least once.
+    pub lanes_failing: i64,
+    /// Lanes in which new events wait for a backfill.
+    pub lanes_held: i64,
+    /// The latest error of a pending delivery.
+    pub last_error: Option<String>,
+    /// When that error was recorded.
+    pub last_error_at: Option<Timestamp>,
+    /// The earliest scheduled retry.
+    pub next_try_at: Option<Timestamp>,
+    /// Dead letters awaiting replay or dismissal.
+    pub dead_letters: i64,
+    /// The error of the newest dead letter.
+    pub last_dead_error: Option<String>,
+    /// When the newest dead letter failed.
+    pub last_dead_at: Option<Timestamp>,
+}
+
+/// Lists current problems, including deliveries pending for longer than `pending_max` and workers lost for longer than
+/// `lost_max`. Endpoints that receive only alerts are ignored, so that an alert never causes another.
+pub async fn problems(
+    client: &impl Sql,
+    pending_max: Duration,
+    lost_max: Duration,
+) -> Result<Vec<Problem>, DatabaseError> {
+    let rows = client.query(PROBLEMS, &[&pending_max.as_secs_f64(), &lost_max.as_secs_f64()]).await?;
+    rows.iter()
+        .map(|row| {
+            Ok(Problem {
+                kind: row.try_get("kind")?,
+                subject: row.try_get("subject")?,
+                name: row.try_get("name")?,
+                details: row.try_get("details")?,
+                is_recovering: row.try_get("is_recovering")?,
+            })
+        })
+        .collect()
+}
+
+/// Reads the overall progress in one statement.
+pub async fn progress(client: &impl Sql) -> Result<Progress, DatabaseError> {
+    let row = client.query_one(PROGRESS, &[]).await?;
+    Ok(Progress {
+        now: row.try_get("now")?,
+        pending: row.try_get("pending")?,
+        oldest_pending_age_s: row.try_get("oldest_pending_age_s")?,
+        is_work_without_workers: row.try_get("is_work_without_workers")?,
+    })
+}
+
+/// Reads the backlog of an endpoint in one statement.
+pub async fn endpoint_backlog(client: &impl Sql, endpoint_id: Uuid) -> Result<Backlog, DatabaseError> {
+    let row = client.query_one(BACKLOG, &[&endpoint_id]).await?;
+    Ok(Backlog {
+        pending: row.try_get("pending")?,
+        oldest_pending_at: row.try_get("oldest_pending_at")?,
+        lanes_with_work: row.try_get("lanes_with_work")?,
+        lanes_blocked: row.try_get("lanes_blocked")?,
+        lanes_failing: row.try_get("lanes_failing")?,
+        lanes_held: row.try_get("lanes_held")?,
+        last_error: row.try_get("last_error")?,
+        last_error_at: row.try_get("last_error_at")?,
+        next_try_at: row.try_get("next_try_at")?,
+        dead_letters: row.try_get("dead_letters")?,
+        last_dead_error: row.try_get("last_dead_error")?,
+        last_dead_at: row.try_get("last_dead_at")?,
+    })
+}
+
+/// Runs every few seconds, so it reads a bounded sample per endpoint: 1,000 dead letters, the 100 lanes due first, and the
+/// 100 due last, which are blocked or backing off. An open circuit is ignored if another worker has succeeded since it
+/// opened, either recently or after the circuit's own worker last sent a request.
+const PROBLEMS: &str = "
+    WITH watched AS (
+        SELECT endpoint_id, name, state, state_reason FROM endpoints
+         WHERE state <> 'removed' AND event_types IS DISTINCT FROM ARRAY['surehook.alert']
+    ), staged AS (
+        SELECT event_type, aggregate_id, aggregate_name, staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 100
+    ), waiting AS (
+        SELECT w.endpoint_id, min(h.created_at) AS since FROM watched AS w
+         CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
+                               WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at LIMIT 100)
+                              UNION
+                             (SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
+                               WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at DESC LIMIT 100)) AS l
+         CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS h
+         GROUP BY w.endpoint_id
+        UNION ALL
+        SELECT m.endpoint_id, s.staged_at FROM staged AS s, outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m
+         WHERE s.staged_at < now() - $1 * interval '1 second'
+    )
+    SELECT 'dead_letters' AS kind, w.endpoint_id::text AS subject, w.name AS name, q.letters = 0 AS is_recovering,
+           CASE q.letters WHEN 0 THEN format('endpoint %s has replayed dead letters that are not delivered yet', w.name)
+           ELSE format('endpoint %s has %s (%s); the latest failed at %s', w.name,
+                       CASE q.letters WHEN 1 THEN '1 dead letter' WHEN 1001 THEN 'more than 1000 dead letters' ELSE q.letters || ' dead letters' END,
+                       q.reasons, to_char(q.last_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC') END AS details
+      FROM watched AS w CROSS JOIN LATERAL (
+               SELECT count(*) AS letters, string_agg(DISTINCT reason, ', ') AS reasons, max(failed_at) AS last_at
+                 FROM (SELECT reason, failed_at FROM outbox_dlq WHERE endpoint_id = w.endpoint_id AND state = 'dead' ORDER BY failed_at DESC LIMIT 1001) AS x
+           ) AS q
+     WHERE q.letters > 0 OR EXISTS (SELECT FROM outbox_dlq WHERE endpoint_id = w.endpoint_id AND state = 'replaying')
+    UNION ALL
+    SELECT 'endpoint_gone', endpoint_id::text, name, false, format('endpoint %s is paused: %s', name, state_reason)
+      FROM watched WHERE state = 'paused' AND starts_with(state_reason, 'it answered 410')
+    UNION ALL
+    SELECT 'circuit_open', w.endpoint_id::text, w.name, false,
+           format('endpoint %s has been unavailable since %s; deliveries wait until a probe succeeds', w.name,
+                  to_char(min(o.opened_at) AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC')
+      FROM outbox_windows AS o JOIN watched AS w ON w.endpoint_id = o.endpoint_id AND w.state = 'active'
+      JOIN outbox_workers AS k ON k.worker_id = o.worker_id
+     WHERE o.opened_at < clock_timestamp() - interval '60 seconds'
+       AND NOT EXISTS (SELECT FROM endpoint_successes AS s WHERE s.endpoint_id = o.endpoint_id AND s.last_success_at > o.opened_at
+                        AND s.last_success_at > least(o.updated_at, clock_timestamp() - interval '2 minutes'))
+     GROUP BY w.endpoint_id, w.name
+    UNION ALL
+    SELECT 'oldest_pending', w.endpoint_id::text, w.name, false,
+           format('endpoint %s has had a delivery pending since %s', w.name,
+                  to_char(x.since AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC')
+      FROM watched AS w JOIN (SELECT endpoint_id, min(since) AS since FROM waiting GROUP BY endpoint_id) AS x ON x.endpoint_id = w.endpoint_id
+     WHERE x.since < clock_timestamp() - $1 * interval '1 second'
+    UNION ALL
+    SELECT 'workers_away', 'outbox', '', false, 'deliveries are due, and no worker has been alive for 30 seconds'
+     WHERE EXISTS (SELECT 1 FROM outbox_lanes AS l JOIN watched AS w ON w.endpoint_id = l.endpoint_id AND w.state = 'active'
+                    WHERE l.ready_at < clock_timestamp() - interval '30 seconds'
+                   UNION ALL SELECT 1 FROM staged WHERE staged_at < clock_timestamp() - interval '30 seconds')
+       AND NOT EXISTS (SELECT 1 FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds')
+    UNION ALL
+    SELECT 'worker_stuck', worker_id::text, node, false, format('worker %s is running, but its %s loop is stalled or keeps failing', node, stalled)
+      FROM outbox_workers WHERE stalled IS NOT NULL
+    UNION ALL
+    SELECT 'worker_stuck', l.worker_id::text, l.node, false,
+           format('worker %s has sent no heartbeat since %s; other workers took over its lanes', l.node,
+                  to_char(l.heartbeat_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC')
+      FROM outbox_workers_lost AS l
+     WHERE l.lost_at < clock_timestamp() - $2 * interval '1 second'
+       AND NOT EXISTS (SELECT FROM outbox_workers AS w
+                        WHERE w.worker_id = l.worker_id
+                           OR (split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1) AND w.started_at >= l.heartbeat_at))";
+
+const PROGRESS: &str = "
+    WITH waiting AS (
+        SELECT l.lane_id, l.done_seq, l.last_seq, l.ready_at FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
+         WHERE l.ready_at IS NOT NULL AND e.state = 'active' LIMIT 10000
+    ), staged AS (
+        SELECT count(*) AS events, min(staged_at) AS since FROM (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
+    )
+    SELECT clock_timestamp() AS now,
+           (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM waiting) + staged.events AS pending,
+           (SELECT coalesce(extract(epoch FROM clock_timestamp() - least(min(h.created_at), staged.since)), 0)::float8 FROM waiting AS w
+             CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = w.lane_id AND d.seq = w.done_seq + 1 LIMIT 1) AS h) AS oldest_pending_age_s,
+           least((SELECT min(ready_at) FROM waiting), staged.since, 'infinity') < clock_timestamp() - interval '30 seconds'
+             AND NOT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds') AS is_work_without_workers
+      FROM staged";
+
+const BACKLOG: &str = "
+    WITH waiting AS (
+        SELECT * FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at IS NOT NULL
+    ), staged AS (
+        SELECT s.staged_at FROM (SELECT * FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
+          JOIN outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m ON m.endpoint_id = $1
+    ), dead AS (
+        SELECT coalesce(last_error, reason) AS error, failed_at FROM outbox_dlq
+         WHERE endpoint_id = $1 AND state = 'dead' ORDER BY failed_at DESC LIMIT 1
+    ), failing AS (
+        SELECT last_error, updated_at FROM waiting WHERE last_error IS NOT NULL ORDER BY updated_at DESC LIMIT 1
+    )
+    SELECT coalesce(sum(last_seq - done_seq), 0)::bigint + (SELECT count(*) FROM staged) AS pending, count(*) AS lanes_with_work,
+           count(*) FILTER (WHERE ready_at = 'infinity') AS lanes_blocked, count(last_error) AS lanes_failing,
+           min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at,
+           (SELECT least(min(d.created_at), (SELECT min(staged_at) FROM staged)) FROM (SELECT lane_id, done_seq FROM waiting LIMIT 10000) AS l
+              JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
+           (SELECT last_error FROM failing) AS last_error, (SELECT updated_at FROM failing) AS last_error_at,
+           (SELECT count(*) FROM outbox_dlq WHERE endpoint_id = $1 AND state = 'dead') AS dead_letters,
+           (SELECT error FROM dead) AS last_dead_error, (SELECT failed_at FROM dead) AS last_dead_at,
+           (SELECT count(*) FROM outbox_lanes WHERE endpoint_id = $1 AND held_since IS NOT NULL) AS lanes_held
+      FROM waiting";
