@@ -1,4 +1,4 @@
-//! The memory of ids in PostgreSQL: once means once, and only what is committed counts.
+//! Duplicate detection in PostgreSQL, with rollbacks and concurrent deliveries.
 
 use surehook_testkit::postgres::{TestDatabase, database};
 use surehook_webhook::store::postgres::{MIGRATION, PostgresSeen};
@@ -37,7 +37,7 @@ async fn an_id_is_new_until_its_transaction_has_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_at_once_exactly_one_is_new() {
+async fn exactly_one_concurrent_call_is_new() {
     let database = fresh().await;
     let tasks: Vec<_> = std::iter::repeat_with(|| record(&database, "1", b"a", true)).take(16).collect();
     let mut recorded = Vec::new();

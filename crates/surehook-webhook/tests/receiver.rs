@@ -1,4 +1,4 @@
-//! What a receiver believes and what it refuses.
+//! Verification of valid and invalid deliveries.
 
 use proptest::prelude::*;
 use surehook_webhook::envelope::{self, WEBHOOK_ID, WEBHOOK_SIGNATURE, WEBHOOK_TIMESTAMP, X_SIGNATURE, X_WEBHOOK_ID};
@@ -36,7 +36,7 @@ fn without(headers: &Headers, name: &str) -> Headers {
 }
 
 #[test]
-fn odd_but_honest_bodies_are_believed() {
+fn accepts_unusual_bodies() {
     for body in [
         "{\"message\":\"ship it \u{1f680} é\"}".as_bytes(),
         b"{}\n",
@@ -64,7 +64,7 @@ fn a_content_type_with_charset_and_other_spellings_of_names_do_not_matter() {
 }
 
 #[test]
-fn each_header_is_demanded_once() {
+fn each_header_is_required_once() {
     let body = b"{}";
     let headers = sent(body, &secret("shared").into());
     for name in [X_SIGNATURE, X_WEBHOOK_ID, WEBHOOK_ID, WEBHOOK_TIMESTAMP, WEBHOOK_SIGNATURE] {
@@ -122,7 +122,7 @@ fn the_window_is_300_seconds_to_either_side() {
 }
 
 #[test]
-fn untimed_deliveries_only_where_they_are_wanted_and_only_wholly_untimed() {
+fn untimed_deliveries_need_opt_in_and_no_standard_headers() {
     let headers = sent(b"{}", &secret("shared").into());
     let mut untimed = headers.clone();
     for name in [WEBHOOK_ID, WEBHOOK_TIMESTAMP, WEBHOOK_SIGNATURE] {
@@ -152,7 +152,7 @@ fn a_rotation_never_loses_a_delivery() {
 
 proptest! {
     #[test]
-    fn what_was_sent_is_believed_and_any_changed_bit_is_not(
+    fn accepts_the_original_and_rejects_any_changed_bit(
         body in proptest::collection::vec(any::<u8>(), 1..200),
         text in "[!-~]{1,60}",
         place in any::<prop::sample::Index>(),

@@ -1,4 +1,4 @@
-//! Works with a library of the Standard Webhooks specification that is not ours, in both directions.
+//! Interoperability with the Standard Webhooks reference library, in both directions.
 
 use surehook_webhook::{Secret, Secrets, Verifier, envelope, signature};
 use uuid::Uuid;
@@ -16,7 +16,7 @@ fn secrets() -> [Secret; 3] {
 }
 
 #[test]
-fn their_library_believes_what_we_send() {
+fn reference_library_accepts_our_signatures() {
     let body = "{\"message\":\"é \u{1f680}\"}\n".as_bytes();
     for secret in secrets() {
         let theirs = standardwebhooks::Webhook::new(&secret.standard_form()).unwrap();
@@ -33,7 +33,7 @@ fn their_library_believes_what_we_send() {
 }
 
 #[test]
-fn we_believe_what_their_library_signs() {
+fn accepts_signatures_of_the_reference_library() {
     let body = b"{\"a\": 1}";
     for secret in secrets() {
         let theirs = standardwebhooks::Webhook::new(&secret.standard_form()).unwrap();
