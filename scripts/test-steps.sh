@@ -1,7 +1,7 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts licences rust-api build tests upgrade interop drill demo readme'
+standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop drill demo readme'
 long_steps='pooled slow properties kills drills naive newest interop-long first-run benches'
 
 prepare_steps() {
@@ -49,13 +49,13 @@ step_lint_scripts() {
         skip shellcheck shellcheck
     fi
     if bin=$(python_tools ruff ruff==0.14.0); then
-        "$bin/ruff" check tests examples
-        "$bin/ruff" format --check tests examples
+        "$bin/ruff" check tests examples scripts
+        "$bin/ruff" format --check tests examples scripts
     else
         skip ruff "Python with venv and pip"
     fi
     if bin=$(python_tools mypy mypy==2.5.0 "$(cat examples/python/requirements.txt)"); then
-        "$bin/mypy" --strict examples/python
+        "$bin/mypy" --strict examples/python scripts/schema
     else
         skip mypy "Python with venv and pip"
     fi
@@ -77,6 +77,11 @@ step_rust_api() {
 
 step_build() {
     workspace test --no-run
+}
+
+step_schema() {
+    binaries
+    python3 scripts/schema --check
 }
 
 step_tests() {
@@ -173,6 +178,7 @@ step_newest() {
     postgres --version
     git --version
     cargo_tests --tests
+    step_schema
     step_upgrade
 }
 

@@ -1,0 +1,1637 @@
+-- The current database schema, for reference. To install it, run `surehook migrate`.
+--
+-- Generated from the migrations by `python3 scripts/schema`. Do not edit. To change a function, copy its definition
+-- into a new migration, edit it there, and regenerate this file.
+--
+-- Components: outbox (events and deliveries), repositories (Git state, tokens and alerts), inbox (`surehook receive`).
+-- Each lists its migrations, then its tables, views and functions by name, with their comments from the database.
+--
+-- Not shown: weekly partitions, initial rows, the surehook_migrations table, lz4 compression of payloads (used if the
+-- server supports it), and the search_path and privileges that are set on functions after migrating by
+-- crates/surehook-outbox/src/store/migrate/functions.sql.
+
+-- =====================================================================================================================
+-- Component: outbox
+-- =====================================================================================================================
+-- Migrations, in application order:
+--   1. crates/surehook-outbox/migrations/20261202_outbox.sql
+--   2. crates/surehook-outbox/migrations/20261202_windows.sql
+--   3. crates/surehook-outbox/migrations/20261202_retention.sql
+--   4. crates/surehook-outbox/migrations/20261202_workers_lost.sql
+--   5. crates/surehook-outbox/migrations/20261202_jobs.sql
+--   6. crates/surehook-outbox/migrations/20261202_subscribers.sql
+--   7. crates/surehook-outbox/migrations/20261203_backfill.sql
+--   8. crates/surehook-outbox/migrations/20261203_enqueue.sql
+--   9. crates/surehook-outbox/migrations/20261203_events_by_aggregate.sql
+--  10. crates/surehook-outbox/migrations/20261221_attempts_by_place.sql
+--  11. crates/surehook-outbox/migrations/20261221_enqueue_and_claim.sql
+--  12. crates/surehook-outbox/migrations/20261221_enqueue.sql
+--  13. crates/surehook-outbox/migrations/20261221_replays_wait.sql
+--  14. crates/surehook-outbox/migrations/20261221_lanes_by_turn.sql
+--  15. crates/surehook-outbox/migrations/20261222_weeks_unvacuumed.sql
+--  16. crates/surehook-outbox/migrations/20261222_event_places.sql
+--  17. crates/surehook-outbox/migrations/20261222_cheap_under_old_snapshots.sql
+--  18. crates/surehook-outbox/migrations/20261222_letters_rest.sql
+--  19. crates/surehook-outbox/migrations/20261223_letters_by_endpoint.sql
+--  20. crates/surehook-outbox/migrations/20261223_claims_the_last.sql
+--  21. crates/surehook-outbox/migrations/20261225_lanes_replica_identity.sql
+--  22. crates/surehook-outbox/migrations/20261225_delivery_options.sql
+--  23. crates/surehook-outbox/migrations/20261225_routing.sql
+--  24. crates/surehook-outbox/migrations/20261225_linear_fan_out.sql
+--  25. crates/surehook-outbox/migrations/20261225_publish.sql
+
+-- When something last got through, one row per endpoint that this is known of.
+CREATE TABLE endpoint_successes (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- When a delivery last got through; written at most about once a second.
+    last_success_at timestamp with time zone NOT NULL,
+    CONSTRAINT endpoint_successes_pkey PRIMARY KEY (endpoint_id)
+) WITH (fillfactor=50);
+
+-- Who is told: one row per URL that receives webhooks. Rows stay after removal, so that history can name them.
+CREATE TABLE endpoints (
+    -- Random, so that an id is never given twice, not even after a restore.
+    endpoint_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- What people call it; unique among the endpoints that are not removed.
+    name text NOT NULL,
+    -- Where webhooks are POSTed: absolute, http or https. Or subscriber:NAME, a handler within the service that embeds
+    -- the worker.
+    url text NOT NULL,
+    -- Set: only events of this aggregate.
+    aggregate_id text,
+    -- Set: only events whose aggregate_name lies below this group (team matches team/app). Both scope columns NULL:
+    -- every event.
+    aggregate_group text,
+    -- Only these event types; NULL: every type but those about the outbox itself (surehook.…).
+    event_types text[],
+    -- Which rendering of an event is sent; native is the payload of the event itself.
+    format text NOT NULL DEFAULT 'native'::text,
+    -- Further request headers, name to value; checked when saved, never overriding those of the webhook itself.
+    headers jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The primary secret: X-Signature and webhook-signature are made with it.
+    secret text NOT NULL,
+    -- During a rotation: a second secret, whose webhook-signature is sent too.
+    secret_next text,
+    -- active; paused (deliveries are kept and held); removed (nothing more is sent).
+    state text NOT NULL DEFAULT 'active'::text,
+    -- Why it is paused, in words for a person.
+    state_reason text,
+    -- false: each event is a lane of its own, and no order is kept.
+    ordered boolean NOT NULL DEFAULT true,
+    -- When the head of a lane dies: skip goes on with the next, block stops the lane until an operator acts.
+    on_dead text NOT NULL DEFAULT 'skip'::text,
+    -- What a 409 response means. success: a duplicate. strike: a rejection. auto: a duplicate if the receiver says so
+    -- or the delivery may have arrived before.
+    conflict text NOT NULL DEFAULT 'auto'::text,
+    -- The administrator wants this endpoint to lead to a loopback or private address.
+    allow_private boolean NOT NULL DEFAULT false,
+    -- Deadline of one attempt, from connect to the last byte of the answer, in milliseconds.
+    timeout_ms integer NOT NULL DEFAULT 10000,
+    -- The longest wait between two attempts, in milliseconds.
+    retry_max_delay_ms integer NOT NULL DEFAULT 300000,
+    -- Answers that refuse a delivery (strikes) until it is dead.
+    max_attempts integer NOT NULL DEFAULT 5,
+    -- Attempts without an answer until a delivery is dead; counted only while other deliveries get through.
+    max_unanswered integer NOT NULL DEFAULT 20,
+    -- true: each attempt without an answer counts towards max_unanswered, whether others get through or not (the plain
+    -- textbook rule).
+    count_every_silence boolean NOT NULL DEFAULT false,
+    -- A delivery whose first attempt is older than this dies at its next failure, in seconds.
+    max_age_s integer NOT NULL DEFAULT 259200,
+    -- Requests at once from one worker process, at most: the bound of its window.
+    in_flight_max integer NOT NULL DEFAULT 256,
+    -- When it was added.
+    created_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When a setting last changed.
+    updated_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- Requests per second from one worker process at most; NULL: no limit.
+    rate_max_per_s integer,
+    -- The percent-encoded user:password of the URL, sent as Basic authentication. Kept out of url, which is displayed
+    -- and copied.
+    url_credentials text,
+    -- PEM certificates trusted for this endpoint in addition to the system roots.
+    ca_certificates text,
+    -- HTTP statuses that count as success in addition to 2xx.
+    accept_statuses integer[] NOT NULL DEFAULT '{}'::integer[],
+    -- Text sent before the digest in X-Signature.
+    signature_prefix text,
+    -- timeout_ms was set explicitly. The timeout adapts only if this is false and timeout_ms has its default.
+    timeout_fixed boolean NOT NULL DEFAULT false,
+    -- The timeout that workers have adapted to, in milliseconds. NULL: timeout_ms.
+    adaptive_timeout_ms integer,
+    -- When a response last took longer than the default timeout.
+    slow_response_at timestamp with time zone,
+    -- Settings for the application's router, such as filters and templates. NULL: the endpoint needs no router.
+    routing jsonb,
+    CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
+    CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
+        AND array_position(accept_statuses, NULL::integer) IS NULL),
+    CONSTRAINT endpoints_adaptive_timeout_ms_check CHECK (adaptive_timeout_ms >= 100 AND adaptive_timeout_ms <= 120000),
+    CONSTRAINT endpoints_aggregate_group_check CHECK (aggregate_group <> ''::text),
+    CONSTRAINT endpoints_ca_certificates_check CHECK (ca_certificates <> ''::text),
+    CONSTRAINT endpoints_conflict_check CHECK (conflict = ANY (ARRAY['auto'::text, 'success'::text, 'strike'::text])),
+    CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
+    CONSTRAINT endpoints_format_check CHECK (format ~ '^[a-z][a-z0-9_-]{0,31}$'::text),
+    CONSTRAINT endpoints_headers_check CHECK (jsonb_typeof(headers) = 'object'::text),
+    CONSTRAINT endpoints_in_flight_max_check CHECK (in_flight_max >= 1 AND in_flight_max <= 2048),
+    CONSTRAINT endpoints_max_age_s_check CHECK (max_age_s >= 1 AND max_age_s <= 31536000),
+    CONSTRAINT endpoints_max_attempts_check CHECK (max_attempts >= 1 AND max_attempts <= 1000),
+    CONSTRAINT endpoints_max_unanswered_check CHECK (max_unanswered >= 1 AND max_unanswered <= 100000),
+    CONSTRAINT endpoints_name_check CHECK (name ~ '^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text),
+    CONSTRAINT endpoints_on_dead_check CHECK (on_dead = ANY (ARRAY['skip'::text, 'block'::text])),
+    CONSTRAINT endpoints_one_scope CHECK (aggregate_id IS NULL OR aggregate_group IS NULL),
+    CONSTRAINT endpoints_rate_max_per_s_check CHECK (rate_max_per_s >= 1 AND rate_max_per_s <= 100000),
+    CONSTRAINT endpoints_retry_max_delay_ms_check CHECK (retry_max_delay_ms >= 10 AND retry_max_delay_ms <= 86400000),
+    CONSTRAINT endpoints_routing_check CHECK (jsonb_typeof(routing) = 'object'::text),
+    CONSTRAINT endpoints_secret_check CHECK (octet_length(secret) >= 1 AND octet_length(secret) <= 512),
+    CONSTRAINT endpoints_secret_next_check CHECK (octet_length(secret_next) >= 1 AND octet_length(secret_next) <= 512),
+    CONSTRAINT endpoints_signature_prefix_check CHECK (signature_prefix = 'sha256='::text),
+    CONSTRAINT endpoints_state_check CHECK (state = ANY (ARRAY['active'::text, 'paused'::text, 'removed'::text])),
+    CONSTRAINT endpoints_timeout_ms_check CHECK (timeout_ms >= 100 AND timeout_ms <= 120000),
+    CONSTRAINT endpoints_url_check CHECK ((url ~ '^https?://'::text
+        OR url ~ '^subscriber:[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text AND format = 'native'::text)
+        AND octet_length(url) <= 2048),
+    CONSTRAINT endpoints_url_credentials_check CHECK (octet_length(url_credentials) >= 1
+        AND octet_length(url_credentials) <= 2048)
+);
+CREATE INDEX endpoints_by_scope ON endpoints (aggregate_id) WHERE state <> 'removed'::text;
+CREATE UNIQUE INDEX endpoints_name_key ON endpoints (name) WHERE state <> 'removed'::text;
+
+-- Each request that was made and how it ended; append-only. The row that ends a delivery carries ends.
+CREATE TABLE outbox_attempts (
+    -- The lane.
+    lane_id bigint NOT NULL,
+    -- The delivery in the lane.
+    seq bigint NOT NULL,
+    -- How many requests had been made for this place in the lane, this one included.
+    attempt integer NOT NULL,
+    -- The id that was sent.
+    delivery_id uuid NOT NULL,
+    -- success: 2xx or an accepted status; conflict: 409 for a duplicate; strike: rejected; unanswered: no response;
+    -- busy: a transient status such as 429 or 503; gone: 410; not_sent: no request was made.
+    outcome text NOT NULL,
+    -- Set on the row that ends the delivery: published, failed or skipped.
+    ends text,
+    -- The HTTP status, if an answer came.
+    status_code integer,
+    -- What went wrong, in words; NULL on success.
+    error text,
+    -- The first bytes of the answer.
+    response_body bytea,
+    -- When the request began, by the database clock.
+    started_at timestamp with time zone NOT NULL,
+    -- How long it took, in milliseconds.
+    duration_ms integer NOT NULL,
+    -- The worker that made it.
+    worker uuid,
+    -- When it was recorded; the storage partition.
+    created_at timestamp with time zone NOT NULL,
+    CONSTRAINT outbox_attempts_pkey PRIMARY KEY (lane_id, seq, attempt, created_at),
+    CONSTRAINT outbox_attempts_attempt_check CHECK (attempt >= 0),
+    CONSTRAINT outbox_attempts_duration_ms_check CHECK (duration_ms >= 0),
+    CONSTRAINT outbox_attempts_ends CHECK (ends IS DISTINCT FROM 'published'::text
+        OR (outcome = ANY (ARRAY['success'::text, 'conflict'::text]))),
+    CONSTRAINT outbox_attempts_ends_check CHECK (ends = ANY (ARRAY['published'::text, 'failed'::text,
+        'skipped'::text])),
+    CONSTRAINT outbox_attempts_outcome_check CHECK (outcome = ANY (ARRAY['success'::text, 'conflict'::text,
+        'strike'::text, 'unanswered'::text, 'busy'::text, 'gone'::text, 'not_sent'::text])),
+    CONSTRAINT outbox_attempts_status_code_check CHECK (status_code >= 100 AND status_code <= 999),
+    CONSTRAINT outbox_attempts_success CHECK ((outcome <> ALL (ARRAY['success'::text, 'conflict'::text]))
+        OR NOT ends IS DISTINCT FROM 'published'::text)
+) PARTITION BY RANGE (created_at);
+CREATE INDEX outbox_attempts_skipped ON outbox_attempts (created_at) WHERE ends = 'skipped'::text;
+
+-- An event rendered for receivers of another format: the same bytes for ever. The native body is the payload of the
+-- event.
+CREATE TABLE outbox_bodies (
+    -- The event.
+    event_id uuid NOT NULL,
+    -- The format of the endpoints that get this body.
+    format text NOT NULL,
+    -- One event can be several webhooks in a format (create and push); this tells them apart.
+    webhook_name text NOT NULL,
+    -- Request headers of that format, name to value.
+    headers jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The exact bytes that are signed and sent.
+    body bytea NOT NULL,
+    -- The same instant as that of the event; the storage partition.
+    created_at timestamp with time zone NOT NULL,
+    CONSTRAINT outbox_bodies_pkey PRIMARY KEY (event_id, format, webhook_name, created_at),
+    CONSTRAINT outbox_bodies_format_check CHECK (format <> 'native'::text),
+    CONSTRAINT outbox_bodies_headers_check CHECK (jsonb_typeof(headers) = 'object'::text)
+) PARTITION BY RANGE (created_at);
+
+-- What each lane has to deliver; append-only, numbered without a gap. A replay is appended like a new one, under the
+-- same delivery id.
+CREATE TABLE outbox_deliveries (
+    -- The lane.
+    lane_id bigint NOT NULL,
+    -- The place in the lane.
+    seq bigint NOT NULL,
+    -- Sent as X-Webhook-Id and webhook-id: made from endpoint, event and webhook name, the same at every retry and
+    -- replay.
+    delivery_id uuid NOT NULL,
+    -- The event that is told.
+    event_id uuid NOT NULL,
+    -- Where the event lies: its storage partition.
+    event_created_at timestamp with time zone NOT NULL,
+    -- Which webhook of the event; the event type in the native format.
+    webhook_name text NOT NULL,
+    -- The partition key of the event.
+    aggregate_id text NOT NULL,
+    -- A dead letter sent again: its bytes are those kept in outbox_dlq.
+    replay boolean NOT NULL DEFAULT false,
+    -- When it was enqueued; the storage partition.
+    created_at timestamp with time zone NOT NULL,
+    -- Where the row of the event was written within its partition. A hint: whoever does not find the event there, or
+    -- finds none, looks for its id.
+    event_place tid,
+    CONSTRAINT outbox_deliveries_pkey PRIMARY KEY (lane_id, seq, created_at),
+    CONSTRAINT outbox_deliveries_seq_check CHECK (seq > 0)
+) PARTITION BY RANGE (created_at);
+CREATE INDEX outbox_deliveries_by_event ON outbox_deliveries (event_id);
+CREATE INDEX outbox_deliveries_by_id ON outbox_deliveries (delivery_id);
+CREATE INDEX outbox_deliveries_of_older_events ON outbox_deliveries (event_created_at)
+    WHERE event_created_at < created_at;
+
+-- Dead letters, each with its own copy of bytes and headers, so that it can be looked at and sent again when everything
+-- else is gone.
+CREATE TABLE outbox_dlq (
+    -- The delivery that died; a replay keeps it.
+    delivery_id uuid NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- Its name when the delivery died.
+    endpoint_name text NOT NULL,
+    -- Its URL when the delivery died.
+    url text NOT NULL,
+    -- The lane it was in and will be replayed in.
+    ordering_key text NOT NULL,
+    -- The event.
+    event_id uuid NOT NULL,
+    -- Its type.
+    event_type text NOT NULL,
+    -- Its partition key.
+    aggregate_id text NOT NULL,
+    -- The name of the aggregate.
+    aggregate_name text NOT NULL,
+    -- Which webhook of the event.
+    webhook_name text NOT NULL,
+    -- The format of the body.
+    format text NOT NULL,
+    -- Headers of the format.
+    headers jsonb NOT NULL,
+    -- The exact bytes; NULL only where they were lost (row_missing).
+    body bytea,
+    -- Which limit ended it.
+    reason text NOT NULL,
+    -- Requests made, all replays included.
+    attempts integer NOT NULL,
+    -- The last HTTP status, if an answer came.
+    last_status_code integer,
+    -- What last went wrong.
+    last_error text,
+    -- Where it died: the lane.
+    lane_id bigint NOT NULL,
+    -- Where it died: the place in the lane.
+    seq bigint NOT NULL,
+    -- When the event was created.
+    event_created_at timestamp with time zone NOT NULL,
+    -- When it died (last).
+    failed_at timestamp with time zone NOT NULL,
+    -- dead; replaying; delivered (a replay got through); replaced (it was sent again under a new id); dismissed (an
+    -- operator let it rest).
+    state text NOT NULL DEFAULT 'dead'::text,
+    -- How often it was replayed.
+    replays integer NOT NULL DEFAULT 0,
+    -- When the row last changed.
+    updated_at timestamp with time zone NOT NULL,
+    -- The new id, where it was replaced.
+    replaced_by uuid,
+    CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
+    CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
+    CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text),
+    CONSTRAINT outbox_dlq_headers_check CHECK (jsonb_typeof(headers) = 'object'::text),
+    CONSTRAINT outbox_dlq_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text, 'max_unanswered'::text,
+        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text])),
+    CONSTRAINT outbox_dlq_replaced CHECK ((replaced_by IS NOT NULL) = (state = 'replaced'::text)),
+    CONSTRAINT outbox_dlq_replays_check CHECK (replays >= 0),
+    CONSTRAINT outbox_dlq_state_check CHECK (state = ANY (ARRAY['dead'::text, 'replaying'::text, 'delivered'::text,
+        'replaced'::text, 'dismissed'::text]))
+);
+CREATE INDEX outbox_dlq_dead ON outbox_dlq (failed_at) WHERE state = 'dead'::text;
+CREATE INDEX outbox_dlq_in_order ON outbox_dlq (event_created_at, lane_id, seq, delivery_id) WHERE state = 'dead'::text;
+CREATE INDEX outbox_dlq_of_endpoint ON outbox_dlq (endpoint_id, failed_at) INCLUDE (reason) WHERE state = 'dead'::text;
+CREATE INDEX outbox_dlq_replaying ON outbox_dlq (endpoint_id) WHERE state = 'replaying'::text;
+CREATE INDEX outbox_dlq_settled ON outbox_dlq (updated_at) WHERE state <> ALL (ARRAY['dead'::text, 'replaying'::text]);
+
+-- What happened; immutable, written in the transaction of the change that it tells of. Partitioned by week for storage
+-- only.
+CREATE TABLE outbox_events (
+    -- Identifies the event for ever; the same happening announced again has the same id.
+    event_id uuid NOT NULL,
+    -- What kind of thing happened, for example RepositoryPushed.
+    event_type text NOT NULL,
+    -- The PARTITION KEY: order is kept among the events of one aggregate, and data could be spread by it. For
+    -- RepositoryPushed it is the id of the repository.
+    aggregate_id text NOT NULL,
+    -- The name of the aggregate as people know it; endpoints of a group match it by its leading path.
+    aggregate_name text NOT NULL,
+    -- What the lanes are made of; the aggregate_id unless the producer asked for a finer key.
+    ordering_key text NOT NULL,
+    -- The exact bytes of the native body.
+    payload bytea NOT NULL,
+    -- Database time under the lane locks, so that within a lane it does not run against the order.
+    created_at timestamp with time zone NOT NULL,
+    -- Its place among the events that were recorded by the same call, which have the same time. 0: recorded before
+    -- there was this column.
+    position_in_call integer NOT NULL DEFAULT 0,
+    -- The router's decisions when the event was recorded, by endpoint id: {"webhooks": [names]}, with a "reason" if
+    -- there are none.
+    routes jsonb,
+    CONSTRAINT outbox_events_pkey PRIMARY KEY (event_id, created_at),
+    CONSTRAINT outbox_events_aggregate_id_check CHECK (aggregate_id <> ''::text AND octet_length(aggregate_id) <= 500),
+    CONSTRAINT outbox_events_event_type_check CHECK (event_type <> ''::text AND octet_length(event_type) <= 200),
+    CONSTRAINT outbox_events_ordering_key_check CHECK (octet_length(ordering_key) <= 500)
+) PARTITION BY RANGE (created_at);
+CREATE INDEX outbox_events_by_aggregate ON outbox_events (aggregate_id, created_at) WHERE aggregate_id IS NOT NULL;
+CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
+
+-- A second enqueue with the same key is the first one: it returns that event and adds nothing. A table of its own,
+-- since a unique key over partitions by time cannot hold across weeks.
+CREATE TABLE outbox_idempotency_keys (
+    -- Chosen by the producer.
+    idempotency_key text NOT NULL,
+    -- The event that the key stands for.
+    event_id uuid NOT NULL,
+    -- When it was first used; keys go with the retention time.
+    created_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT outbox_idempotency_keys_pkey PRIMARY KEY (idempotency_key),
+    CONSTRAINT outbox_idempotency_keys_idempotency_key_check CHECK (idempotency_key <> ''::text
+        AND octet_length(idempotency_key) <= 500)
+);
+CREATE INDEX outbox_idempotency_keys_by_age ON outbox_idempotency_keys (created_at);
+
+-- The last known identity of this database, for detecting a restore.
+CREATE TABLE outbox_identity (
+    -- Limits the table to one row.
+    singleton boolean NOT NULL DEFAULT true,
+    -- The value of outbox_database_identity().
+    identity text NOT NULL,
+    -- When that value was first seen. Older deliveries may have been sent from another copy of the database.
+    since timestamp with time zone NOT NULL,
+    -- The identity has changed at least once.
+    restored boolean NOT NULL,
+    CONSTRAINT outbox_identity_pkey PRIMARY KEY (singleton),
+    CONSTRAINT outbox_identity_singleton_check CHECK (singleton)
+);
+
+-- Work over many rows, done in steps by whichever process has time for it; one row per job, kept when it has ended.
+CREATE TABLE outbox_jobs (
+    -- Names the job.
+    job_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- replay: dead letters are sent again. backfill: an endpoint is told of events that it was not told of.
+    kind text NOT NULL,
+    -- running (also while it waits for its turn); done; cancelled by a person; failed: the same step failed again and
+    -- again.
+    state text NOT NULL DEFAULT 'running'::text,
+    -- Only for this endpoint; NULL: any.
+    endpoint_id uuid,
+    -- Only of this aggregate; NULL: any.
+    aggregate_id text,
+    -- Only dead letters that this limit ended; NULL: any.
+    reason text,
+    -- Only what died then or later; NULL: since ever. Of a back-fill: only events from then on.
+    since timestamp with time zone,
+    -- Only what died before then; never what dies after the job was made. Of a back-fill: when it was made; what
+    -- happened later is taken up too, and counted apart.
+    until timestamp with time zone,
+    -- Also where the receiver was told something newer about the same thing.
+    anyway boolean NOT NULL DEFAULT false,
+    -- Under a new delivery id each, so that receivers do not take it for a repeat.
+    new_ids boolean NOT NULL DEFAULT false,
+    -- At most so many items a second.
+    rate integer NOT NULL,
+    -- How many items there were when it was made, or, where that is more, how many were found.
+    items_total bigint NOT NULL,
+    -- How many were enqueued.
+    items_done bigint NOT NULL DEFAULT 0,
+    -- How many were passed over, by reason.
+    skipped jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The cursor: event time of the last dead letter that was looked at. Of a back-fill: of the last event enqueued of
+    -- a lane that is not done.
+    after_event_at timestamp with time zone,
+    -- The cursor: its lane.
+    after_lane_id bigint,
+    -- The cursor: its place there.
+    after_seq bigint,
+    -- The cursor: its id.
+    after_delivery_id uuid,
+    -- When the next step is due: how the rate is kept, and how long it waits after a failure.
+    next_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- How often the next step has failed in a row.
+    failures integer NOT NULL DEFAULT 0,
+    -- Why, the last time.
+    last_error text,
+    -- Who did the last step: host and process, for people.
+    worked_by text,
+    -- When it was made.
+    created_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- When its last step was done.
+    updated_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- When it ended.
+    ended_at timestamp with time zone,
+    -- How many deliveries of newer events it has enqueued, which had come to lanes that were held.
+    items_taken_up bigint NOT NULL DEFAULT 0,
+    -- Transactions with lower numbers may not have seen the endpoint of a back-fill, or may have dead letters to commit
+    -- that belong to a replay.
+    transactions_before bigint,
+    -- A back-fill: these have ended, and the lanes in which they left something are held too.
+    settled boolean NOT NULL DEFAULT false,
+    -- Cursor of a backfill of a routed endpoint: position_in_call of the last event examined.
+    after_position integer,
+    -- Cursor of a backfill of a routed endpoint: id of the last event examined.
+    after_event_id uuid,
+    CONSTRAINT outbox_jobs_pkey PRIMARY KEY (job_id),
+    CONSTRAINT outbox_jobs_backfill CHECK (kind <> 'backfill'::text OR num_nulls(endpoint_id, since, until) = 0),
+    CONSTRAINT outbox_jobs_cursor CHECK (
+CASE kind
+    WHEN 'replay'::text THEN num_nulls(after_event_at,
+        after_lane_id, after_seq, after_delivery_id) = ANY (ARRAY[0, 4])
+    ELSE num_nonnulls(after_seq,
+        after_delivery_id) = 0 AND (after_lane_id IS NULL OR after_event_at IS NOT NULL)
+END),
+    CONSTRAINT outbox_jobs_ended CHECK ((ended_at IS NULL) = (state = 'running'::text)),
+    CONSTRAINT outbox_jobs_failures_check CHECK (failures >= 0),
+    CONSTRAINT outbox_jobs_items_done_check CHECK (items_done >= 0),
+    CONSTRAINT outbox_jobs_items_taken_up_check CHECK (items_taken_up >= 0),
+    CONSTRAINT outbox_jobs_items_total_check CHECK (items_total >= 0),
+    CONSTRAINT outbox_jobs_kind_check CHECK (kind = ANY (ARRAY['replay'::text, 'backfill'::text])),
+    CONSTRAINT outbox_jobs_rate_check CHECK (rate >= 1 AND rate <= 100000),
+    CONSTRAINT outbox_jobs_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text, 'max_unanswered'::text,
+        'max_age'::text, 'row_missing'::text, 'crashed_worker'::text])),
+    CONSTRAINT outbox_jobs_skipped_check CHECK (jsonb_typeof(skipped) = 'object'::text),
+    CONSTRAINT outbox_jobs_state_check CHECK (state = ANY (ARRAY['running'::text, 'done'::text, 'cancelled'::text,
+        'failed'::text]))
+);
+CREATE INDEX outbox_jobs_running ON outbox_jobs (next_at) WHERE state = 'running'::text;
+CREATE UNIQUE INDEX outbox_jobs_one_backfill ON outbox_jobs (endpoint_id) WHERE kind = 'backfill'::text
+    AND state = 'running'::text;
+
+-- The names of the lanes: each key of an endpoint has one. Rows come and go with those of outbox_lanes and are never
+-- updated.
+CREATE TABLE outbox_lane_keys (
+    -- The receiver.
+    endpoint_id uuid NOT NULL,
+    -- Deliveries of one key go out one after another.
+    ordering_key text NOT NULL,
+    -- The lane.
+    lane_id bigint NOT NULL,
+    CONSTRAINT outbox_lane_keys_pkey PRIMARY KEY (endpoint_id, ordering_key)
+);
+
+-- One row per endpoint and ordering key: how far it is delivered, and what its head went through. The only rows that
+-- workers update.
+CREATE TABLE outbox_lanes (
+    -- Names the lane; locks over several lanes are taken in its order.
+    lane_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    -- The receiver.
+    endpoint_id uuid NOT NULL,
+    -- Deliveries of one key go out one after another; the event id where the endpoint does not want order.
+    ordering_key text NOT NULL,
+    -- Number of the newest delivery, given under the lock of this row: no gap, not even after a rollback.
+    last_seq bigint NOT NULL DEFAULT 0,
+    -- Every delivery up to this number has ended. The head is done_seq + 1.
+    done_seq bigint NOT NULL DEFAULT 0,
+    -- When the lane may be claimed: NULL idle, a time, or infinity (blocked). While leased it is the end of the lease.
+    ready_at timestamp with time zone,
+    -- A worker holds the lane until then.
+    leased_until timestamp with time zone,
+    -- That worker: random per process start.
+    owner uuid,
+    -- One more at each claim or operator action; what a worker says for an older epoch is discarded.
+    epoch bigint NOT NULL DEFAULT 0,
+    -- Requests made so far for the head.
+    attempts integer NOT NULL DEFAULT 0,
+    -- Answers that refused the head.
+    strikes integer NOT NULL DEFAULT 0,
+    -- Attempts at the head without an answer that count towards max_unanswered.
+    unanswered integer NOT NULL DEFAULT 0,
+    -- Workers that vanished while they held the lane, since its head last moved.
+    crashes integer NOT NULL DEFAULT 0,
+    -- An earlier try at the head may have reached the receiver although no answer came back.
+    may_have_arrived boolean NOT NULL DEFAULT false,
+    -- When the head was first tried.
+    first_tried_at timestamp with time zone,
+    -- What last went wrong with the head, in words.
+    last_error text,
+    -- When a worker last recorded, or an operator last changed, something here; enqueuing does not move it.
+    updated_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- A back-fill is at this lane, or will be: events from then on are kept back, until it has taken them up. NULL: not
+    -- so.
+    held_since timestamp with time zone,
+    -- Grows as the lane moves on. Who looks for a lane begins with the highest, and so passes over versions of the row
+    -- that are no more.
+    turn bigint NOT NULL DEFAULT 0,
+    -- A worker that lost its claim may have sent deliveries up to this number without recording them.
+    uncertain_seq bigint,
+    CONSTRAINT outbox_lanes_counts CHECK (strikes >= 0 AND unanswered >= 0 AND crashes >= 0 AND attempts >= strikes),
+    CONSTRAINT outbox_lanes_idle CHECK (last_seq > done_seq OR owner IS NULL AND attempts = 0 AND crashes = 0
+        AND first_tried_at IS NULL),
+    CONSTRAINT outbox_lanes_lease CHECK ((owner IS NULL) = (leased_until IS NULL)),
+    CONSTRAINT outbox_lanes_ready CHECK ((ready_at IS NOT NULL) = (last_seq > done_seq)),
+    CONSTRAINT outbox_lanes_seq CHECK (0 <= done_seq AND done_seq <= last_seq)
+) WITH (fillfactor=50, autovacuum_vacuum_scale_factor=0, autovacuum_vacuum_threshold=5000,
+    autovacuum_vacuum_cost_delay=0, autovacuum_analyze_scale_factor=0.05);
+CREATE INDEX outbox_lanes_crashed ON outbox_lanes (endpoint_id, ready_at) WHERE crashes > 0;
+CREATE INDEX outbox_lanes_held ON outbox_lanes (endpoint_id, lane_id) WHERE held_since IS NOT NULL;
+CREATE INDEX outbox_lanes_ready ON outbox_lanes (endpoint_id, ready_at) WHERE ready_at IS NOT NULL;
+CREATE INDEX outbox_lanes_turn ON outbox_lanes (lane_id, turn);
+CREATE TRIGGER outbox_lanes_gone AFTER DELETE ON outbox_lanes REFERENCING OLD TABLE AS gone FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_forget_lane_keys();
+CREATE TRIGGER outbox_lanes_set_turn BEFORE INSERT OR UPDATE ON outbox_lanes FOR EACH ROW
+    WHEN (new.turn <> ((new.last_seq + new.done_seq + new.epoch) / 32)) EXECUTE FUNCTION outbox_set_lane_turn();
+ALTER TABLE outbox_lanes REPLICA IDENTITY FULL;
+
+-- What was decided about, or done to, a partition as a whole.
+CREATE TABLE outbox_partition_notes (
+    -- Its name, as regclass writes it.
+    partition text NOT NULL,
+    -- The upper bound of its time.
+    ends_at timestamp with time zone NOT NULL,
+    -- When it was decided that it is detached and dropped; the row goes when that is done.
+    leaving_since timestamp with time zone,
+    -- When the answers of receivers were removed from it (partitions of outbox_attempts).
+    answers_removed_at timestamp with time zone,
+    CONSTRAINT outbox_partition_notes_pkey PRIMARY KEY (partition)
+);
+
+-- Aggregates whose producer enqueues events again because a restore lost them.
+CREATE TABLE outbox_restored_aggregates (
+    -- The aggregate.
+    aggregate_id text NOT NULL,
+    -- When the producer noticed the loss.
+    detected_at timestamp with time zone NOT NULL,
+    -- How many events, counted from then, may have been delivered before.
+    events bigint NOT NULL,
+    CONSTRAINT outbox_restored_aggregates_pkey PRIMARY KEY (aggregate_id),
+    CONSTRAINT outbox_restored_aggregates_events_check CHECK (events > 0)
+);
+
+-- One row: who removes old rows at this moment, and how that went.
+CREATE TABLE outbox_retention (
+    -- There is one row.
+    only_row boolean NOT NULL DEFAULT true,
+    -- The turn that is under way, random: one at a time in the whole cluster.
+    held_by uuid,
+    -- Until then, unless it is renewed; after a crash another may begin.
+    held_until timestamp with time zone,
+    -- The setting of the last turn, for those who look from outside. NULL: none yet.
+    published_days integer,
+    -- When a turn last came to its end.
+    succeeded_at timestamp with time zone,
+    -- When the last turn failed. NULL: it did not.
+    failed_at timestamp with time zone,
+    -- Why it failed, in words.
+    error text,
+    -- The walk over idle lanes, due after a week was dropped, goes on after this lane. NULL: none is due.
+    lanes_after bigint,
+    CONSTRAINT outbox_retention_pkey PRIMARY KEY (only_row),
+    CONSTRAINT outbox_retention_failed CHECK ((failed_at IS NULL) = (error IS NULL)),
+    CONSTRAINT outbox_retention_held CHECK ((held_by IS NULL) = (held_until IS NULL)),
+    CONSTRAINT outbox_retention_only_row_check CHECK (only_row),
+    CONSTRAINT outbox_retention_published_days_check CHECK (published_days > 0)
+);
+
+-- Weeks that are old enough and stay, as the last turn found it.
+CREATE TABLE outbox_retention_pins (
+    -- The week: the lower bound of its partitions.
+    starts_at timestamp with time zone NOT NULL,
+    -- The upper bound.
+    ends_at timestamp with time zone NOT NULL,
+    -- undelivered: something of the week has not arrived. dead_letter: one that nobody settled belongs to it.
+    -- ended_lately: something of it ended within the retention time. older_week: its attempts tell how deliveries of an
+    -- older week ended that stays. backfill: a job has still to tell of it.
+    why text NOT NULL,
+    -- Whose deliveries these are.
+    endpoint_id uuid NOT NULL,
+    -- How many lanes or dead letters.
+    found bigint NOT NULL,
+    -- When it was found.
+    noted_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT outbox_retention_pins_pkey PRIMARY KEY (starts_at, why, endpoint_id),
+    CONSTRAINT outbox_retention_pins_check CHECK (ends_at > starts_at),
+    CONSTRAINT outbox_retention_pins_found_check CHECK (found > 0),
+    CONSTRAINT outbox_retention_pins_why_check CHECK (why = ANY (ARRAY['undelivered'::text, 'dead_letter'::text,
+        'ended_lately'::text, 'older_week'::text, 'backfill'::text]))
+);
+
+-- Published events that await fan-out. A worker moves them to outbox_events.
+CREATE TABLE outbox_staged_events (
+    -- The order of the outbox_publish calls. Relies on a sequence cache of 1.
+    staged_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    -- When outbox_publish was called.
+    staged_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- The id that outbox_publish returned.
+    event_id uuid NOT NULL,
+    -- As in outbox_events.
+    event_type text NOT NULL,
+    -- As in outbox_events.
+    aggregate_id text NOT NULL,
+    -- As in outbox_events.
+    aggregate_name text NOT NULL,
+    -- As in outbox_events.
+    ordering_key text NOT NULL,
+    -- The JSON text in UTF-8.
+    payload bytea NOT NULL,
+    CONSTRAINT outbox_staged_events_pkey PRIMARY KEY (staged_id)
+) WITH (vacuum_truncate=false, vacuum_index_cleanup=on, autovacuum_vacuum_scale_factor=0,
+    autovacuum_vacuum_threshold=5000, autovacuum_vacuum_cost_delay=0, toast.vacuum_truncate=false);
+
+-- One row per endpoint and worker: what may be under way there. Shown, not obeyed: the worker decides by its own books.
+CREATE TABLE outbox_windows (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- The worker.
+    worker_id uuid NOT NULL,
+    -- Lanes in hand, each of which has one request under way.
+    in_flight integer NOT NULL,
+    -- How many there may be now: doubles with each round of prompt answers, halves on silence.
+    in_flight_limit integer NOT NULL,
+    -- Requests without an answer since the last one with an answer.
+    silences_in_a_row bigint NOT NULL,
+    -- closed: deliveries go out; open: the endpoint is silent, and only probes go out.
+    circuit text NOT NULL,
+    -- When the circuit was opened.
+    opened_at timestamp with time zone,
+    -- When the next probe is due.
+    next_probe_at timestamp with time zone,
+    -- When the worker last wrote this.
+    updated_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT outbox_windows_pkey PRIMARY KEY (endpoint_id, worker_id),
+    CONSTRAINT outbox_windows_circuit CHECK ((circuit = 'open'::text) = (opened_at IS NOT NULL)
+        AND (circuit = 'open'::text) = (next_probe_at IS NOT NULL)),
+    CONSTRAINT outbox_windows_circuit_check CHECK (circuit = ANY (ARRAY['closed'::text, 'open'::text])),
+    CONSTRAINT outbox_windows_in_flight_check CHECK (in_flight >= 0),
+    CONSTRAINT outbox_windows_in_flight_limit_check CHECK (in_flight_limit >= 1),
+    CONSTRAINT outbox_windows_silences_in_a_row_check CHECK (silences_in_a_row >= 0)
+) WITH (fillfactor=50);
+
+-- Worker processes that are, or recently were, alive.
+CREATE TABLE outbox_workers (
+    -- Random per process start; the owner of lanes.
+    worker_id uuid NOT NULL,
+    -- Host name and process id, for people.
+    node text NOT NULL,
+    -- A counter that the worker moves. Others compare two of their own reads of it, so no clocks are compared.
+    heartbeat bigint NOT NULL DEFAULT 0,
+    -- When the process started.
+    started_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When the counter last moved; shown to people, decides nothing.
+    heartbeat_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The loop of it (claims, recorder) that has not come round for a while, although the heartbeat goes on. NULL: all
+    -- do.
+    stalled text,
+    CONSTRAINT outbox_workers_pkey PRIMARY KEY (worker_id),
+    CONSTRAINT outbox_workers_stalled_check CHECK (stalled <> ''::text)
+);
+
+-- Workers that were declared dead because their heartbeat stood still, for a day. One that comes back has its row in
+-- outbox_workers again.
+CREATE TABLE outbox_workers_lost (
+    -- The worker.
+    worker_id uuid NOT NULL,
+    -- Host name and process id, for people.
+    node text NOT NULL,
+    -- When its heartbeat had last moved.
+    heartbeat_at timestamp with time zone NOT NULL,
+    -- When another worker took over what it held (last).
+    lost_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT outbox_workers_lost_pkey PRIMARY KEY (worker_id)
+);
+
+-- The partitions of the large tables with their bounds; bounds are NULL where they are no two times.
+CREATE VIEW outbox_partitions AS
+SELECT parent.relname::text AS parent, c.oid::regclass::text AS partition,
+       substring(bound FROM 'FROM \(''([^'']+)''\)')::timestamptz AS starts_at,
+       substring(bound FROM 'TO \(''([^'']+)''\)')::timestamptz AS ends_at,
+       i.inhdetachpending AS detach_pending
+  FROM pg_inherits AS i
+  JOIN pg_class AS parent ON parent.oid = i.inhparent
+  JOIN pg_class AS c ON c.oid = i.inhrelid
+ CROSS JOIN LATERAL pg_get_expr(c.relpartbound, c.oid) AS bound
+ WHERE i.inhparent IN ('outbox_events'::regclass, 'outbox_bodies'::regclass, 'outbox_deliveries'::regclass, 'outbox_attempts'::regclass);
+
+-- One row per delivery: status is pending, published, failed, skipped or cancelled (its endpoint was removed).
+CREATE VIEW outbox_status AS
+SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
+       CASE WHEN d.seq > l.done_seq AND l.ready_at < 'infinity' THEN 'pending' -- also a dead head that was started afresh
+            WHEN ended.ends IS NOT NULL THEN ended.ends
+            WHEN d.seq <= l.done_seq THEN 'cancelled'
+            ELSE 'pending' END AS status,
+       (SELECT count(*) FROM outbox_deliveries AS place JOIN outbox_attempts AS a ON a.lane_id = place.lane_id AND a.seq = place.seq
+         WHERE place.delivery_id = d.delivery_id AND a.outcome <> 'not_sent')::integer AS attempts,
+       (SELECT a.error FROM outbox_deliveries AS place JOIN outbox_attempts AS a ON a.lane_id = place.lane_id AND a.seq = place.seq
+         WHERE place.delivery_id = d.delivery_id AND a.error IS NOT NULL
+         ORDER BY a.created_at DESC LIMIT 1) AS last_error,
+       d.created_at,
+       CASE WHEN ended.ends = 'published' THEN ended.created_at END AS published_at,
+       d.delivery_id, d.webhook_name, ep.endpoint_id, ep.name AS endpoint_name, e.aggregate_name,
+       d.lane_id, d.seq, d.replay,
+       (d.seq = l.done_seq + 1) AS is_head,
+       CASE WHEN d.seq = l.done_seq + 1 AND l.owner IS NULL THEN l.ready_at END AS next_attempt_at
+  FROM outbox_deliveries AS d
+  JOIN outbox_lanes AS l ON l.lane_id = d.lane_id
+  JOIN endpoints AS ep ON ep.endpoint_id = l.endpoint_id
+  LEFT JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
+  LEFT JOIN LATERAL (SELECT a.ends, a.created_at FROM outbox_attempts AS a
+                      WHERE a.lane_id = d.lane_id AND a.seq = d.seq AND a.ends IS NOT NULL AND a.created_at >= d.created_at
+                      ORDER BY a.created_at DESC LIMIT 1) AS ended ON true
+ WHERE NOT EXISTS (SELECT 1 FROM outbox_deliveries AS newer
+                    WHERE newer.delivery_id = d.delivery_id AND newer.lane_id = d.lane_id AND newer.seq > d.seq);
+
+-- A value that changes when the database is restored or fails over.
+CREATE OR REPLACE FUNCTION outbox_database_identity()
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RETURN concat_ws('/', 'outbox_lanes'::regclass::oid,
+                     (SELECT system_identifier FROM pg_control_system()), (SELECT timeline_id FROM pg_control_checkpoint()));
+EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_function THEN
+    RETURN 'outbox_lanes'::regclass::oid::text;
+END $function$;
+
+-- What the delivery id is made from.
+CREATE OR REPLACE FUNCTION outbox_delivery_hash(endpoint_id uuid, event_id uuid, webhook_name text)
+ RETURNS bytea
+ LANGUAGE sql
+ STABLE PARALLEL SAFE STRICT
+AS $function$ -- convert_to is, and only then its text takes its place
+    SELECT substr(sha256(uuid_send(endpoint_id) || uuid_send(event_id) || convert_to(webhook_name, 'UTF8')), 1, 16)
+$function$;
+
+-- The delivery id of one webhook of one event at one endpoint.
+CREATE OR REPLACE FUNCTION outbox_delivery_id(endpoint_id uuid, event_id uuid, webhook_name text)
+ RETURNS uuid
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE STRICT
+AS $function$
+    SELECT outbox_uuid_v8(h) FROM outbox_delivery_hash(endpoint_id, event_id, webhook_name) AS h
+$function$;
+
+-- Records one event in the caller's transaction and returns its id. Endpoints of the native format receive payload byte
+-- for byte.
+CREATE OR REPLACE FUNCTION outbox_enqueue(event_type text, aggregate_id text, payload bytea,
+    event_id uuid DEFAULT NULL::uuid, ordering_key text DEFAULT NULL::text, idempotency_key text DEFAULT NULL::text)
+ RETURNS uuid
+ LANGUAGE sql
+AS $function$
+    SELECT m.event_id FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], NULL, ARRAY[$5], ARRAY[$6]) AS m
+$function$;
+
+-- As outbox_enqueue, and lanes that were idle are claimed for a worker that runs in the producer's process.
+CREATE OR REPLACE FUNCTION outbox_enqueue_and_claim(event_type text, aggregate_id text, payload bytea, event_id uuid,
+    aggregate_name text, ordering_key text, idempotency_key text, worker uuid, endpoint_ids uuid[],
+    endpoint_versions timestamp with time zone[], leases_ms bigint[])
+ RETURNS TABLE(enqueued_id uuid, already boolean, lane_id bigint, seq bigint, delivery_id uuid,
+    created_at timestamp with time zone, endpoint_id uuid, epoch bigint, others boolean)
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    id uuid;
+    is_known boolean;
+    lanes bigint[];
+    seqs bigint[];
+    delivery_ids uuid[];
+    at timestamptz;
+BEGIN
+    SELECT m.event_id, m.already INTO id, is_known
+      FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], ARRAY[$5], ARRAY[$6], ARRAY[$7]) AS m;
+    -- What was just written has a time after that of the transaction; should that be long ago, the worker finds it by looking. So has another event
+    -- with the same id that somebody has committed since; its delivery is not the last of its lane, or
+    -- is in the lane of another key.
+    SELECT array_agg(d.lane_id), array_agg(d.seq), array_agg(d.delivery_id), max(d.created_at) INTO lanes, seqs, delivery_ids, at
+      FROM outbox_deliveries AS d
+     WHERE NOT is_known AND d.event_id = id AND d.created_at >= now() AND d.created_at < now() + interval '1 hour';
+    -- A lane with one delivery that waits was idle: it is this one. Its row is ours, and so stays where it is.
+    RETURN QUERY
+    WITH claimed AS (
+        UPDATE outbox_lanes AS l
+           SET owner = worker, epoch = l.epoch + 1,
+               leased_until = clock_timestamp() + leases_ms[array_position(endpoint_ids, l.endpoint_id)] * interval '1 millisecond',
+               ready_at = clock_timestamp() + leases_ms[array_position(endpoint_ids, l.endpoint_id)] * interval '1 millisecond'
+         WHERE l.ctid = ANY (ARRAY(SELECT (SELECT x.ctid FROM outbox_lanes AS x WHERE x.lane_id = w.lane_id ORDER BY x.turn DESC LIMIT 1)
+                                     FROM unnest(lanes) AS w (lane_id)))
+           AND l.owner IS NULL AND l.last_seq = l.done_seq + 1 AND l.endpoint_id = ANY (endpoint_ids)
+           AND l.ordering_key IN (coalesce($6, $2), id::text)
+           AND (SELECT e.state = 'active' AND e.updated_at = endpoint_versions[array_position(endpoint_ids, l.endpoint_id)]
+                  FROM endpoints AS e WHERE e.endpoint_id = l.endpoint_id)
+        RETURNING l.lane_id, l.last_seq, l.endpoint_id, l.epoch,
+                  coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = l.endpoint_id) > l.updated_at, false) AS others
+    )
+    SELECT id, is_known, n.lane_id, n.seq, n.delivery_id, at, c.endpoint_id, c.epoch, c.others
+      FROM (SELECT) AS one LEFT JOIN unnest(lanes, seqs, delivery_ids) AS n (lane_id, seq, delivery_id) ON true
+      LEFT JOIN claimed AS c ON c.lane_id = n.lane_id AND c.last_seq = n.seq;
+END $function$;
+
+-- Records events and their deliveries in the caller's transaction; returns one row per event.
+CREATE OR REPLACE FUNCTION outbox_enqueue_many(event_types text[], aggregate_ids text[], payloads bytea[],
+    event_ids uuid[] DEFAULT NULL::uuid[], aggregate_names text[] DEFAULT NULL::text[],
+    ordering_keys text[] DEFAULT NULL::text[], idempotency_keys text[] DEFAULT NULL::text[],
+    rendered_formats text[] DEFAULT NULL::text[], body_positions integer[] DEFAULT NULL::integer[],
+    body_formats text[] DEFAULT NULL::text[], body_webhook_names text[] DEFAULT NULL::text[],
+    body_headers text[] DEFAULT NULL::text[], body_bytes bytea[] DEFAULT NULL::bytea[])
+ RETURNS TABLE(event_position integer, event_id uuid, already boolean)
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+BEGIN
+    RETURN QUERY SELECT * FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, NULL);
+END $function$;
+
+-- Creates the missing week partitions and returns how many it made.
+CREATE OR REPLACE FUNCTION outbox_ensure_partitions(weeks_ahead integer DEFAULT 8)
+ RETURNS integer
+ LANGUAGE plpgsql
+ SET lock_timeout TO '5s'
+AS $function$
+DECLARE
+    week date;
+    this_week date := date_trunc('week', now() AT TIME ZONE 'UTC')::date;
+    parent text;
+    child text;
+    made integer := 0;
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended('outbox_ensure_partitions', 0));
+    FOR week IN SELECT this_week + 7 * i FROM generate_series(-1, weeks_ahead) AS i LOOP
+        FOREACH parent IN ARRAY ARRAY['outbox_events', 'outbox_bodies', 'outbox_deliveries', 'outbox_attempts'] LOOP
+            child := parent || to_char(week, '_IYYY"w"IW');
+            IF to_regclass(quote_ident(child)) IS NULL THEN
+                EXECUTE format('CREATE TABLE %I (LIKE %I INCLUDING ALL) WITH (autovacuum_vacuum_insert_threshold = -1)', child, parent);
+                EXECUTE format('ALTER TABLE %I ATTACH PARTITION %I FOR VALUES FROM (%L) TO (%L)',
+                               parent, child, week::text || ' 00:00:00+00', (week + 7)::text || ' 00:00:00+00');
+                made := made + 1;
+            END IF;
+        END LOOP;
+    END LOOP;
+    RETURN made;
+END $function$;
+
+-- Records events and their deliveries. Producers call outbox_enqueue or outbox_enqueue_many.
+CREATE OR REPLACE FUNCTION outbox_fan_out(event_types text[], aggregate_ids text[], payloads bytea[], event_ids uuid[],
+    aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
+    body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
+    decisions jsonb)
+ RETURNS TABLE(event_position integer, event_id uuid, already boolean)
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    RETURN QUERY SELECT u.i::integer, u.id, u.done
+                   FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
+                        unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
+END $function$;
+
+-- Fans out one batch of published events. Internal: workers call it.
+CREATE OR REPLACE FUNCTION outbox_fan_out_staged(from_id bigint, until_id bigint, only_keys text[],
+    skipped_keys text[], events_max integer, lock_timeout_ms integer, worker uuid, claim_events_max integer,
+    offered_endpoints uuid[], offered_versions timestamp with time zone[], offered_leases_ms integer[])
+ RETURNS TABLE(outcome text, events integer, last_id bigint, has_unclaimed boolean, needs_router boolean,
+    lane_id bigint, endpoint_id uuid, epoch bigint, done_seq bigint, last_seq bigint, others boolean, delivery_id uuid,
+    event_id uuid, event_type text, aggregate_id text, aggregate_name text, payload bytea,
+    created_at timestamp with time zone)
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '0'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    bytes_max CONSTANT integer := 8 * 1024 * 1024;
+    -- Events times the endpoints that they are compared with.
+    matches_max CONSTANT integer := 50000;
+    claim_bytes_max CONSTANT integer := 64 * 1024;
+    chosen bigint[];
+    sizes integer[];
+    ids uuid[];
+    types text[];
+    aggregates text[];
+    names text[];
+    keys text[];
+    payloads bytea[];
+    bytes bigint;
+    fitting integer;
+    claim_endpoints uuid[];
+    recorded record;
+BEGIN
+    outcome := 'done';
+    events := 0;
+    IF only_keys IS NULL AND NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
+        outcome := 'busy';
+        RETURN NEXT;
+        RETURN;
+    END IF;
+    PERFORM set_config('lock_timeout', lock_timeout_ms::text, true);
+
+    SELECT array_agg(staged_id), array_agg(size), array_agg(event_id), array_agg(aggregate_id) INTO chosen, sizes, ids, aggregates
+      FROM (SELECT s.staged_id, octet_length(s.payload) AS size, s.event_id, s.aggregate_id FROM outbox_staged_events AS s
+             WHERE s.staged_id BETWEEN from_id AND until_id
+               AND (only_keys IS NULL OR s.ordering_key IN (SELECT unnest(only_keys)))
+               AND (skipped_keys IS NULL OR s.ordering_key NOT IN (SELECT unnest(skipped_keys)))
+             ORDER BY s.staged_id LIMIT events_max) AS oldest;
+    IF chosen IS NULL THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+    IF cardinality(chosen) > 1 THEN
+        -- A batch also ends before a repeated event id: the events of a batch share created_at, which completes their primary key.
+        SELECT greatest(1, least(
+                   cardinality(chosen),
+                   (SELECT min(i) - 1 FROM (SELECT i, sum(size) OVER (ORDER BY i) AS total, min(i) OVER (PARTITION BY id) AS first
+                                              FROM unnest(sizes, ids) WITH ORDINALITY AS u (size, id, i)) AS w
+                     WHERE total > bytes_max OR first < i),
+                   matches_max / ((SELECT count(*) FROM endpoints AS e WHERE e.state <> 'removed' AND e.aggregate_id IS NULL)
+                                  + (SELECT coalesce(max(scoped), 1)
+                                       FROM (SELECT count(*) AS scoped FROM endpoints AS e
+                                              WHERE e.state <> 'removed' AND e.aggregate_id = ANY (aggregates) GROUP BY e.aggregate_id) AS g))))
+          INTO fitting;
+        IF fitting < cardinality(chosen) OR fitting = events_max THEN
+            outcome := 'more';
+            chosen := chosen[1:fitting];
+        END IF;
+    END IF;
+
+    WITH taken AS (DELETE FROM outbox_staged_events AS s WHERE s.staged_id = ANY (chosen) RETURNING s.*)
+    SELECT count(*), max(staged_id), sum(octet_length(payload)), array_agg(event_id), array_agg(event_type), array_agg(aggregate_id),
+           array_agg(aggregate_name), array_agg(ordering_key), array_agg(payload)
+      INTO events, last_id, bytes, ids, types, aggregates, names, keys, payloads
+      FROM (SELECT * FROM taken ORDER BY staged_id) AS t;
+    IF events = 0 THEN
+        RETURN NEXT;
+        RETURN;
+    END IF;
+    IF events <= claim_events_max AND bytes <= claim_bytes_max THEN
+        claim_endpoints := ARRAY(SELECT (SELECT e.endpoint_id FROM endpoints AS e
+                                          WHERE e.endpoint_id = offered_endpoints[i] AND e.state = 'active' AND e.updated_at = offered_versions[i])
+                                   FROM generate_subscripts(offered_endpoints, 1) AS i);
+    END IF;
+    recorded := outbox_record_events(types, aggregates, payloads, ids, names, keys, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
+                                     worker, claim_endpoints, offered_leases_ms);
+    RETURN QUERY
+    SELECT outcome, events, last_id, recorded.has_unclaimed, recorded.needs_router, l.lane_id, l.endpoint_id, l.epoch, l.done_seq, l.last_seq,
+           coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = l.endpoint_id) > l.updated_at, false),
+           outbox_uuid_v8(l.hash), ids[l.head], types[l.head], aggregates[l.head], names[l.head], payloads[l.head], recorded.at
+      FROM (SELECT c.*, outbox_delivery_hash(c.endpoint_id, ids[c.head], types[c.head]) AS hash
+              FROM unnest(coalesce(recorded.claimed_heads, '{NULL}'), recorded.claimed) AS c (head) OFFSET 0) AS l;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    outcome := 'locked';
+    last_id := NULL;
+    events := 0;
+    RETURN NEXT;
+END $function$;
+
+-- A lane that is deleted loses its name.
+CREATE OR REPLACE FUNCTION outbox_forget_lane_keys()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    DELETE FROM outbox_lane_keys AS k USING gone AS g WHERE k.endpoint_id = g.endpoint_id AND k.ordering_key = g.ordering_key;
+    RETURN NULL;
+END $function$;
+
+-- Makes those lanes that are not there. While a back-fill of their endpoint is not settled they begin held, unless they
+-- are named by one of the events, or no events are given.
+CREATE OR REPLACE FUNCTION outbox_make_lanes(endpoint_ids uuid[], ordering_keys text[], event_ids uuid[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    WITH made AS (
+        INSERT INTO outbox_lane_keys AS made (endpoint_id, ordering_key, lane_id)
+        SELECT e, k, nextval('outbox_lanes_lane_id_seq') FROM unnest(endpoint_ids, ordering_keys) AS u (e, k) ORDER BY e, k
+        ON CONFLICT ON CONSTRAINT outbox_lane_keys_pkey DO NOTHING
+        RETURNING made.endpoint_id, made.ordering_key, made.lane_id
+    )
+    -- The lane of one event of an endpoint that wants no order is named by its id, and is never held.
+    INSERT INTO outbox_lanes (lane_id, endpoint_id, ordering_key, held_since) OVERRIDING SYSTEM VALUE
+    SELECT m.lane_id, m.endpoint_id, m.ordering_key,
+           (SELECT CASE WHEN m.ordering_key <> ALL (event_ids::text[]) THEN clock_timestamp() END FROM outbox_jobs AS j
+             WHERE j.kind = 'backfill' AND j.state = 'running' AND j.endpoint_id = m.endpoint_id AND NOT j.settled)
+      FROM made AS m;
+END $function$;
+
+-- The endpoints that an event of this type and aggregate goes to. Types that begin with surehook. are about the outbox
+-- itself: only who names them receives them.
+CREATE OR REPLACE FUNCTION outbox_matching_endpoints(event_type text, aggregate_id text, aggregate_name text)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT s.endpoint_id, s.format, s.ordered FROM outbox_subscribed_endpoints($1, $2, $3) AS s
+$function$;
+
+-- Publishes an event in the caller's transaction and returns its id. It is delivered if and only if the transaction
+-- commits.
+CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, payload jsonb,
+    event_id uuid DEFAULT NULL::uuid, ordering_key text DEFAULT NULL::text, idempotency_key text DEFAULT NULL::text,
+    aggregate_name text DEFAULT NULL::text)
+ RETURNS uuid
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    body bytea := convert_to(payload::text, 'UTF8');
+    id uuid := coalesce(event_id, outbox_uuid_v7());
+    first_id uuid;
+    problem text := CASE
+        WHEN coalesce(octet_length(event_type), 0) NOT BETWEEN 1 AND 200 THEN 'event_type must be 1 to 200 bytes long'
+        WHEN coalesce(octet_length(aggregate_id), 0) NOT BETWEEN 1 AND 500 THEN 'aggregate_id must be 1 to 500 bytes long'
+        WHEN payload IS NULL THEN 'payload must not be SQL NULL'
+        WHEN octet_length(ordering_key) > 500 THEN 'ordering_key must be at most 500 bytes long'
+        WHEN octet_length(idempotency_key) NOT BETWEEN 1 AND 500 THEN 'idempotency_key must be 1 to 500 bytes long'
+        WHEN octet_length(aggregate_name) > 500 THEN 'aggregate_name must be at most 500 bytes long' END;
+BEGIN
+    IF problem IS NOT NULL THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'outbox_publish: ' || problem;
+    END IF;
+    IF octet_length(body) > 1048576 THEN
+        RAISE program_limit_exceeded USING
+            MESSAGE = format('outbox_publish: the payload is %s bytes of JSON text; the limit is 1048576 (1 MiB)', octet_length(body)),
+            HINT = 'Store large data elsewhere and publish a reference to it.';
+    END IF;
+    -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
+    WHILE idempotency_key IS NOT NULL LOOP
+        INSERT INTO outbox_idempotency_keys (idempotency_key, event_id) VALUES (outbox_publish.idempotency_key, id) ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+        SELECT k.event_id INTO first_id FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = outbox_publish.idempotency_key;
+        IF FOUND THEN
+            RETURN first_id;
+        END IF;
+    END LOOP;
+    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+    VALUES (id, event_type, aggregate_id, coalesce(aggregate_name, aggregate_id), coalesce(ordering_key, aggregate_id), body);
+    -- Transactions that notify commit one at a time, so notify only a sleeping worker. Otherwise the shared lock keeps the
+    -- worker from going to sleep before this transaction ends.
+    IF NOT pg_try_advisory_xact_lock_shared(1936223001, 'outbox_staged_events'::regclass::integer) THEN
+        NOTIFY surehook_publish;
+    END IF;
+    RETURN id;
+END $function$;
+
+-- Records events and their deliveries. Internal: producers call outbox_publish or outbox_enqueue.
+CREATE OR REPLACE FUNCTION outbox_record_events(event_types text[], aggregate_ids text[], payloads bytea[],
+    event_ids uuid[], aggregate_names text[], ordering_keys text[], idempotency_keys text[], rendered_formats text[],
+    body_positions integer[], body_formats text[], body_webhook_names text[], body_headers text[], body_bytes bytea[],
+    decisions jsonb, worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT ids uuid[],
+    OUT done boolean[], OUT at timestamp with time zone, OUT claimed outbox_lanes[], OUT claimed_heads integer[],
+    OUT has_unclaimed boolean, OUT needs_router boolean)
+ RETURNS record
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    n integer := cardinality(event_types);
+    body_names jsonb;
+    missing text[];
+    events_at tid[];
+    -- One element per delivery.
+    fan_positions integer[];
+    fan_endpoints uuid[];
+    fan_keys text[];
+    fan_webhooks text[];
+    fan_lanes bigint[];
+    -- One element per lane, in lane_id order.
+    lanes_at tid[];
+    lanes_last_seq bigint[];
+    lanes_added bigint[];
+    lanes_head integer[];
+    lanes_lease_ms integer[];
+BEGIN
+    IF n = 0 THEN
+        RETURN;
+    END IF;
+    -- Take a transaction id before reading endpoints. The backfill of an endpoint that is added concurrently waits for all lower ids.
+    PERFORM pg_current_xact_id();
+    IF cardinality(aggregate_ids) IS DISTINCT FROM n OR cardinality(payloads) IS DISTINCT FROM n THEN
+        RAISE EXCEPTION 'outbox_enqueue_many: event_types, aggregate_ids and payloads differ in length' USING ERRCODE = '22023';
+    END IF;
+    FOR i IN 1..n LOOP
+        ids[i] := coalesce(event_ids[i], outbox_uuid_v7());
+        done[i] := false;
+    END LOOP;
+
+    -- A known idempotency key returns the event that first used it.
+    IF num_nonnulls(VARIADIC idempotency_keys) > 0 THEN
+        WITH first_use AS (
+            INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id)
+            SELECT DISTINCT ON (k) k, ids[i] FROM unnest(idempotency_keys) WITH ORDINALITY AS u (k, i)
+            WHERE k IS NOT NULL ORDER BY k, i
+            ON CONFLICT (idempotency_key) DO NOTHING
+            RETURNING keys.idempotency_key, keys.event_id
+        )
+        SELECT array_agg(idempotency_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i)
+          INTO done
+          FROM generate_series(1, n) AS i LEFT JOIN first_use AS f ON f.idempotency_key = idempotency_keys[i];
+        -- A statement of its own: it sees what a concurrent first use has committed.
+        SELECT array_agg(CASE WHEN done[i] THEN (SELECT s.event_id FROM outbox_idempotency_keys AS s
+                                                 WHERE s.idempotency_key = idempotency_keys[i]) ELSE ids[i] END ORDER BY i)
+          INTO ids FROM generate_series(1, n) AS i;
+    END IF;
+
+    IF cardinality(body_positions) > 0 THEN
+        SELECT jsonb_object_agg(concat(pos, ' ', format), names) INTO body_names
+          FROM (SELECT pos, format, jsonb_agg(webhook_name ORDER BY nth) AS names
+                  FROM unnest(body_positions, body_formats, body_webhook_names) WITH ORDINALITY AS b (pos, format, webhook_name, nth)
+                 GROUP BY pos, format) AS g;
+    END IF;
+
+    -- Where each event goes. A webhook without a name marks a format that was not rendered, or a missing decision.
+    -- No aggregate here may have DISTINCT or ORDER BY: PostgreSQL 16 and later would sort the input of all of them for it.
+    SELECT array_agg(i), array_agg(endpoint_id), array_agg(lane_key), array_agg(webhook_name),
+           array_agg((SELECT k.lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = f.endpoint_id AND k.ordering_key = f.lane_key)),
+           array_agg(format) FILTER (WHERE webhook_name IS NULL AND NOT routed)
+      INTO fan_positions, fan_endpoints, fan_keys, fan_webhooks, fan_lanes, missing
+      FROM (SELECT i, e.endpoint_id, e.format, e.routed, w.webhook_name,
+                   CASE WHEN e.ordered OR w.webhook_name IS NULL
+                        THEN coalesce(ordering_keys[i], aggregate_ids[i]) ELSE ids[i]::text END AS lane_key
+              FROM generate_series(1, n) AS i
+             CROSS JOIN LATERAL outbox_subscribed_endpoints(event_types[i], aggregate_ids[i], coalesce(aggregate_names[i], aggregate_ids[i])) AS e
+             CROSS JOIN LATERAL jsonb_array_elements_text(CASE
+                       WHEN e.routed THEN coalesce(decisions #> ARRAY[(i - 1)::text, e.endpoint_id::text, 'webhooks'], '[null]')
+                       WHEN e.format = 'native' THEN jsonb_build_array(event_types[i])
+                       WHEN e.format <> ALL (rendered_formats) THEN '[null]'
+                       ELSE body_names -> concat(i, ' ', e.format) END) WITH ORDINALITY AS w (webhook_name, nth)
+             WHERE NOT done[i]
+             ORDER BY i, w.nth) AS f;
+    IF missing IS NOT NULL THEN
+        RAISE EXCEPTION 'an endpoint wants a format that was not rendered: %',
+            (SELECT string_agg(DISTINCT m, ', ') FROM unnest(missing) AS m) USING ERRCODE = 'SH001';
+    END IF;
+    needs_router := array_position(fan_webhooks, NULL) IS NOT NULL;
+
+    WHILE fan_positions IS NOT NULL LOOP
+        IF array_position(fan_lanes, NULL) IS NOT NULL THEN
+            PERFORM outbox_make_lanes(array_agg(e), array_agg(k), ids)
+               FROM (SELECT DISTINCT e, k FROM unnest(fan_endpoints, fan_keys, fan_lanes) AS u (e, k, lane) WHERE lane IS NULL) AS w;
+            SELECT array_agg((SELECT w.lane_id FROM outbox_lane_keys AS w WHERE w.endpoint_id = e AND w.ordering_key = k) ORDER BY nth)
+              INTO fan_lanes FROM unnest(fan_endpoints, fan_keys) WITH ORDINALITY AS u (e, k, nth);
+        END IF;
+        SELECT array_agg(l.place), array_agg(l.last_seq), array_agg(w.head),
+               array_agg(CASE WHEN w.is_decided AND l.held_since IS NULL THEN w.deliveries ELSE 0 END),
+               array_agg(CASE WHEN w.is_decided AND l.held_since IS NULL AND l.ready_at IS NULL
+                              THEN claim_leases_ms[array_position(claim_endpoints, l.endpoint_id)] END)
+          INTO lanes_at, lanes_last_seq, lanes_head, lanes_added, lanes_lease_ms
+          FROM (SELECT fan_lanes[d] AS lane, count(*) AS deliveries, min(fan_positions[d]) AS head, every(fan_webhooks[d] IS NOT NULL) AS is_decided
+                  FROM generate_subscripts(fan_lanes, 1) AS d GROUP BY 1 ORDER BY 1) AS w
+          LEFT JOIN LATERAL (SELECT x.endpoint_id, x.held_since, x.ready_at, x.last_seq, x.ctid AS place FROM outbox_lanes AS x
+                              WHERE x.lane_id = w.lane ORDER BY x.turn DESC LIMIT 1 FOR UPDATE) AS l ON true;
+        EXIT WHEN array_position(lanes_at, NULL) IS NULL;
+        -- Retention deleted an idle lane in between.
+        fan_lanes := '{NULL}';
+    END LOOP;
+
+    at := clock_timestamp();
+    WITH inserted AS (
+        INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at, routes)
+        SELECT ids[i], event_types[i], aggregate_ids[i], coalesce(aggregate_names[i], aggregate_ids[i]),
+               coalesce(ordering_keys[i], aggregate_ids[i]), payloads[i], i, at, decisions -> (i - 1)
+          FROM generate_series(1, n) AS i WHERE NOT done[i]
+        RETURNING position_in_call, ctid AS place
+    )
+    SELECT array_agg(t.place ORDER BY i) INTO events_at FROM generate_series(1, n) AS i LEFT JOIN inserted AS t ON t.position_in_call = i;
+    IF cardinality(body_positions) > 0 THEN
+        INSERT INTO outbox_bodies (event_id, format, webhook_name, headers, body, created_at)
+        SELECT ids[b.pos], b.format, b.webhook_name, coalesce(b.headers, '{}')::jsonb, b.body, at
+          FROM unnest(body_positions, body_formats, body_webhook_names, body_headers, body_bytes) AS b (pos, format, webhook_name, headers, body)
+         WHERE NOT done[b.pos];
+    END IF;
+
+    has_unclaimed := array_position(lanes_lease_ms, NULL) IS NOT NULL;
+    IF fan_positions IS NULL THEN
+        RETURN;
+    END IF;
+    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
+    SELECT fan_lanes[d], lanes_last_seq[lane] + nth, outbox_uuid_v8(h), ids[pos], at, events_at[pos], fan_webhooks[d], aggregate_ids[pos], at
+      FROM (SELECT d, fan_positions[d] AS pos, row_number() OVER (PARTITION BY fan_lanes[d] ORDER BY d) AS nth,
+                   dense_rank() OVER (ORDER BY fan_lanes[d]) AS lane,
+                   outbox_delivery_hash(fan_endpoints[d], ids[fan_positions[d]], fan_webhooks[d]) AS h
+              FROM generate_subscripts(fan_lanes, 1) AS d) AS f
+     WHERE lanes_added[lane] > 0;
+    WITH updated AS (
+        UPDATE outbox_lanes AS l
+           SET last_seq = l.last_seq + lanes_added[i],
+               held_since = CASE WHEN lanes_added[i] = 0 THEN at END,
+               ready_at = coalesce(l.ready_at, at + lanes_lease_ms[i] * interval '1 millisecond', CASE WHEN lanes_added[i] > 0 THEN at END),
+               leased_until = coalesce(l.leased_until, at + lanes_lease_ms[i] * interval '1 millisecond'),
+               owner = CASE WHEN lanes_lease_ms[i] IS NULL THEN l.owner ELSE worker END,
+               epoch = l.epoch + (lanes_lease_ms[i] IS NOT NULL)::integer
+          FROM unnest(lanes_at) WITH ORDINALITY AS u (place, i)
+         WHERE l.ctid = u.place AND l.held_since IS NULL
+        RETURNING l AS lane, i
+    )
+    SELECT array_agg(lane), array_agg(lanes_head[i]) INTO claimed, claimed_heads FROM updated WHERE lanes_lease_ms[i] IS NOT NULL;
+END $function$;
+
+-- Maintains outbox_lanes.turn.
+CREATE OR REPLACE FUNCTION outbox_set_lane_turn()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    NEW.turn := (NEW.last_seq + NEW.done_seq + NEW.epoch) / 32;
+    RETURN NEW;
+END $function$;
+
+-- The endpoints whose scope and event types match an event, and whether each needs a router.
+CREATE OR REPLACE FUNCTION outbox_subscribed_endpoints(event_type text, aggregate_id text, aggregate_name text)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL FROM endpoints AS e
+    WHERE e.state <> 'removed' AND e.aggregate_id = $2 AND outbox_subscribes_to(e.event_types, e.format, $1)
+    UNION ALL
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL FROM endpoints AS e
+    WHERE e.state <> 'removed' AND e.aggregate_id IS NULL AND outbox_subscribes_to(e.event_types, e.format, $1)
+      AND (e.aggregate_group IS NULL OR starts_with($3, e.aggregate_group || '/'))
+$function$;
+
+-- Whether an endpoint's event types include this one. push and the event names of the forge formats are aliases of
+-- RepositoryPushed.
+CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT CASE WHEN $1 IS NULL THEN NOT starts_with($3, 'surehook.')
+                WHEN $3 = ANY ($1) THEN true
+                WHEN $3 <> 'RepositoryPushed' THEN false
+                WHEN $2 IN ('github', 'gitea', 'gitlab') THEN $1 && '{push,tag_push,create,delete}'::text[]
+                ELSE 'push' = ANY ($1) END
+$function$;
+
+-- A new UUID of version 7: milliseconds since 1970 and 74 random bits.
+CREATE OR REPLACE FUNCTION outbox_uuid_v7()
+ RETURNS uuid
+ LANGUAGE sql
+ PARALLEL SAFE
+AS $function$
+    SELECT encode(set_bit(set_bit(overlay(uuid_send(gen_random_uuid()) PLACING
+                                          substr(int8send((extract(epoch FROM clock_timestamp()) * 1000)::bigint), 3) FROM 1), 52, 1), 53, 1), 'hex')::uuid
+$function$;
+
+-- The UUID of version 8 over 16 bytes.
+CREATE OR REPLACE FUNCTION outbox_uuid_v8(h bytea)
+ RETURNS uuid
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE STRICT
+AS $function$
+    SELECT encode(set_byte(set_byte(h, 6, (get_byte(h, 6) & 15) | 128), 8, (get_byte(h, 8) & 63) | 128), 'hex')::uuid
+$function$;
+
+-- Waits for the row lock of one of these lanes. Returns NULLs after a timeout. Internal.
+CREATE OR REPLACE FUNCTION outbox_wait_for_lane(lane_ids bigint[], OUT lane_id bigint, OUT endpoint_id uuid)
+ RETURNS record
+ LANGUAGE plpgsql
+ SET lock_timeout TO '500ms'
+AS $function$
+DECLARE
+    chosen bigint;
+BEGIN
+    SELECT c.id INTO chosen
+      FROM (SELECT DISTINCT ON (l.locker) u.id FROM unnest(lane_ids) AS u (id)
+             CROSS JOIN LATERAL (SELECT x.xmax::text AS locker FROM outbox_lanes AS x WHERE x.lane_id = u.id ORDER BY x.turn DESC LIMIT 1) AS l
+             ORDER BY l.locker, random()) AS c
+     ORDER BY random() LIMIT 1;
+    SELECT x.lane_id, x.endpoint_id INTO lane_id, endpoint_id FROM outbox_lanes AS x WHERE x.lane_id = chosen ORDER BY x.turn DESC LIMIT 1 FOR UPDATE;
+EXCEPTION WHEN lock_not_available THEN
+    RETURN;
+END $function$;
+
+-- =====================================================================================================================
+-- Component: repositories
+-- =====================================================================================================================
+-- Migrations, in application order:
+--   1. crates/surehook/migrations/20261202_repositories.sql
+--   2. crates/surehook/migrations/20261202_alerts.sql
+--   3. crates/surehook/migrations/20261222_alerts_muted.sql
+--   4. crates/surehook/migrations/20261222_pushes.sql
+--   5. crates/surehook/migrations/20261225_repository_settings.sql
+
+-- What an operator must know of or act on, from its beginning to its end. Rows of what has ended stay as history.
+CREATE TABLE alerts (
+    -- Names this occurrence.
+    alert_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- What is wrong. At most one alert of a kind is open for a subject.
+    kind text NOT NULL,
+    -- The id of the storage, repository, endpoint or worker that it is about.
+    subject text NOT NULL,
+    -- The subject by its name, and what is wrong, in words; the newest wording.
+    details text NOT NULL,
+    -- When it was noticed.
+    opened_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When it was noticed that it had ended. NULL: it is open.
+    resolved_at timestamp with time zone,
+    -- What the endpoints for alerts were told of it last, by an event in the same transaction; muted: nothing, and they
+    -- never will be. NULL: nothing yet.
+    told text,
+    -- How people and commands call the subject; empty where it has no name.
+    name text NOT NULL DEFAULT ''::text,
+    -- When it was last noticed by whoever opens alerts of its kind.
+    seen_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT alerts_pkey PRIMARY KEY (alert_id),
+    CONSTRAINT alerts_check CHECK (resolved_at >= opened_at),
+    CONSTRAINT alerts_kind_check CHECK (kind = ANY (ARRAY['storage_unavailable'::text, 'repository_unavailable'::text,
+        'repository_held'::text, 'refs_unreadable'::text, 'refs_set_aside'::text, 'dead_letters'::text,
+        'endpoint_gone'::text, 'circuit_open'::text, 'oldest_pending'::text, 'workers_away'::text,
+        'worker_stuck'::text, 'drift'::text])),
+    CONSTRAINT alerts_subject_check CHECK (subject <> ''::text),
+    CONSTRAINT alerts_told_check CHECK (told = ANY (ARRAY['open'::text, 'resolved'::text, 'muted'::text]))
+);
+CREATE INDEX alerts_untold ON alerts (opened_at) WHERE told IS NULL OR told = 'open'::text AND resolved_at IS NOT NULL;
+CREATE UNIQUE INDEX alerts_open_key ON alerts (kind, subject) WHERE resolved_at IS NULL;
+
+-- Pushes through surehook from before git has them until they are announced. What a killed server left stays for a day
+-- at least.
+CREATE TABLE pushes (
+    -- Random.
+    push_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- Who pushes, as shown to people.
+    pusher text,
+    -- The options of git push -o, in order, as bytes.
+    push_options bytea[] NOT NULL,
+    -- The full names of the refs that it asks to change.
+    refs bytea[] NOT NULL,
+    -- The object id that each of them shall have; zeros: it shall be gone.
+    ids bytea[] NOT NULL,
+    -- When it was noted.
+    noted_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    CONSTRAINT pushes_pkey PRIMARY KEY (push_id),
+    CONSTRAINT pushes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT pushes_check CHECK (cardinality(ids) = cardinality(refs))
+);
+CREATE INDEX pushes_by_repository ON pushes (repository_id, noted_at);
+
+-- One row per repository, kept after deletion so that history can name it.
+CREATE TABLE repositories (
+    -- Random; also written in the config of the repository on disk. The aggregate_id of its events.
+    repository_id uuid NOT NULL,
+    -- How people and URLs call it, without .git; groups are separated by slashes.
+    name text NOT NULL,
+    -- Where it lies, and so which node may touch it.
+    storage_id uuid NOT NULL,
+    -- hosted: relative to the root of the storage; imported: absolute. Bytes, as paths are.
+    path bytea NOT NULL,
+    -- hosted: surehook created it; imported: somebody else writes there, surehook follows.
+    origin text NOT NULL,
+    -- creating, active, unavailable (its storage is in doubt), held (a mass disappearance of refs waits for an
+    -- operator), deleting, deleted, detached.
+    state text NOT NULL,
+    -- Why it is in that state, in words.
+    state_reason text,
+    -- The hash of its object ids.
+    object_format text NOT NULL DEFAULT 'sha1'::text,
+    -- The number of its newest event; gap-free within an epoch.
+    last_sequence bigint NOT NULL DEFAULT 0,
+    -- New after a restore that put the number back; receivers compare sequences within an epoch only.
+    sequence_epoch uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- The peeled commit of the newest announced transition that was no deletion.
+    last_commit_sha text,
+    -- When that was announced.
+    last_pushed_at timestamp with time zone,
+    -- When it was registered.
+    created_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When the row last changed.
+    updated_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The numeric id that payloads report unless forge_id is set.
+    number bigint NOT NULL GENERATED BY DEFAULT AS IDENTITY,
+    -- Overrides the default, PUBLIC_URL/NAME.
+    web_url text,
+    -- Overrides the default, PUBLIC_URL/NAME.git.
+    clone_url text,
+    -- The SSH clone URL, if the repository has one.
+    ssh_url text,
+    -- The id of this repository on the forge that receivers know it from.
+    forge_id bigint,
+    -- When the files of a deleted repository are erased. NULL: not deleted, or already erased.
+    purge_after timestamp with time zone,
+    CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
+    CONSTRAINT repositories_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
+    CONSTRAINT repositories_clone_url_check CHECK (clone_url <> ''::text),
+    CONSTRAINT repositories_forge_id_check CHECK (forge_id > 0),
+    CONSTRAINT repositories_last_commit_sha_check CHECK (last_commit_sha ~ '^([0-9a-f]{40}|[0-9a-f]{64})$'::text),
+    CONSTRAINT repositories_last_sequence_check CHECK (last_sequence >= 0),
+    CONSTRAINT repositories_name_check CHECK (octet_length(name) >= 1 AND octet_length(name) <= 200),
+    CONSTRAINT repositories_object_format_check CHECK (object_format = ANY (ARRAY['sha1'::text, 'sha256'::text])),
+    CONSTRAINT repositories_origin_check CHECK (origin = ANY (ARRAY['hosted'::text, 'imported'::text])),
+    CONSTRAINT repositories_ssh_url_check CHECK (ssh_url <> ''::text),
+    CONSTRAINT repositories_state_check CHECK (state = ANY (ARRAY['creating'::text, 'active'::text,
+        'unavailable'::text, 'held'::text, 'deleting'::text, 'deleted'::text, 'detached'::text])),
+    CONSTRAINT repositories_web_url_check CHECK (web_url <> ''::text)
+);
+CREATE UNIQUE INDEX repositories_name_key ON repositories (name) WHERE state <> ALL (ARRAY['deleted'::text,
+    'detached'::text]);
+CREATE UNIQUE INDEX repositories_path_key ON repositories (storage_id, path) WHERE state <> ALL (ARRAY['deleted'::text,
+    'detached'::text]);
+
+-- The cursor: per ref the last value that was announced. Rows stay when a ref is deleted, so that its numbering goes
+-- on.
+CREATE TABLE repository_refs (
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- Full ref name, as bytes: git accepts names that are not UTF-8.
+    ref bytea NOT NULL,
+    -- The object id that was last announced; zeros for a ref that is gone.
+    value bytea NOT NULL,
+    -- How many transitions of this ref have been announced; part of the event id.
+    seq bigint NOT NULL DEFAULT 0,
+    -- Place in the reflog: where the line ends that produced value. NULL: no place is known.
+    log_offset bigint,
+    -- SHA-256 of that line without its end. NULL with offset 0: the log was empty or absent.
+    log_line_hash bytea,
+    -- SHA-256 of the line that the reflog began with: it tells a log that gc thinned out from that of a ref that was
+    -- deleted and made again.
+    log_birth_hash bytea,
+    -- Why this ref could not be announced, when the rest of the repository could.
+    set_aside text,
+    -- When it last moved.
+    updated_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT repository_refs_pkey PRIMARY KEY (repository_id, ref),
+    CONSTRAINT repository_refs_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT repository_refs_log_birth_hash_check CHECK (octet_length(log_birth_hash) = 32),
+    CONSTRAINT repository_refs_log_line_hash_check CHECK (octet_length(log_line_hash) = 32),
+    CONSTRAINT repository_refs_log_offset_check CHECK (log_offset >= 0),
+    CONSTRAINT repository_refs_place CHECK (log_line_hash IS NULL OR log_offset IS NOT NULL),
+    CONSTRAINT repository_refs_ref_check CHECK (octet_length(ref) >= 1 AND octet_length(ref) <= 4096),
+    CONSTRAINT repository_refs_seq_check CHECK (seq >= 0),
+    CONSTRAINT repository_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[20, 32]))
+);
+
+-- Folders that hold repositories; each belongs to one node, and only that node serves, scans and announces what lies
+-- there.
+CREATE TABLE storages (
+    -- Written in the folder too, so that a swapped volume is noticed.
+    storage_id uuid NOT NULL,
+    -- Host name of the node that serves it, for people.
+    node text NOT NULL,
+    -- Absolute path on that node, as bytes.
+    root bytea NOT NULL,
+    -- When it was first served.
+    created_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When it was last served.
+    updated_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- Base URL of the server that last served this storage, without a trailing slash. NULL: none recorded yet.
+    public_url text,
+    CONSTRAINT storages_pkey PRIMARY KEY (storage_id),
+    CONSTRAINT storages_public_url_check CHECK (public_url <> ''::text)
+);
+
+-- What a token that is not admin may do.
+CREATE TABLE token_grants (
+    -- The token.
+    token_id uuid NOT NULL,
+    -- read, or push (which includes read).
+    access text NOT NULL,
+    -- A repository name, GROUP/* or *.
+    repository text NOT NULL,
+    CONSTRAINT token_grants_pkey PRIMARY KEY (token_id, access, repository),
+    CONSTRAINT token_grants_token_id_fkey FOREIGN KEY (token_id) REFERENCES tokens(token_id) ON DELETE CASCADE,
+    CONSTRAINT token_grants_access_check CHECK (access = ANY (ARRAY['read'::text, 'push'::text])),
+    CONSTRAINT token_grants_repository_check CHECK (repository <> ''::text)
+);
+
+-- Passwords of machines and people: 256 random bits, of which only the hash is kept.
+CREATE TABLE tokens (
+    -- Names the token in lists and logs.
+    token_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- SHA-256 of the token.
+    token_hash bytea NOT NULL,
+    -- What it is for, in words; shown as the pusher.
+    note text,
+    -- May do everything.
+    is_admin boolean NOT NULL DEFAULT false,
+    -- When it was made.
+    created_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When it last opened a door; written at most once a minute.
+    last_used_at timestamp with time zone,
+    -- Set: it opens nothing any more.
+    revoked_at timestamp with time zone,
+    CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
+    CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),
+    CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
+);
+
+-- =====================================================================================================================
+-- Component: inbox
+-- =====================================================================================================================
+-- Migrations, in application order:
+--   1. crates/surehook/migrations/20261202_inbox.sql
+
+-- One row per delivery that was believed: what came, and the build that it starts. Builds of one repository run one
+-- after another, in order of arrival.
+CREATE TABLE inbox_builds (
+    -- The number by which people call the build.
+    build_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    -- X-Webhook-Id, the idempotency key: UNIQUE, so a repeated delivery starts nothing.
+    webhook_id text NOT NULL,
+    -- SHA-256 of the body, to tell whether a repeated delivery carries the same bytes.
+    body_hash bytea NOT NULL,
+    -- The body as it came; the command gets it as its standard input.
+    payload bytea NOT NULL,
+    -- The event that the delivery tells of, if the body names one.
+    event_id text,
+    -- Builds with the same key run one after another: the id of the repository, else its name, else empty.
+    repository_key text NOT NULL,
+    -- The name of the repository, for people.
+    repository text,
+    -- The ref that moved, as the body renders it.
+    ref text NOT NULL,
+    -- Object id before the push; zeros if the ref is new.
+    before_sha text NOT NULL,
+    -- Object id after the push; zeros if the ref was deleted.
+    after_sha text NOT NULL,
+    -- The head commit, if the body names one.
+    commit_sha text,
+    -- When the delivery was recorded.
+    received_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- queued, running, finished (it ran to an end, good or bad), lost (its runner vanished each time that it was
+    -- started; not run again).
+    state text NOT NULL DEFAULT 'queued'::text,
+    -- Random; the processes of the build carry it in their environment and its result on disk repeats it, so neither is
+    -- taken for that of another build.
+    run_key uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- How often it was started; more than 1 if its runner vanished without a result.
+    attempt integer NOT NULL DEFAULT 0,
+    -- The receiver that runs it; the id lies in that receiver's data directory.
+    receiver_id uuid,
+    -- Absolute path of its folder on that receiver's machine (log, result, lock), as bytes.
+    folder bytea,
+    -- When the newest attempt began.
+    started_at timestamp with time zone,
+    -- When it ended.
+    finished_at timestamp with time zone,
+    -- How long the command ran, by the monotonic clock of its machine, in milliseconds.
+    duration_ms bigint,
+    -- Exit code of the command; 0 is success.
+    exit_code integer,
+    -- The signal that ended the command, if one did.
+    exit_signal integer,
+    -- The command was ended because it ran longer than allowed.
+    timed_out boolean NOT NULL DEFAULT false,
+    -- What a person should know of the outcome.
+    note text,
+    CONSTRAINT inbox_builds_pkey PRIMARY KEY (build_id),
+    CONSTRAINT inbox_builds_run_key_key UNIQUE (run_key),
+    CONSTRAINT inbox_builds_webhook_id_key UNIQUE (webhook_id),
+    CONSTRAINT inbox_builds_after_sha_check CHECK (after_sha ~ '^([0-9a-f]{40}|[0-9a-f]{64})$'::text),
+    CONSTRAINT inbox_builds_attempt_check CHECK (attempt >= 0),
+    CONSTRAINT inbox_builds_before_sha_check CHECK (before_sha ~ '^([0-9a-f]{40}|[0-9a-f]{64})$'::text),
+    CONSTRAINT inbox_builds_body_hash_check CHECK (octet_length(body_hash) = 32),
+    CONSTRAINT inbox_builds_check CHECK (finished_at >= started_at),
+    CONSTRAINT inbox_builds_commit_sha_check CHECK (commit_sha ~ '^([0-9a-f]{40}|[0-9a-f]{64})$'::text),
+    CONSTRAINT inbox_builds_duration_ms_check CHECK (duration_ms >= 0),
+    CONSTRAINT inbox_builds_ended CHECK ((finished_at IS NOT NULL) = (state = ANY (ARRAY['finished'::text,
+        'lost'::text]))),
+    CONSTRAINT inbox_builds_event_id_check CHECK (octet_length(event_id) <= 200),
+    CONSTRAINT inbox_builds_exit_signal_check CHECK (exit_signal > 0),
+    CONSTRAINT inbox_builds_lost CHECK (state <> 'lost'::text OR note IS NOT NULL),
+    CONSTRAINT inbox_builds_outcome CHECK (
+CASE
+    WHEN state = 'finished'::text THEN num_nonnulls(exit_code,
+        exit_signal) = 1 AND duration_ms IS NOT NULL
+    ELSE num_nonnulls(exit_code, exit_signal, duration_ms) = 0
+        AND NOT timed_out
+END),
+    CONSTRAINT inbox_builds_started CHECK (
+CASE
+    WHEN state = 'queued'::text THEN attempt = 0
+        AND num_nonnulls(receiver_id, folder, started_at) = 0
+    ELSE attempt >= 1 AND num_nulls(receiver_id, folder,
+        started_at) = 0
+END),
+    CONSTRAINT inbox_builds_state_check CHECK (state = ANY (ARRAY['queued'::text, 'running'::text, 'finished'::text,
+        'lost'::text])),
+    CONSTRAINT inbox_builds_webhook_id_check CHECK (octet_length(webhook_id) >= 1 AND octet_length(webhook_id) <= 200)
+);
+CREATE INDEX inbox_builds_open ON inbox_builds (repository_key, build_id) INCLUDE (state)
+    WHERE state = ANY (ARRAY['queued'::text, 'running'::text]);
+CREATE INDEX inbox_builds_running ON inbox_builds (receiver_id, build_id) WHERE state = 'running'::text;

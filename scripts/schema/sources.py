@@ -1,0 +1,35 @@
+"""Reads the migrations, in application order, from their lists in the Rust sources."""
+
+import re
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+FUNCTION_SETTINGS = ROOT / "crates/surehook-outbox/src/store/migrate/functions.sql"
+MIGRATION_LIST = re.compile(r"pub const (\w+): &\[Migration\] =\s*&\[(.*?)\];", re.DOTALL)
+
+
+def read_components() -> dict[str, list[Path]]:
+    """Returns the migration files of each component. Exits unless each file is listed exactly once."""
+    components: dict[str, list[Path]] = {"outbox": [], "repositories": [], "inbox": []}
+    for source in sorted(ROOT.glob("crates/*/src/**/*.rs")):
+        for name, entries in MIGRATION_LIST.findall(source.read_text("utf-8")):
+            paths = re.findall(r'include_str!\(\s*"([^"]+)"', entries)
+            components[name.lower()] = [(source.parent / path).resolve() for path in paths]
+    listed = [path for paths in components.values() for path in paths]
+    for path in [*listed, *ROOT.glob("crates/*/migrations/*.sql")]:
+        if not path.is_file():
+            sys.exit(f"{path} is listed as a migration but does not exist.")
+        if listed.count(path) != 1:
+            sys.exit(f"{path} must appear exactly once in the list OUTBOX, REPOSITORIES or INBOX.")
+    return components
+
+
+def view_query(name: str, migrations: list[Path]) -> str:
+    """Returns a view's latest query as written, because PostgreSQL versions print views differently."""
+    text = "\n".join(path.read_text("utf-8") for path in migrations)
+    pattern = rf"^CREATE (?:OR REPLACE )?VIEW {name}\b.*?\bAS\s(.*?);$"
+    queries: list[str] = re.findall(pattern, text, re.DOTALL | re.MULTILINE)
+    if not queries:
+        sys.exit(f"No migration has a line that starts with CREATE VIEW {name}.")
+    return queries[-1]
