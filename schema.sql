@@ -39,73 +39,73 @@
 --  23. crates/surehook-outbox/migrations/20261225_routing.sql
 --  24. crates/surehook-outbox/migrations/20261225_linear_fan_out.sql
 --  25. crates/surehook-outbox/migrations/20261225_publish.sql
+--  26. crates/surehook-outbox/migrations/20261226_comments.sql
 
--- When something last got through, one row per endpoint that this is known of.
+-- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
     -- The endpoint.
     endpoint_id uuid NOT NULL,
-    -- When a delivery last got through; written at most about once a second.
+    -- When a delivery last succeeded. Updated at most about once a second.
     last_success_at timestamp with time zone NOT NULL,
     CONSTRAINT endpoint_successes_pkey PRIMARY KEY (endpoint_id)
 ) WITH (fillfactor=50);
 
--- Who is told: one row per URL that receives webhooks. Rows stay after removal, so that history can name them.
+-- Webhook destinations. Removed endpoints are kept, because history refers to them.
 CREATE TABLE endpoints (
-    -- Random, so that an id is never given twice, not even after a restore.
+    -- Random, so that ids are not reused after a restore.
     endpoint_id uuid NOT NULL DEFAULT gen_random_uuid(),
-    -- What people call it; unique among the endpoints that are not removed.
+    -- Unique among the endpoints that are not removed.
     name text NOT NULL,
-    -- Where webhooks are POSTed: absolute, http or https. Or subscriber:NAME, a handler within the service that embeds
-    -- the worker.
+    -- An absolute http or https URL, or subscriber:NAME for a handler in the worker's process.
     url text NOT NULL,
-    -- Set: only events of this aggregate.
+    -- If set, only events of this aggregate match.
     aggregate_id text,
-    -- Set: only events whose aggregate_name lies below this group (team matches team/app). Both scope columns NULL:
-    -- every event.
+    -- If set, only aggregate names in this group match (team matches team/app). With neither scope column set, all
+    -- aggregates match.
     aggregate_group text,
-    -- Only these event types; NULL: every type but those about the outbox itself (surehook.…).
+    -- The subscribed event types. NULL: all except surehook.* events.
     event_types text[],
-    -- Which rendering of an event is sent; native is the payload of the event itself.
+    -- The payload format. native sends the event's payload unchanged.
     format text NOT NULL DEFAULT 'native'::text,
-    -- Further request headers, name to value; checked when saved, never overriding those of the webhook itself.
+    -- Custom request headers, by name. Validated when saved, and never override the webhook's own.
     headers jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The primary secret: X-Signature and webhook-signature are made with it.
     secret text NOT NULL,
     -- During a rotation: a second secret, whose webhook-signature is sent too.
     secret_next text,
-    -- active; paused (deliveries are kept and held); removed (nothing more is sent).
+    -- active, paused (deliveries are queued but not sent) or removed.
     state text NOT NULL DEFAULT 'active'::text,
-    -- Why it is paused, in words for a person.
+    -- Why the endpoint is paused.
     state_reason text,
-    -- false: each event is a lane of its own, and no order is kept.
+    -- If false, each event gets its own lane and deliveries are unordered.
     ordered boolean NOT NULL DEFAULT true,
-    -- When the head of a lane dies: skip goes on with the next, block stops the lane until an operator acts.
+    -- After a dead letter, skip continues with the lane's next delivery, and block stops the lane until an operator
+    -- acts.
     on_dead text NOT NULL DEFAULT 'skip'::text,
     -- What a 409 response means. success: a duplicate. strike: a rejection. auto: a duplicate if the receiver says so
     -- or the delivery may have arrived before.
     conflict text NOT NULL DEFAULT 'auto'::text,
-    -- The administrator wants this endpoint to lead to a loopback or private address.
+    -- Whether loopback and private addresses are allowed.
     allow_private boolean NOT NULL DEFAULT false,
-    -- Deadline of one attempt, from connect to the last byte of the answer, in milliseconds.
+    -- The timeout of one attempt, from connecting to the end of the response, in milliseconds.
     timeout_ms integer NOT NULL DEFAULT 10000,
     -- The longest wait between two attempts, in milliseconds.
     retry_max_delay_ms integer NOT NULL DEFAULT 300000,
-    -- Answers that refuse a delivery (strikes) until it is dead.
+    -- Rejected attempts before a delivery is dead-lettered.
     max_attempts integer NOT NULL DEFAULT 5,
-    -- Attempts without an answer until a delivery is dead; counted only while other deliveries get through.
+    -- Timeouts or connection failures before a delivery is dead-lettered. Counted only while other deliveries succeed.
     max_unanswered integer NOT NULL DEFAULT 20,
-    -- true: each attempt without an answer counts towards max_unanswered, whether others get through or not (the plain
-    -- textbook rule).
+    -- If true, transient failures count toward max_unanswered even while no other delivery succeeds.
     count_every_silence boolean NOT NULL DEFAULT false,
-    -- A delivery whose first attempt is older than this dies at its next failure, in seconds.
+    -- A delivery is dead-lettered if it fails this many seconds or more after its first attempt.
     max_age_s integer NOT NULL DEFAULT 259200,
-    -- Requests at once from one worker process, at most: the bound of its window.
+    -- The maximum number of concurrent requests per worker process.
     in_flight_max integer NOT NULL DEFAULT 256,
     -- When it was added.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
     -- When a setting last changed.
     updated_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- Requests per second from one worker process at most; NULL: no limit.
+    -- The maximum number of requests per second per worker process. NULL: no limit.
     rate_max_per_s integer,
     -- The percent-encoded user:password of the URL, sent as Basic authentication. Kept out of url, which is displayed
     -- and copied.
@@ -158,13 +158,13 @@ CREATE TABLE endpoints (
 CREATE INDEX endpoints_by_scope ON endpoints (aggregate_id) WHERE state <> 'removed'::text;
 CREATE UNIQUE INDEX endpoints_name_key ON endpoints (name) WHERE state <> 'removed'::text;
 
--- Each request that was made and how it ended; append-only. The row that ends a delivery carries ends.
+-- An append-only log of delivery attempts.
 CREATE TABLE outbox_attempts (
     -- The lane.
     lane_id bigint NOT NULL,
     -- The delivery in the lane.
     seq bigint NOT NULL,
-    -- How many requests had been made for this place in the lane, this one included.
+    -- The number of requests made for this lane position, including this one.
     attempt integer NOT NULL,
     -- The id that was sent.
     delivery_id uuid NOT NULL,
@@ -173,11 +173,11 @@ CREATE TABLE outbox_attempts (
     outcome text NOT NULL,
     -- Set on the row that ends the delivery: published, failed or skipped.
     ends text,
-    -- The HTTP status, if an answer came.
+    -- The HTTP status, if there was a response.
     status_code integer,
-    -- What went wrong, in words; NULL on success.
+    -- The error message. NULL on success.
     error text,
-    -- The first bytes of the answer.
+    -- The first bytes of the response body.
     response_body bytea,
     -- When the request began, by the database clock.
     started_at timestamp with time zone NOT NULL,
@@ -202,50 +202,47 @@ CREATE TABLE outbox_attempts (
 ) PARTITION BY RANGE (created_at);
 CREATE INDEX outbox_attempts_skipped ON outbox_attempts (created_at) WHERE ends = 'skipped'::text;
 
--- An event rendered for receivers of another format: the same bytes for ever. The native body is the payload of the
--- event.
+-- Immutable renderings of events in formats other than native.
 CREATE TABLE outbox_bodies (
     -- The event.
     event_id uuid NOT NULL,
     -- The format of the endpoints that get this body.
     format text NOT NULL,
-    -- One event can be several webhooks in a format (create and push); this tells them apart.
+    -- Distinguishes the webhooks of one event in one format, such as create and push.
     webhook_name text NOT NULL,
     -- Request headers of that format, name to value.
     headers jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The exact bytes that are signed and sent.
     body bytea NOT NULL,
-    -- The same instant as that of the event; the storage partition.
+    -- The event's creation time, which selects the storage partition.
     created_at timestamp with time zone NOT NULL,
     CONSTRAINT outbox_bodies_pkey PRIMARY KEY (event_id, format, webhook_name, created_at),
     CONSTRAINT outbox_bodies_format_check CHECK (format <> 'native'::text),
     CONSTRAINT outbox_bodies_headers_check CHECK (jsonb_typeof(headers) = 'object'::text)
 ) PARTITION BY RANGE (created_at);
 
--- What each lane has to deliver; append-only, numbered without a gap. A replay is appended like a new one, under the
--- same delivery id.
+-- The deliveries of each lane: append-only and numbered without gaps. A replay is appended with the same delivery id.
 CREATE TABLE outbox_deliveries (
     -- The lane.
     lane_id bigint NOT NULL,
-    -- The place in the lane.
+    -- The position in the lane.
     seq bigint NOT NULL,
     -- Sent as X-Webhook-Id and webhook-id: made from endpoint, event and webhook name, the same at every retry and
     -- replay.
     delivery_id uuid NOT NULL,
-    -- The event that is told.
+    -- The event.
     event_id uuid NOT NULL,
-    -- Where the event lies: its storage partition.
+    -- The event's creation time, which locates its storage partition.
     event_created_at timestamp with time zone NOT NULL,
     -- Which webhook of the event; the event type in the native format.
     webhook_name text NOT NULL,
     -- The partition key of the event.
     aggregate_id text NOT NULL,
-    -- A dead letter sent again: its bytes are those kept in outbox_dlq.
+    -- Whether this is a replay, whose body is in outbox_dlq, or a redelivery.
     replay boolean NOT NULL DEFAULT false,
     -- When it was enqueued; the storage partition.
     created_at timestamp with time zone NOT NULL,
-    -- Where the row of the event was written within its partition. A hint: whoever does not find the event there, or
-    -- finds none, looks for its id.
+    -- The event's original ctid in its partition. Only a hint: readers fall back to event_id.
     event_place tid,
     CONSTRAINT outbox_deliveries_pkey PRIMARY KEY (lane_id, seq, created_at),
     CONSTRAINT outbox_deliveries_seq_check CHECK (seq > 0)
@@ -255,16 +252,16 @@ CREATE INDEX outbox_deliveries_by_id ON outbox_deliveries (delivery_id);
 CREATE INDEX outbox_deliveries_of_older_events ON outbox_deliveries (event_created_at)
     WHERE event_created_at < created_at;
 
--- Dead letters, each with its own copy of bytes and headers, so that it can be looked at and sent again when everything
--- else is gone.
+-- Dead letters. Each has a copy of its body and headers, so it can be inspected and replayed after its event is
+-- deleted.
 CREATE TABLE outbox_dlq (
-    -- The delivery that died; a replay keeps it.
+    -- The failed delivery. A replay keeps this id.
     delivery_id uuid NOT NULL,
     -- The endpoint.
     endpoint_id uuid NOT NULL,
-    -- Its name when the delivery died.
+    -- The endpoint's name at the time of failure.
     endpoint_name text NOT NULL,
-    -- Its URL when the delivery died.
+    -- The endpoint's URL at the time of failure.
     url text NOT NULL,
     -- The lane it was in and will be replayed in.
     ordering_key text NOT NULL,
@@ -284,30 +281,30 @@ CREATE TABLE outbox_dlq (
     headers jsonb NOT NULL,
     -- The exact bytes; NULL only where they were lost (row_missing).
     body bytea,
-    -- Which limit ended it.
+    -- Why the delivery was dead-lettered.
     reason text NOT NULL,
     -- Requests made, all replays included.
     attempts integer NOT NULL,
-    -- The last HTTP status, if an answer came.
+    -- The last HTTP status, if there was a response.
     last_status_code integer,
-    -- What last went wrong.
+    -- The last error message.
     last_error text,
-    -- Where it died: the lane.
+    -- The lane in which the delivery failed.
     lane_id bigint NOT NULL,
-    -- Where it died: the place in the lane.
+    -- The position in that lane.
     seq bigint NOT NULL,
     -- When the event was created.
     event_created_at timestamp with time zone NOT NULL,
-    -- When it died (last).
+    -- When the delivery was last dead-lettered.
     failed_at timestamp with time zone NOT NULL,
-    -- dead; replaying; delivered (a replay got through); replaced (it was sent again under a new id); dismissed (an
-    -- operator let it rest).
+    -- dead, replaying, delivered (a replay succeeded), replaced (sent again with a new id) or dismissed (by an
+    -- operator).
     state text NOT NULL DEFAULT 'dead'::text,
-    -- How often it was replayed.
+    -- The number of replays.
     replays integer NOT NULL DEFAULT 0,
     -- When the row last changed.
     updated_at timestamp with time zone NOT NULL,
-    -- The new id, where it was replaced.
+    -- The new delivery id, if it was replaced.
     replaced_by uuid,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
@@ -326,26 +323,25 @@ CREATE INDEX outbox_dlq_of_endpoint ON outbox_dlq (endpoint_id, failed_at) INCLU
 CREATE INDEX outbox_dlq_replaying ON outbox_dlq (endpoint_id) WHERE state = 'replaying'::text;
 CREATE INDEX outbox_dlq_settled ON outbox_dlq (updated_at) WHERE state <> ALL (ARRAY['dead'::text, 'replaying'::text]);
 
--- What happened; immutable, written in the transaction of the change that it tells of. Partitioned by week for storage
--- only.
+-- Immutable events, each committed or staged together with the change that it describes. Partitioned by week for
+-- storage only.
 CREATE TABLE outbox_events (
-    -- Identifies the event for ever; the same happening announced again has the same id.
+    -- A permanent id. A ref update that is captured again gets the same id.
     event_id uuid NOT NULL,
-    -- What kind of thing happened, for example RepositoryPushed.
+    -- The event type, such as RepositoryPushed.
     event_type text NOT NULL,
-    -- The PARTITION KEY: order is kept among the events of one aggregate, and data could be spread by it. For
-    -- RepositoryPushed it is the id of the repository.
+    -- The logical PARTITION KEY: events of one aggregate are ordered, and data could be sharded by it. For
+    -- RepositoryPushed, the repository id.
     aggregate_id text NOT NULL,
-    -- The name of the aggregate as people know it; endpoints of a group match it by its leading path.
+    -- The aggregate's display name. Group endpoints match it by path prefix.
     aggregate_name text NOT NULL,
-    -- What the lanes are made of; the aggregate_id unless the producer asked for a finer key.
+    -- Selects the lane. Defaults to aggregate_id.
     ordering_key text NOT NULL,
     -- The exact bytes of the native body.
     payload bytea NOT NULL,
-    -- Database time under the lane locks, so that within a lane it does not run against the order.
+    -- The database time, read while the lanes are locked so that it follows their order.
     created_at timestamp with time zone NOT NULL,
-    -- Its place among the events that were recorded by the same call, which have the same time. 0: recorded before
-    -- there was this column.
+    -- Orders the events of one call, which share created_at. 0 in rows that predate this column.
     position_in_call integer NOT NULL DEFAULT 0,
     -- The router's decisions when the event was recorded, by endpoint id: {"webhooks": [names]}, with a "reason" if
     -- there are none.
@@ -358,14 +354,14 @@ CREATE TABLE outbox_events (
 CREATE INDEX outbox_events_by_aggregate ON outbox_events (aggregate_id, created_at) WHERE aggregate_id IS NOT NULL;
 CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
 
--- A second enqueue with the same key is the first one: it returns that event and adds nothing. A table of its own,
--- since a unique key over partitions by time cannot hold across weeks.
+-- Keys that make a repeated enqueue return the first event. A separate table, because a unique key cannot span time
+-- partitions.
 CREATE TABLE outbox_idempotency_keys (
     -- Chosen by the producer.
     idempotency_key text NOT NULL,
-    -- The event that the key stands for.
+    -- The event that first used the key.
     event_id uuid NOT NULL,
-    -- When it was first used; keys go with the retention time.
+    -- When the key was first used. It expires after the retention period.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
     CONSTRAINT outbox_idempotency_keys_pkey PRIMARY KEY (idempotency_key),
     CONSTRAINT outbox_idempotency_keys_idempotency_key_check CHECK (idempotency_key <> ''::text
@@ -387,67 +383,65 @@ CREATE TABLE outbox_identity (
     CONSTRAINT outbox_identity_singleton_check CHECK (singleton)
 );
 
--- Work over many rows, done in steps by whichever process has time for it; one row per job, kept when it has ended.
+-- Bulk operations that any process can advance step by step. Finished jobs are kept.
 CREATE TABLE outbox_jobs (
-    -- Names the job.
+    -- The job id.
     job_id uuid NOT NULL DEFAULT gen_random_uuid(),
-    -- replay: dead letters are sent again. backfill: an endpoint is told of events that it was not told of.
+    -- replay sends dead letters again. backfill sends an endpoint the stored events for which it has no delivery.
     kind text NOT NULL,
-    -- running (also while it waits for its turn); done; cancelled by a person; failed: the same step failed again and
-    -- again.
+    -- running (also between steps), done, cancelled or failed (one step failed repeatedly).
     state text NOT NULL DEFAULT 'running'::text,
     -- Only for this endpoint; NULL: any.
     endpoint_id uuid,
     -- Only of this aggregate; NULL: any.
     aggregate_id text,
-    -- Only dead letters that this limit ended; NULL: any.
+    -- Only dead letters with this reason; NULL: any.
     reason text,
-    -- Only what died then or later; NULL: since ever. Of a back-fill: only events from then on.
+    -- The inclusive lower bound on failure time (replay) or event time (backfill). NULL: none.
     since timestamp with time zone,
-    -- Only what died before then; never what dies after the job was made. Of a back-fill: when it was made; what
-    -- happened later is taken up too, and counted apart.
+    -- Replay: the exclusive upper bound on failure time, at most the job's creation. Backfill: the job's creation;
+    -- later events count in items_taken_up.
     until timestamp with time zone,
-    -- Also where the receiver was told something newer about the same thing.
+    -- Whether to replay even if the receiver already has a newer event about the same subject.
     anyway boolean NOT NULL DEFAULT false,
-    -- Under a new delivery id each, so that receivers do not take it for a repeat.
+    -- Whether each replay gets a new delivery id, so that receivers do not discard it as a duplicate.
     new_ids boolean NOT NULL DEFAULT false,
-    -- At most so many items a second.
+    -- The maximum number of items per second.
     rate integer NOT NULL,
-    -- How many items there were when it was made, or, where that is more, how many were found.
+    -- The number of items at creation, or the number found if that is higher.
     items_total bigint NOT NULL,
-    -- How many were enqueued.
+    -- The number of items enqueued.
     items_done bigint NOT NULL DEFAULT 0,
-    -- How many were passed over, by reason.
+    -- The number of skipped items, by reason.
     skipped jsonb NOT NULL DEFAULT '{}'::jsonb,
-    -- The cursor: event time of the last dead letter that was looked at. Of a back-fill: of the last event enqueued of
-    -- a lane that is not done.
+    -- Cursor: the event time of the last dead letter examined, or of the last event backfilled in an incomplete lane.
     after_event_at timestamp with time zone,
-    -- The cursor: its lane.
+    -- Cursor: the lane.
     after_lane_id bigint,
-    -- The cursor: its place there.
+    -- Cursor: the position in the lane.
     after_seq bigint,
-    -- The cursor: its id.
+    -- Cursor: the delivery id.
     after_delivery_id uuid,
-    -- When the next step is due: how the rate is kept, and how long it waits after a failure.
+    -- When the next step is due. Enforces the rate and the backoff after a failure.
     next_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
-    -- How often the next step has failed in a row.
+    -- Consecutive failures of the current step.
     failures integer NOT NULL DEFAULT 0,
-    -- Why, the last time.
+    -- The error of the last failure.
     last_error text,
-    -- Who did the last step: host and process, for people.
+    -- The host and process that ran the last step, for display.
     worked_by text,
-    -- When it was made.
+    -- When the job was created.
     created_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     -- When its last step was done.
     updated_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     -- When it ended.
     ended_at timestamp with time zone,
-    -- How many deliveries of newer events it has enqueued, which had come to lanes that were held.
+    -- Deliveries enqueued for live events that arrived while their lanes were held.
     items_taken_up bigint NOT NULL DEFAULT 0,
-    -- Transactions with lower numbers may not have seen the endpoint of a back-fill, or may have dead letters to commit
-    -- that belong to a replay.
+    -- Transactions with lower ids may not have seen a backfill's endpoint, or may still commit dead letters that a
+    -- replay covers.
     transactions_before bigint,
-    -- A back-fill: these have ended, and the lanes in which they left something are held too.
+    -- Backfill: those transactions have ended, and the lanes in which they left events are held too.
     settled boolean NOT NULL DEFAULT false,
     -- Cursor of a backfill of a routed endpoint: position_in_call of the last event examined.
     after_position integer,
@@ -479,60 +473,57 @@ CREATE INDEX outbox_jobs_running ON outbox_jobs (next_at) WHERE state = 'running
 CREATE UNIQUE INDEX outbox_jobs_one_backfill ON outbox_jobs (endpoint_id) WHERE kind = 'backfill'::text
     AND state = 'running'::text;
 
--- The names of the lanes: each key of an endpoint has one. Rows come and go with those of outbox_lanes and are never
--- updated.
+-- Maps an endpoint and ordering key to a lane. Rows are inserted and deleted with their lanes, and never updated.
 CREATE TABLE outbox_lane_keys (
     -- The receiver.
     endpoint_id uuid NOT NULL,
-    -- Deliveries of one key go out one after another.
+    -- Deliveries with the same key are sent sequentially.
     ordering_key text NOT NULL,
     -- The lane.
     lane_id bigint NOT NULL,
     CONSTRAINT outbox_lane_keys_pkey PRIMARY KEY (endpoint_id, ordering_key)
 );
 
--- One row per endpoint and ordering key: how far it is delivered, and what its head went through. The only rows that
--- workers update.
+-- A lane is the ordered queue of one endpoint and ordering key. Its row holds its progress and the retry state of its
+-- head, the first pending delivery.
 CREATE TABLE outbox_lanes (
-    -- Names the lane; locks over several lanes are taken in its order.
+    -- The lane id. Multiple lanes are locked in this order.
     lane_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
     -- The receiver.
     endpoint_id uuid NOT NULL,
-    -- Deliveries of one key go out one after another; the event id where the endpoint does not want order.
+    -- Deliveries with the same key are sent sequentially. For an unordered endpoint, the event id.
     ordering_key text NOT NULL,
-    -- Number of the newest delivery, given under the lock of this row: no gap, not even after a rollback.
+    -- The position of the newest delivery. Assigned under this row's lock, so a rollback leaves no gap.
     last_seq bigint NOT NULL DEFAULT 0,
     -- Every delivery up to this number has ended. The head is done_seq + 1.
     done_seq bigint NOT NULL DEFAULT 0,
     -- When the lane may be claimed: NULL idle, a time, or infinity (blocked). While leased it is the end of the lease.
     ready_at timestamp with time zone,
-    -- A worker holds the lane until then.
+    -- When the owner's lease expires.
     leased_until timestamp with time zone,
-    -- That worker: random per process start.
+    -- The worker that claimed the lane.
     owner uuid,
-    -- One more at each claim or operator action; what a worker says for an older epoch is discarded.
+    -- A fencing token, incremented by each claim or operator action. Results for an older epoch are discarded.
     epoch bigint NOT NULL DEFAULT 0,
     -- Requests made so far for the head.
     attempts integer NOT NULL DEFAULT 0,
-    -- Answers that refused the head.
+    -- The head's rejected attempts.
     strikes integer NOT NULL DEFAULT 0,
-    -- Attempts at the head without an answer that count towards max_unanswered.
+    -- The head's transient failures that count toward max_unanswered.
     unanswered integer NOT NULL DEFAULT 0,
-    -- Workers that vanished while they held the lane, since its head last moved.
+    -- Workers lost while holding the lane, since its head last made progress.
     crashes integer NOT NULL DEFAULT 0,
-    -- An earlier try at the head may have reached the receiver although no answer came back.
+    -- Whether an earlier attempt may have reached the receiver without a response.
     may_have_arrived boolean NOT NULL DEFAULT false,
     -- When the head was first tried.
     first_tried_at timestamp with time zone,
-    -- What last went wrong with the head, in words.
+    -- The head's last error message.
     last_error text,
-    -- When a worker last recorded, or an operator last changed, something here; enqueuing does not move it.
+    -- The last update by a worker or operator. Enqueuing does not change it.
     updated_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- A back-fill is at this lane, or will be: events from then on are kept back, until it has taken them up. NULL: not
-    -- so.
+    -- Events from this time on wait for the job service to append them. NULL: the lane is not held.
     held_since timestamp with time zone,
-    -- Grows as the lane moves on. Who looks for a lane begins with the highest, and so passes over versions of the row
-    -- that are no more.
+    -- Increases as the lane advances. Lookups start at the highest value, to skip dead row versions.
     turn bigint NOT NULL DEFAULT 0,
     -- A worker that lost its claim may have sent deliveries up to this number without recording them.
     uncertain_seq bigint,
@@ -554,15 +545,15 @@ CREATE TRIGGER outbox_lanes_set_turn BEFORE INSERT OR UPDATE ON outbox_lanes FOR
     WHEN (new.turn <> ((new.last_seq + new.done_seq + new.epoch) / 32)) EXECUTE FUNCTION outbox_set_lane_turn();
 ALTER TABLE outbox_lanes REPLICA IDENTITY FULL;
 
--- What was decided about, or done to, a partition as a whole.
+-- The retention state of individual partitions.
 CREATE TABLE outbox_partition_notes (
-    -- Its name, as regclass writes it.
+    -- The partition's name in regclass format.
     partition text NOT NULL,
-    -- The upper bound of its time.
+    -- The partition's upper time bound.
     ends_at timestamp with time zone NOT NULL,
-    -- When it was decided that it is detached and dropped; the row goes when that is done.
+    -- When it was marked for removal. This row is deleted once the partition is dropped.
     leaving_since timestamp with time zone,
-    -- When the answers of receivers were removed from it (partitions of outbox_attempts).
+    -- When its response bodies were deleted. Only for partitions of outbox_attempts.
     answers_removed_at timestamp with time zone,
     CONSTRAINT outbox_partition_notes_pkey PRIMARY KEY (partition)
 );
@@ -579,23 +570,23 @@ CREATE TABLE outbox_restored_aggregates (
     CONSTRAINT outbox_restored_aggregates_events_check CHECK (events > 0)
 );
 
--- One row: who removes old rows at this moment, and how that went.
+-- The retention lease and the result of the last run.
 CREATE TABLE outbox_retention (
-    -- There is one row.
+    -- Limits the table to one row.
     only_row boolean NOT NULL DEFAULT true,
-    -- The turn that is under way, random: one at a time in the whole cluster.
+    -- The random id of the run in progress. Only one runs at a time across all processes.
     held_by uuid,
-    -- Until then, unless it is renewed; after a crash another may begin.
+    -- When the lease expires unless renewed, so that another run can start after a crash.
     held_until timestamp with time zone,
-    -- The setting of the last turn, for those who look from outside. NULL: none yet.
+    -- The retention period of the last run, in days. NULL before the first run.
     published_days integer,
-    -- When a turn last came to its end.
+    -- When a run last finished.
     succeeded_at timestamp with time zone,
-    -- When the last turn failed. NULL: it did not.
+    -- When the last run failed. NULL if it did not fail.
     failed_at timestamp with time zone,
-    -- Why it failed, in words.
+    -- The error of the last run.
     error text,
-    -- The walk over idle lanes, due after a week was dropped, goes on after this lane. NULL: none is due.
+    -- The cursor of the scan for empty lanes that follows a partition drop. NULL: no scan is scheduled.
     lanes_after bigint,
     CONSTRAINT outbox_retention_pkey PRIMARY KEY (only_row),
     CONSTRAINT outbox_retention_failed CHECK ((failed_at IS NULL) = (error IS NULL)),
@@ -604,17 +595,17 @@ CREATE TABLE outbox_retention (
     CONSTRAINT outbox_retention_published_days_check CHECK (published_days > 0)
 );
 
--- Weeks that are old enough and stay, as the last turn found it.
+-- Reasons to keep expired weekly partitions, as found by the last retention run.
 CREATE TABLE outbox_retention_pins (
     -- The week: the lower bound of its partitions.
     starts_at timestamp with time zone NOT NULL,
     -- The upper bound.
     ends_at timestamp with time zone NOT NULL,
-    -- undelivered: something of the week has not arrived. dead_letter: one that nobody settled belongs to it.
-    -- ended_lately: something of it ended within the retention time. older_week: its attempts tell how deliveries of an
-    -- older week ended that stays. backfill: a job has still to tell of it.
+    -- undelivered: a pending delivery. dead_letter: an unresolved dead letter. ended_lately: a delivery ended within
+    -- the retention period. older_week: it has attempts for an older, pinned week. backfill: a job still needs its
+    -- events.
     why text NOT NULL,
-    -- Whose deliveries these are.
+    -- The endpoint of the deliveries.
     endpoint_id uuid NOT NULL,
     -- How many lanes or dead letters.
     found bigint NOT NULL,
@@ -649,19 +640,19 @@ CREATE TABLE outbox_staged_events (
 ) WITH (vacuum_truncate=false, vacuum_index_cleanup=on, autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=5000, autovacuum_vacuum_cost_delay=0, toast.vacuum_truncate=false);
 
--- One row per endpoint and worker: what may be under way there. Shown, not obeyed: the worker decides by its own books.
+-- Concurrency and circuit state per endpoint and worker. For monitoring only: workers use their in-memory state.
 CREATE TABLE outbox_windows (
     -- The endpoint.
     endpoint_id uuid NOT NULL,
     -- The worker.
     worker_id uuid NOT NULL,
-    -- Lanes in hand, each of which has one request under way.
+    -- The number of claimed lanes, each with one request in flight.
     in_flight integer NOT NULL,
-    -- How many there may be now: doubles with each round of prompt answers, halves on silence.
+    -- The current concurrency limit. Doubles after each round of prompt responses, and halves on transient failures.
     in_flight_limit integer NOT NULL,
-    -- Requests without an answer since the last one with an answer.
+    -- Consecutive transient failures.
     silences_in_a_row bigint NOT NULL,
-    -- closed: deliveries go out; open: the endpoint is silent, and only probes go out.
+    -- closed: deliveries are sent. open: the endpoint is unavailable and gets only probes.
     circuit text NOT NULL,
     -- When the circuit was opened.
     opened_at timestamp with time zone,
@@ -682,36 +673,34 @@ CREATE TABLE outbox_windows (
 CREATE TABLE outbox_workers (
     -- Random per process start; the owner of lanes.
     worker_id uuid NOT NULL,
-    -- Host name and process id, for people.
+    -- The host name and process id, for display.
     node text NOT NULL,
-    -- A counter that the worker moves. Others compare two of their own reads of it, so no clocks are compared.
+    -- A counter that the worker increments. Other workers compare successive readings, so clock skew does not matter.
     heartbeat bigint NOT NULL DEFAULT 0,
     -- When the process started.
     started_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- When the counter last moved; shown to people, decides nothing.
+    -- The time of the last heartbeat. Takeover does not depend on it.
     heartbeat_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- The loop of it (claims, recorder) that has not come round for a while, although the heartbeat goes on. NULL: all
-    -- do.
+    -- The name of a loop (claims, recorder) that has stalled while the heartbeat continues. NULL: none.
     stalled text,
     CONSTRAINT outbox_workers_pkey PRIMARY KEY (worker_id),
     CONSTRAINT outbox_workers_stalled_check CHECK (stalled <> ''::text)
 );
 
--- Workers that were declared dead because their heartbeat stood still, for a day. One that comes back has its row in
--- outbox_workers again.
+-- Workers declared dead after missed heartbeats, kept for a day. One that recovers registers in outbox_workers again.
 CREATE TABLE outbox_workers_lost (
     -- The worker.
     worker_id uuid NOT NULL,
-    -- Host name and process id, for people.
+    -- The host name and process id, for display.
     node text NOT NULL,
-    -- When its heartbeat had last moved.
+    -- The time of its last heartbeat.
     heartbeat_at timestamp with time zone NOT NULL,
-    -- When another worker took over what it held (last).
+    -- When another worker last took over its lanes.
     lost_at timestamp with time zone NOT NULL DEFAULT now(),
     CONSTRAINT outbox_workers_lost_pkey PRIMARY KEY (worker_id)
 );
 
--- The partitions of the large tables with their bounds; bounds are NULL where they are no two times.
+-- The partitions of the outbox tables. Bounds are NULL unless they are a pair of timestamps.
 CREATE VIEW outbox_partitions AS
 SELECT parent.relname::text AS parent, c.oid::regclass::text AS partition,
        substring(bound FROM 'FROM \(''([^'']+)''\)')::timestamptz AS starts_at,
@@ -763,12 +752,13 @@ EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_func
     RETURN 'outbox_lanes'::regclass::oid::text;
 END $function$;
 
--- What the delivery id is made from.
+-- The hash from which a delivery id is derived.
 CREATE OR REPLACE FUNCTION outbox_delivery_hash(endpoint_id uuid, event_id uuid, webhook_name text)
  RETURNS bytea
  LANGUAGE sql
  STABLE PARALLEL SAFE STRICT
-AS $function$ -- convert_to is, and only then its text takes its place
+AS $function$
+    -- STABLE because convert_to is. Declared IMMUTABLE, this function would not be inlined.
     SELECT substr(sha256(uuid_send(endpoint_id) || uuid_send(event_id) || convert_to(webhook_name, 'UTF8')), 1, 16)
 $function$;
 
@@ -791,7 +781,7 @@ AS $function$
     SELECT m.event_id FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], NULL, ARRAY[$5], ARRAY[$6]) AS m
 $function$;
 
--- As outbox_enqueue, and lanes that were idle are claimed for a worker that runs in the producer's process.
+-- Like outbox_enqueue, and claims idle lanes for a worker in the producer's process.
 CREATE OR REPLACE FUNCTION outbox_enqueue_and_claim(event_type text, aggregate_id text, payload bytea, event_id uuid,
     aggregate_name text, ordering_key text, idempotency_key text, worker uuid, endpoint_ids uuid[],
     endpoint_versions timestamp with time zone[], leases_ms bigint[])
@@ -814,13 +804,13 @@ DECLARE
 BEGIN
     SELECT m.event_id, m.already INTO id, is_known
       FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], ARRAY[$5], ARRAY[$6], ARRAY[$7]) AS m;
-    -- What was just written has a time after that of the transaction; should that be long ago, the worker finds it by looking. So has another event
-    -- with the same id that somebody has committed since; its delivery is not the last of its lane, or
-    -- is in the lane of another key.
+    -- The new deliveries are later than the transaction's start. If that was over an hour ago, the worker's poll finds
+    -- them instead. A concurrently committed event with the same id also matches, but is not handed over: its delivery
+    -- is not the last of its lane, or is in the lane of another key.
     SELECT array_agg(d.lane_id), array_agg(d.seq), array_agg(d.delivery_id), max(d.created_at) INTO lanes, seqs, delivery_ids, at
       FROM outbox_deliveries AS d
      WHERE NOT is_known AND d.event_id = id AND d.created_at >= now() AND d.created_at < now() + interval '1 hour';
-    -- A lane with one delivery that waits was idle: it is this one. Its row is ours, and so stays where it is.
+    -- A lane with exactly one pending delivery was idle. This transaction has its row locked, so the ctid is stable.
     RETURN QUERY
     WITH claimed AS (
         UPDATE outbox_lanes AS l
@@ -856,7 +846,7 @@ BEGIN
     RETURN QUERY SELECT * FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, NULL);
 END $function$;
 
--- Creates the missing week partitions and returns how many it made.
+-- Creates missing weekly partitions and returns their number.
 CREATE OR REPLACE FUNCTION outbox_ensure_partitions(weeks_ahead integer DEFAULT 8)
  RETURNS integer
  LANGUAGE plpgsql
@@ -1000,7 +990,7 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RETURN NEXT;
 END $function$;
 
--- A lane that is deleted loses its name.
+-- Deletes the outbox_lane_keys rows of deleted lanes.
 CREATE OR REPLACE FUNCTION outbox_forget_lane_keys()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -1010,8 +1000,8 @@ BEGIN
     RETURN NULL;
 END $function$;
 
--- Makes those lanes that are not there. While a back-fill of their endpoint is not settled they begin held, unless they
--- are named by one of the events, or no events are given.
+-- Creates missing lanes. During an unsettled backfill of their endpoint they start held, unless their key is in
+-- event_ids or event_ids is NULL.
 CREATE OR REPLACE FUNCTION outbox_make_lanes(endpoint_ids uuid[], ordering_keys text[], event_ids uuid[])
  RETURNS void
  LANGUAGE plpgsql
@@ -1034,8 +1024,7 @@ BEGIN
       FROM made AS m;
 END $function$;
 
--- The endpoints that an event of this type and aggregate goes to. Types that begin with surehook. are about the outbox
--- itself: only who names them receives them.
+-- The endpoints that receive an event of this type and aggregate. surehook.* events need an explicit subscription.
 CREATE OR REPLACE FUNCTION outbox_matching_endpoints(event_type text, aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean)
  LANGUAGE sql
@@ -1287,7 +1276,7 @@ AS $function$
                 ELSE 'push' = ANY ($1) END
 $function$;
 
--- A new UUID of version 7: milliseconds since 1970 and 74 random bits.
+-- Generates a version 7 UUID: Unix time in milliseconds and 74 random bits.
 CREATE OR REPLACE FUNCTION outbox_uuid_v7()
  RETURNS uuid
  LANGUAGE sql
@@ -1297,7 +1286,7 @@ AS $function$
                                           substr(int8send((extract(epoch FROM clock_timestamp()) * 1000)::bigint), 3) FROM 1), 52, 1), 53, 1), 'hex')::uuid
 $function$;
 
--- The UUID of version 8 over 16 bytes.
+-- Converts 16 bytes to a version 8 UUID.
 CREATE OR REPLACE FUNCTION outbox_uuid_v8(h bytea)
  RETURNS uuid
  LANGUAGE sql
@@ -1545,25 +1534,25 @@ CREATE TABLE tokens (
 -- =====================================================================================================================
 -- Migrations, in application order:
 --   1. crates/surehook/migrations/20261202_inbox.sql
+--   2. crates/surehook/migrations/20261226_inbox_comments.sql
 
--- One row per delivery that was believed: what came, and the build that it starts. Builds of one repository run one
--- after another, in order of arrival.
+-- Accepted webhooks and their builds. Builds of one repository run sequentially, in order of arrival.
 CREATE TABLE inbox_builds (
-    -- The number by which people call the build.
+    -- The build number.
     build_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
-    -- X-Webhook-Id, the idempotency key: UNIQUE, so a repeated delivery starts nothing.
+    -- X-Webhook-Id, the idempotency key. Unique, so a duplicate starts no build.
     webhook_id text NOT NULL,
-    -- SHA-256 of the body, to tell whether a repeated delivery carries the same bytes.
+    -- SHA-256 of the body, to detect a duplicate whose content differs.
     body_hash bytea NOT NULL,
-    -- The body as it came; the command gets it as its standard input.
+    -- The request body, which the command reads from standard input.
     payload bytea NOT NULL,
-    -- The event that the delivery tells of, if the body names one.
+    -- The event id in the body, if any.
     event_id text,
-    -- Builds with the same key run one after another: the id of the repository, else its name, else empty.
+    -- Builds with the same key run sequentially. The repository's id, otherwise its name, otherwise empty.
     repository_key text NOT NULL,
-    -- The name of the repository, for people.
+    -- The repository's name, for display.
     repository text,
-    -- The ref that moved, as the body renders it.
+    -- The updated ref, as written in the body.
     ref text NOT NULL,
     -- Object id before the push; zeros if the ref is new.
     before_sha text NOT NULL,
@@ -1573,17 +1562,15 @@ CREATE TABLE inbox_builds (
     commit_sha text,
     -- When the delivery was recorded.
     received_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- queued, running, finished (it ran to an end, good or bad), lost (its runner vanished each time that it was
-    -- started; not run again).
+    -- queued, running, finished (successfully or not) or lost (every runner exited without a result; not retried).
     state text NOT NULL DEFAULT 'queued'::text,
-    -- Random; the processes of the build carry it in their environment and its result on disk repeats it, so neither is
-    -- taken for that of another build.
+    -- A random key in the build's environment and result file, which ties its processes and result to this row.
     run_key uuid NOT NULL DEFAULT gen_random_uuid(),
-    -- How often it was started; more than 1 if its runner vanished without a result.
+    -- The number of starts. Above 1 if a runner exited without a result.
     attempt integer NOT NULL DEFAULT 0,
-    -- The receiver that runs it; the id lies in that receiver's data directory.
+    -- The receiver that runs the build. Its id is stored in its data directory.
     receiver_id uuid,
-    -- Absolute path of its folder on that receiver's machine (log, result, lock), as bytes.
+    -- The absolute path of the build directory (log, result and lock) on that receiver's host, as bytes.
     folder bytea,
     -- When the newest attempt began.
     started_at timestamp with time zone,
@@ -1595,9 +1582,9 @@ CREATE TABLE inbox_builds (
     exit_code integer,
     -- The signal that ended the command, if one did.
     exit_signal integer,
-    -- The command was ended because it ran longer than allowed.
+    -- Whether the command was killed for exceeding its timeout.
     timed_out boolean NOT NULL DEFAULT false,
-    -- What a person should know of the outcome.
+    -- An explanation of the outcome.
     note text,
     CONSTRAINT inbox_builds_pkey PRIMARY KEY (build_id),
     CONSTRAINT inbox_builds_run_key_key UNIQUE (run_key),

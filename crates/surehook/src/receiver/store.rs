@@ -14,8 +14,10 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 /// The receiver's migrations.
-pub const INBOX: &[Migration] =
-    &[Migration { name: "20261202_inbox", sql: include_str!("../../migrations/20261202_inbox.sql") }];
+pub const INBOX: &[Migration] = &[
+    Migration { name: "20261202_inbox", sql: include_str!("../../migrations/20261202_inbox.sql") },
+    Migration { name: "20261226_inbox_comments", sql: include_str!("../../migrations/20261226_inbox_comments.sql") },
+];
 
 /// A verified delivery. Text fields must not contain NUL.
 #[derive(Clone, Copy, Debug)]
