@@ -1,5 +1,5 @@
-//! Announces what happened to the refs of a repository: reads the cursor, looks at the disk, and writes events and cursor in
-//! one transaction. Idempotent: calling it too often is harmless, and a call that is missed only delays.
+//! Captures the ref updates of a repository: compares the refs on disk with their cursors, and commits the events and
+//! the new cursors in one transaction. An extra capture is harmless, and a missed one only delays events.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::prepare::{Doubt, FactsCache, Question, baseline as read_baseline};
-use super::run::{Confirmed, Run, blocking, hash_kind, not_as_owner};
+use super::run::{Confirmed, Run, blocking, hash_kind, owner_error};
 use super::snapshot;
 use super::turns::Turns;
 use super::unchanged::{self, Unchanged};
@@ -19,41 +19,41 @@ use crate::store::alerts::{self, AlertKind};
 use crate::store::announce as store;
 use crate::store::repositories::{self, Repository, RepositoryState};
 
-/// What an announce did.
+/// The result of a capture.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announced {
     /// How many events were committed.
     pub events: usize,
-    /// The number of the newest of them.
+    /// The sequence number of the last event.
     pub last_sequence: Option<i64>,
-    /// Refs that changed all the time while they were read; the next announce finds them.
+    /// The number of refs that kept changing while they were read. The next capture picks them up.
     pub unsettled: usize,
-    /// Refs that could not be announced and were set aside.
+    /// The number of refs whose events the database rejected.
     pub set_aside: usize,
-    /// What could not be read, in words.
+    /// A description of each ref or directory that could not be read.
     pub unknown: Vec<String>,
 }
 
-/// Why an announce did nothing, or not all. What was committed before stays; it may be repeated.
+/// Why a capture failed. Transactions that it had committed remain, and it can be retried.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AnnounceError {
     /// There is no such repository.
-    #[error("there is no repository with the id {0}")]
+    #[error("repository {0} does not exist")]
     Unknown(Uuid),
-    /// The repository is being made, removed, or gone.
-    #[error("nothing is announced of a repository in the state {}", .0.as_str())]
+    /// The repository is being created, or is deleted or detached.
+    #[error("cannot capture a repository that is {}", .0.as_str())]
     NotFollowed(RepositoryState),
-    /// Its folder is in doubt.
+    /// Its directory is missing or unreadable, or contains a different repository.
     #[error("the repository is unavailable: {0}")]
     Unavailable(String),
-    /// A mass disappearance of refs waits for an operator.
+    /// Many refs disappeared at once, which an operator must confirm.
     #[error("the repository is held until an operator confirms: {0}")]
     Held(String),
-    /// The database is away or refused.
-    #[error("the database did not take the announcement")]
+    /// The database is unavailable or rejected the transaction.
+    #[error("cannot record the ref updates in the database")]
     Database(#[source] Arc<DatabaseError>),
-    /// The reading of the disk broke off.
-    #[error("the reading of the repository broke off: {0}")]
+    /// The task that reads the repository panicked or was cancelled.
+    #[error("reading the repository was interrupted: {0}")]
     Broken(String),
 }
 
@@ -69,16 +69,16 @@ impl From<tokio_postgres::Error> for AnnounceError {
     }
 }
 
-/// How the present refs of an imported repository count.
+/// How to treat the refs that a repository has when it is imported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Baseline {
-    /// As announced: only what comes later is told.
+    /// Only later updates produce events.
     Silent,
-    /// The next announce tells each as created.
+    /// The next capture records a creation event for each.
     Told,
 }
 
-/// Announces the repositories of one storage.
+/// Captures the repositories of one storage.
 pub struct Announcer {
     pub(super) database: Database,
     storage_root: PathBuf,
@@ -86,11 +86,11 @@ pub struct Announcer {
     pub(super) wake: Arc<dyn Fn() + Send + Sync>,
     turns: Turns<Result<Announced, AnnounceError>>,
     unchanged: Unchanged,
-    /// Per repository what its alerts about single refs say, as far as this process knows.
+    /// The ref alerts that this process last wrote for each repository.
     ref_alerts: Mutex<HashMap<Uuid, RefAlerts>>,
 }
 
-/// What the alerts about single refs of a repository say; `None`: none is open.
+/// The details of a repository's open alerts about individual refs.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct RefAlerts {
     unreadable: Option<String>,
@@ -98,7 +98,7 @@ struct RefAlerts {
 }
 
 impl Announcer {
-    /// For the storage at `storage_root`. `wake` is called after each commit that brought events.
+    /// Creates an announcer for the storage at `storage_root`. `wake` is called after each commit of events.
     pub fn new(
         database: Database,
         storage_root: impl Into<PathBuf>,
@@ -116,13 +116,13 @@ impl Announcer {
         }
     }
 
-    /// For a command, which ends soon and wakes nobody: the workers look once a second.
+    /// Creates an announcer for a short-lived command. It wakes no worker, because workers poll once a second.
     pub fn of_command(database: &Database, storage_root: &Path) -> Self {
         Self::new(database.clone(), storage_root, Arc::new(|| ()), Limits::default())
     }
 
-    /// Announces what happened to the refs of this repository. Ok: everything that was on disk when it was called, and could
-    /// be read, is committed. One at a time; calls that come meanwhile share the next.
+    /// Captures a repository. On success, every readable update that was on disk at the time of the call is committed.
+    /// Captures of one repository run one at a time, and waiting calls share the next one.
     pub async fn announce(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
         self.turns.take(repository_id, || self.run(repository_id, Confirmed::No)).await
     }
@@ -145,18 +145,17 @@ impl Announcer {
         blocking(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await
     }
 
-    /// An operator says that the refs that are gone are meant to be gone: announces it, and the repository is active again.
+    /// Confirms that the refs of a held repository were deleted on purpose, captures the deletions and reactivates it.
     pub async fn confirm_held(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
         self.turns.take(repository_id, || self.run(repository_id, Confirmed::Yes)).await
     }
 
-    /// Lets the present refs of a repository count as announced (or as to be told whole), and returns how many there are.
-    /// Refs that were announced before keep their place. May be repeated.
+    /// Creates cursors for the current refs and returns their number. Existing cursors are kept. Idempotent.
     pub async fn baseline(&self, repository_id: Uuid, baseline: Baseline) -> Result<u64, AnnounceError> {
         let repository = self.repository(repository_id).await?;
         let git_dir = repository.git_dir(&self.storage_root);
         let object_format = repository.object_format.clone();
-        let folder = git_dir.clone();
+        let directory = git_dir.clone();
         let read = move || {
             let cursors = BTreeMap::new();
             let question = Question {
@@ -171,8 +170,8 @@ impl Announcer {
             };
             read_baseline(&question)
         };
-        // Only what was imported had refs before we knew of it.
-        let mut refs = blocking(move || Owner::read(&folder, read)).await?.map_err(not_as_owner)??;
+        // Only an imported repository has refs at this point, so read them as its owner.
+        let mut refs = blocking(move || Owner::read(&directory, read)).await?.map_err(owner_error)??;
         if baseline == Baseline::Told {
             for (value, _) in refs.values_mut() {
                 *value = value.kind().null();
@@ -182,23 +181,22 @@ impl Announcer {
         Ok(store::insert_baseline(&session, repository_id, &refs).await?)
     }
 
-    /// Announces every repository of this storage that is followed, as far as it may have changed since the last time. One
-    /// that fails does not keep the others back.
+    /// Captures every followed repository of the storage that may have changed. One failure does not stop the others.
     pub async fn scan(&self, storage_id: Uuid) -> Result<Vec<(Uuid, Result<Announced, AnnounceError>)>, AnnounceError> {
         let mut outcomes = Vec::new();
         for repository in repositories::list_of_storage(&self.database, storage_id).await? {
             if repository.state.is_followed() {
-                outcomes.push((repository.repository_id, self.announce_changes(&repository).await));
+                outcomes.push((repository.repository_id, self.capture_if_changed(&repository).await));
             }
         }
         Ok(outcomes)
     }
 
-    /// Announces, unless the files look as they did when there was nothing to tell.
-    async fn announce_changes(&self, repository: &Repository) -> Result<Announced, AnnounceError> {
+    /// Captures a repository unless its fingerprint matches that of a capture that found nothing.
+    async fn capture_if_changed(&self, repository: &Repository) -> Result<Announced, AnnounceError> {
         let (id, row) = (repository.repository_id, (repository.last_sequence, repository.sequence_epoch));
         let git_dir = repository.git_dir(&self.storage_root);
-        // Taken before the look: what changes during it changes the print.
+        // Taken first, so that a change during the capture invalidates it.
         let print = blocking(move || unchanged::print(&git_dir)).await?.ok();
         if let Some(print) = &print
             && repository.state == RepositoryState::Active
@@ -232,7 +230,7 @@ impl Announcer {
         let run = Run { announcer: self, repository, git_dir, noted, confirmed, cache };
         let outcome = run.all().await;
         if let Ok(announced) = &outcome {
-            self.alert_of_refs(repository_id, &name, announced).await?;
+            self.update_ref_alerts(repository_id, &name, announced).await?;
         }
         let (state, reason) = match &outcome {
             Ok(_) => (RepositoryState::Active, None),
@@ -246,14 +244,22 @@ impl Announcer {
 }
 
 impl Announcer {
-    /// Opens or ends the alerts about single refs, where that differs from what was written last.
-    async fn alert_of_refs(&self, repository_id: Uuid, name: &str, announced: &Announced) -> Result<(), AnnounceError> {
+    /// Opens or resolves the alerts about individual refs, if they have changed.
+    async fn update_ref_alerts(
+        &self,
+        repository_id: Uuid,
+        name: &str,
+        announced: &Announced,
+    ) -> Result<(), AnnounceError> {
         let unreadable = announced.unknown.first().map(|first| match announced.unknown.len() {
             1 => format!("{name}: {first}"),
             many => format!("{name}: {first}, and {} more", many - 1),
         });
         let set_aside = (announced.set_aside > 0).then(|| {
-            format!("{name}: {} refs cannot be recorded; repository_refs.set_aside says why", announced.set_aside)
+            format!(
+                "{name}: {} refs cannot be recorded; see repository_refs.set_aside for the reasons",
+                announced.set_aside
+            )
         });
         let now = RefAlerts { unreadable, set_aside };
         let known = self.ref_alerts.lock().unwrap_or_else(PoisonError::into_inner).get(&repository_id).cloned();

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::announce::AnnounceError;
 use super::folder;
 use super::reservation::Reservation;
-use super::run::{Run, blocking, not_as_owner};
+use super::run::{Run, blocking, owner_error};
 use crate::git::owner::Owner;
 use crate::store::repositories::Origin;
 
@@ -17,7 +17,7 @@ impl Run<'_> {
             Origin::Hosted => Ok(Reservation::read(&git_dir)),
             Origin::Imported => Owner::read(&git_dir, || Reservation::read(&git_dir)),
         };
-        blocking(read).await?.map_err(not_as_owner)
+        blocking(read).await?.map_err(owner_error)
     }
 
     /// An I/O error is only logged: a full disk must not hold back events, and only a restore would go undetected.
@@ -33,7 +33,7 @@ impl Run<'_> {
             Origin::Imported => Owner::of(&git_dir)?.act(|| write(&git_dir)),
         });
         if let Err(error) = written.await? {
-            tracing::error!(repository = %self.repository.name, %error, "The high-water mark cannot be written beside the refs");
+            tracing::error!(repository = %self.repository.name, %error, "cannot write the high-water mark");
         }
         Ok(())
     }

@@ -1,9 +1,11 @@
-//! Refs on disk become events: read the refs, derive the transitions, announce them.
+//! Turns ref updates on disk into events.
 //!
-//! The refs on disk are the truth; the database holds per ref what was last announced. [`transitions`] is the pure heart,
-//! [`reflog`] its parser, [`refs`] and [`snapshot`] read the disk, [`folder`] knows the repository beside its refs, [`prepare`]
-//! is the blocking half of an announce, and [`announce`] puts them together. [`trim`] shortens
-//! logs, [`unchanged`] spares a look.
+//! The refs on disk are authoritative. The database holds a cursor for each ref: its last captured value and reflog
+//! position.
+//!
+//! [`refs`], [`reflog`] and [`snapshot`] read the disk. [`transitions`] derives the updates, [`prepare`] adds their
+//! commits, and [`accept`] writes the events. [`announce`] is the entry point. [`trim`] shortens reflogs, and
+//! [`unchanged`] lets a scan skip idle repositories.
 
 pub mod announce;
 pub mod folder;

@@ -1,5 +1,5 @@
-//! The slow, blocking half of an announce: look at the disk, derive the steps, read what git says about them. Writes nothing
-//! but makes lasting what it has read.
+//! The blocking phase of a capture: reads the refs, derives their updates and reads the commits of each. It writes
+//! nothing, but syncs the refs that it read.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -14,74 +14,73 @@ use super::transitions::{Cursor, Disappearance, RefTransition, Transition, merge
 use crate::payload::facts::{self, Facts, Limits};
 use crate::payload::objects::Objects;
 
-/// Steps that are announced in one transaction at most.
+/// The most ref updates in one transaction.
 const STEPS_MAX: usize = 1_000;
 /// The first refs of a push list the new commits that they share. Later ones leave out what earlier ones brought, so that a
 /// mirror push does not walk the whole history once for each branch.
 const INDEPENDENT_REFS_MAX: usize = 32;
-/// Bytes of facts, roughly, that are announced in one transaction.
+/// The approximate limit on the size of the facts in one transaction.
 pub const FACTS_BYTES: usize = 32 * 1024 * 1024;
 
-/// Facts by (ref, before, after): a repeated announce does not read them again.
+/// Facts by (ref, before, after), so that a retry does not read them again.
 pub type FactsCache = Arc<Mutex<HashMap<(Vec<u8>, ObjectId, ObjectId), Arc<Facts>>>>;
 
-/// What is asked of the disk.
+/// The input of [`prepare`].
 pub struct Question<'a> {
-    /// The repository's folder.
+    /// The repository's directory.
     pub git_dir: &'a Path,
     /// The id that it must have.
     pub repository_id: Uuid,
     /// `sha1` or `sha256`, as it was registered.
     pub object_format: &'a str,
-    /// What was announced.
+    /// The cursors, by ref name.
     pub cursors: &'a BTreeMap<Vec<u8>, Cursor>,
-    /// The refs to leave out; or, if `only` is set, the one to look at.
+    /// Refs to skip. Ignored if `only` is set.
     pub aside: &'a [Vec<u8>],
-    /// One ref alone.
+    /// Restricts the result to this ref.
     pub only: Option<&'a [u8]>,
-    /// Refs that a push asked to delete: that these are gone is no reason to doubt the disk.
+    /// Refs that a push asked to delete. They do not count towards a mass disappearance.
     pub deletions: &'a BTreeSet<Vec<u8>>,
     /// Whether an operator has confirmed that many refs may be gone.
     pub confirmed: bool,
 }
 
-/// A step with what git says about it.
+/// A ref update with its commits.
 #[derive(Clone, Debug)]
 pub struct PreparedStep {
-    /// The step and its ref.
+    /// The update and its ref.
     pub step: RefTransition,
     /// Its number within its ref.
     pub seq: i64,
-    /// What git says.
+    /// Its commits and files.
     pub facts: Arc<Facts>,
 }
 
-/// What was found on disk.
+/// The ref updates for one transaction.
 #[derive(Debug, Default)]
 pub struct Prepared {
-    /// The steps, in the order in which they are told.
+    /// The updates, in event order.
     pub steps: Vec<PreparedStep>,
-    /// Whether there are more than these.
+    /// Whether further updates remain.
     pub more: bool,
-    /// The rest of what was found: places that moved, what was unknown or unsettled.
+    /// Moved reflog positions, and refs that were unreadable or still changing.
     pub found: Found,
-    /// The high-water mark beside the refs.
+    /// The high-water mark on disk.
     pub high_water: Option<HighWater>,
     /// The branch that HEAD names.
     pub default_branch: Option<Vec<u8>>,
 }
 
-/// Why nothing can be announced now.
+/// Why a repository cannot be captured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// The folder is not there, not readable, or another repository.
+    /// The directory is missing or unreadable, or contains a different repository.
     Unavailable(String),
     /// So many refs are gone that an operator must confirm it.
     Held(String),
 }
 
-/// Looks at the disk. The identity of the repository is checked before and after, so that a volume that goes away in between
-/// is noticed.
+/// Reads the next ref updates. The repository's identity is verified before and after, to detect an unmounted volume.
 pub fn prepare(question: &Question<'_>, limits: &Limits, cache: &FactsCache) -> Result<Prepared, Doubt> {
     let repository = open(question)?;
     let kind = repository.object_hash();
@@ -93,7 +92,7 @@ pub fn prepare(question: &Question<'_>, limits: &Limits, cache: &FactsCache) -> 
     if let Some(Disappearance::Mass { known, gone }) = found.disappearance
         && !question.confirmed
     {
-        return Err(Doubt::Held(format!("{gone} of {known} refs are gone at once")));
+        return Err(Doubt::Held(format!("{gone} of {known} refs disappeared at once")));
     }
     let mut chains = std::mem::take(&mut found.chains);
     chains.retain(|name, _| match question.only {
@@ -110,12 +109,12 @@ pub fn prepare(question: &Question<'_>, limits: &Limits, cache: &FactsCache) -> 
     let names = prepared.steps.iter().map(|prepared| prepared.step.name.as_slice());
     if !prepared.steps.is_empty() {
         folder::make_lasting(question.git_dir, names)
-            .map_err(|error| Doubt::Unavailable(format!("the refs cannot be made lasting: {error}")))?;
+            .map_err(|error| Doubt::Unavailable(format!("cannot sync the refs to disk: {error}")))?;
     }
     Ok(prepared)
 }
 
-/// Reads the present refs and their places, to let them count as announced.
+/// Reads the current value and reflog position of each ref, for use as initial cursors.
 pub fn baseline(question: &Question<'_>) -> Result<BTreeMap<Vec<u8>, (ObjectId, super::reflog::Place)>, Doubt> {
     let repository = open(question)?;
     snapshot::baseline(question.git_dir, repository.object_hash()).map_err(Doubt::Unavailable)

@@ -1,7 +1,7 @@
-//! Reads reflogs: bytes to lines, and the place up to which a log has been told. Pure but for the byte source it is given.
+//! Parses reflogs and finds a cursor's position in them.
 //!
-//! A line is `<old> <new> <name> <email> <seconds> <zone>\t<message>\n`. Everything in it but the ids is bytes of unknown
-//! encoding. A last line without its end is not there yet. A line that cannot be read joins nothing, and ends nothing.
+//! A line is `<old> <new> <name> <email> <seconds> <zone>\t<message>\n`. Apart from the ids, its encoding is unknown. A
+//! final line without a newline is still being written and is ignored. A malformed line is skipped.
 
 use std::io;
 
@@ -11,23 +11,23 @@ use sha2::{Digest, Sha256};
 /// How many bytes are read at once.
 const BLOCK_BYTES: usize = 256 * 1024;
 
-/// Where a line ends, and what it says: the boundary between what of a log was told and what was not.
+/// A position in a reflog: the end of the last captured line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Offset of the first byte after the line, its end included. 0: before the first line.
+    /// The offset after the line's newline; 0 before the first line.
     pub offset: u64,
-    /// SHA-256 of the line without its end; `None` before the first line.
+    /// SHA-256 of the line without its newline; `None` before the first line.
     pub line_hash: Option<[u8; 32]>,
-    /// SHA-256 of the line that the log began with: it tells a log that was thinned out from that of a ref's second life.
+    /// SHA-256 of the first line. It distinguishes a pruned reflog from that of a recreated ref.
     pub birth_hash: Option<[u8; 32]>,
 }
 
 impl Place {
-    /// Before the first line: the log was empty or absent, so whatever it holds came later.
+    /// The position in an empty or missing reflog. Every line comes after it.
     pub const START: Self = Self { offset: 0, line_hash: None, birth_hash: None };
 }
 
-/// Who a line names.
+/// The person named in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// Name, as bytes.
@@ -36,41 +36,41 @@ pub struct Identity {
     pub email: Vec<u8>,
 }
 
-/// What a readable line says.
+/// The content of a valid line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
     /// The value before; zeros for a creation.
     pub old: ObjectId,
     /// The value after.
     pub new: ObjectId,
-    /// Seconds since 1970, by whatever clock wrote the line.
+    /// Unix time, by the writer's clock.
     pub seconds: i64,
-    /// Who did it, if the line says so.
+    /// The person who made the update, if recorded.
     pub identity: Option<Identity>,
 }
 
 /// One complete line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Where it ends.
+    /// The position of its end.
     pub place: Place,
-    /// What it says; `None` if it cannot be read.
+    /// Its content; `None` if it is malformed.
     pub update: Option<Update>,
 }
 
-/// From where on a [`Log`] holds the lines.
+/// The point at which a [`Log`] starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begins {
-    /// After this place, which was found (perhaps at another offset than before).
+    /// After the requested position, which may have moved to another offset.
     AfterPlace(Place),
-    /// At the first line: the place was not found, or none was given.
+    /// At the first line, because the position was not given or not found.
     AtFirstLine,
 }
 
-/// The lines of a log that matter, oldest first.
+/// The lines read from a reflog, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// From where on.
+    /// The starting point.
     pub begins: Begins,
     /// The complete lines.
     pub lines: Vec<Line>,
@@ -78,7 +78,7 @@ pub struct Log {
 
 /// Bytes that can be read at any offset.
 pub trait Source {
-    /// Fills `buffer` from `offset` on as far as there are bytes; returns how many.
+    /// Fills `buffer` from `offset`, stopping only at the end of the source. Returns the number of bytes read.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 }
 
@@ -107,15 +107,14 @@ impl Source for std::fs::File {
 }
 
 impl Log {
-    /// A log without lines, as an absent file is.
+    /// An empty or missing reflog.
     pub const EMPTY: Self = Self { begins: Begins::AfterPlace(Place::START), lines: Vec::new() };
 
-    /// Reads the lines after `place`; where that is not found, all of them.
+    /// Reads the lines after `place`, or all lines if it cannot be found.
     ///
-    /// Reading begins at the place if the line that ends there is still the same. Otherwise the log was rewritten, and the
-    /// line is searched: the newest equal one that does not end later than before, since rewriting only takes lines away. A
-    /// line of the very second of a creation that the log did not begin with before does not count: where a script is fast, a
-    /// ref that is deleted and made again has equal lines in both of its lives.
+    /// If the line at that offset has changed, the reflog was rewritten. Rewriting only removes lines, so the position
+    /// is the last identical line at or before the old offset. A match is ignored if the reflog now starts with a
+    /// different creation in the same second: a script that deletes and recreates a ref can write identical lines.
     pub fn read<S: Source + ?Sized>(source: &S, place: Option<Place>, kind: gix::hash::Kind) -> io::Result<Self> {
         let mut log = Self { begins: Begins::AtFirstLine, lines: Vec::new() };
         let first = first_line(source)?;
@@ -123,7 +122,7 @@ impl Log {
         let mut from = 0;
         let mut wanted = None;
         match place {
-            Some(found) if is_there(source, first.as_deref(), &found, kind)? => {
+            Some(found) if is_line_unchanged(source, first.as_deref(), &found, kind)? => {
                 log.begins = Begins::AfterPlace(if found.offset == 0 { found } else { Place { birth_hash, ..found } });
                 from = found.offset;
             }
@@ -134,7 +133,7 @@ impl Log {
             if let Some(wanted) = wanted
                 && place.line_hash == wanted.line_hash
                 && (end <= wanted.offset || log.begins == Begins::AtFirstLine)
-                && !is_another_life(first.as_deref(), &wanted, text, kind)
+                && !is_recreated(first.as_deref(), &wanted, text, kind)
             {
                 log.begins = Begins::AfterPlace(place);
                 log.lines.clear();
@@ -146,18 +145,18 @@ impl Log {
     }
 }
 
-/// Whether a log of this length ends at this place and is the one that the place was taken in.
+/// Whether a reflog of `bytes` bytes ends exactly at `place`, so that all of it is captured.
 pub fn is_all_told<S: Source + ?Sized>(
     source: &S,
     bytes: u64,
     place: &Place,
     kind: gix::hash::Kind,
 ) -> io::Result<bool> {
-    Ok(bytes == place.offset && is_there(source, first_line(source)?.as_deref(), place, kind)?)
+    Ok(bytes == place.offset && is_line_unchanged(source, first_line(source)?.as_deref(), place, kind)?)
 }
 
-/// Whether the line that ends at this place is still the one it names.
-fn is_there<S: Source + ?Sized>(
+/// Whether the line that ends at `place` is unchanged.
+fn is_line_unchanged<S: Source + ?Sized>(
     source: &S,
     first: Option<&[u8]>,
     place: &Place,
@@ -165,11 +164,11 @@ fn is_there<S: Source + ?Sized>(
 ) -> io::Result<bool> {
     let Some(expected) = place.line_hash else { return Ok(place.offset == 0) };
     let line = line_before(source, place.offset)?;
-    Ok(line.is_some_and(|line| hash(&line) == expected && !is_another_life(first, place, &line, kind)))
+    Ok(line.is_some_and(|line| hash(&line) == expected && !is_recreated(first, place, &line, kind)))
 }
 
-/// Whether the log begins with a creation that it did not begin with when the place was taken, in the second of this line.
-fn is_another_life(first: Option<&[u8]>, place: &Place, line: &[u8], kind: gix::hash::Kind) -> bool {
+/// Whether the reflog starts with a different creation than `place` recorded, dated no earlier than `line`.
+fn is_recreated(first: Option<&[u8]>, place: &Place, line: &[u8], kind: gix::hash::Kind) -> bool {
     let (Some(first), Some(birth)) = (first, place.birth_hash) else { return false };
     first != line
         && hash(first) != birth
@@ -179,13 +178,13 @@ fn is_another_life(first: Option<&[u8]>, place: &Place, line: &[u8], kind: gix::
         }
 }
 
-/// A line is two ids, a person and a reason. What is longer by far is no log, and would fill the memory.
+/// Limits memory use on a file that is not a reflog.
 fn bound_line(bytes: usize) -> io::Result<()> {
     const LINE_BYTES_MAX: usize = 4 * 1024 * 1024;
     if bytes <= LINE_BYTES_MAX {
         return Ok(());
     }
-    Err(io::Error::new(io::ErrorKind::InvalidData, "it has a line of more than 4 MiB, so it is no log of a ref"))
+    Err(io::Error::new(io::ErrorKind::InvalidData, "not a valid reflog: a line is longer than 4 MiB"))
 }
 
 /// The text of the first line, if it is complete.
@@ -226,7 +225,7 @@ fn line_before<S: Source + ?Sized>(source: &S, offset: u64) -> io::Result<Option
     }
 }
 
-/// Calls `visit` with the end and the text of each complete line from `from` on, which must be where a line begins.
+/// Calls `visit` with the end offset and text of each complete line. `from` must be the start of a line.
 fn each_line<S: Source + ?Sized>(source: &S, from: u64, mut visit: impl FnMut(u64, &[u8])) -> io::Result<()> {
     let mut block = vec![0; BLOCK_BYTES];
     let mut pending: Vec<u8> = Vec::new();
@@ -259,7 +258,7 @@ fn hash(text: &[u8]) -> [u8; 32] {
     Sha256::digest(text).into()
 }
 
-/// What a line says, without its end; `None` if it is not a line of a reflog of this kind of repository.
+/// Parses a line without its newline. Returns `None` if it is malformed or uses another hash kind.
 pub fn parse(text: &[u8], kind: gix::hash::Kind) -> Option<Update> {
     let digits = kind.len_in_hex();
     if text.len() < 2 * digits + 2 || text[digits] != b' ' || text[2 * digits + 1] != b' ' {
@@ -273,7 +272,7 @@ pub fn parse(text: &[u8], kind: gix::hash::Kind) -> Option<Update> {
     Some(Update { old, new, seconds: seconds.unwrap_or(0), identity })
 }
 
-/// `Name <email> seconds zone`, taken apart from the right: names may hold anything but `<`, `>` and line ends.
+/// Parses `Name <email> seconds zone` from the right: a name can contain anything but `<`, `>` and newlines.
 fn signature(who: &[u8]) -> (Option<Identity>, Option<i64>) {
     let Some(close) = who.iter().rposition(|byte| *byte == b'>') else { return (None, None) };
     let seconds = std::str::from_utf8(&who[close + 1..])
@@ -300,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_taken_apart() {
+    fn a_line_is_parsed() {
         let update = parse(format!("{A} {B} J\u{e9} D <a b> 12 -0330\tx\ty").as_bytes(), KIND).unwrap();
         assert_eq!(update.seconds, 12);
         let identity = update.identity.unwrap();
@@ -312,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_line_is_skipped() {
+    fn malformed_lines_are_skipped() {
         for text in ["", "x", A, &format!("{A} {B}"), &format!("{A}  {B} x"), &format!("{}g {B} x", &A[1..])] {
             assert_eq!(parse(text.as_bytes(), KIND), None, "{text:?}");
         }
@@ -322,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_its_end_is_not_there_yet() {
+    fn an_unterminated_line_is_ignored() {
         let mut bytes = line(A, B, 1);
         bytes.extend_from_slice(&line(B, A, 2));
         bytes.pop();
@@ -349,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_line_of_a_second_life_is_not_the_place() {
+    fn an_identical_line_of_a_recreated_ref_does_not_match() {
         let zeros = "0".repeat(40);
         let first_life = [line(&zeros, A, 5), line(A, B, 5), line(B, A, 5)].concat();
         let place = Log::read(first_life.as_slice(), None, KIND).unwrap().lines[2].place;

@@ -1,7 +1,7 @@
-//! Reads the refs of a repository on disk: loose files, then packed-refs. Nothing is cached, and nothing is written.
+//! Reads a repository's loose and packed refs.
 //!
-//! Our own small reader, because two things matter here that a general one does not offer: what cannot be read is *unknown*
-//! and never taken for deleted, and no answer comes from a cache that goes by modification times.
+//! Unlike a general-purpose reader, it reports an unreadable ref as unknown instead of deleted, and it has no cache
+//! that depends on modification times.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -13,21 +13,21 @@ use std::path::{Path, PathBuf};
 use gix::ObjectId;
 use gix::bstr::ByteSlice;
 
-/// Folders below refs/ that are nested deeper than this are not followed.
+/// Directories below refs/ that are nested deeper than this are not followed.
 const DEPTH_MAX: usize = 512;
 /// A loose ref file is never longer than the longest symbolic name.
 const FILE_BYTES_MAX: u64 = 8 * 1024;
 
-/// What is on disk under the name of a ref.
+/// The state of a ref on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RefState {
-    /// Nothing.
+    /// The ref does not exist.
     Absent,
     /// An object id.
     Value(ObjectId),
     /// The name of another ref.
     Symbolic,
-    /// Something that could not be read; the text says why.
+    /// The ref is unreadable, for this reason.
     Unknown(String),
 }
 
@@ -35,7 +35,7 @@ pub enum RefState {
 #[derive(Clone, Debug, Default)]
 pub struct Refs {
     found: BTreeMap<Vec<u8>, RefState>,
-    /// Prefixes of names below which something could not be read, and why. An empty prefix is packed-refs: every ref.
+    /// Name prefixes that could not be read, with the reason. The empty prefix represents packed-refs.
     doubts: Vec<(Vec<u8>, String)>,
 }
 
@@ -44,7 +44,7 @@ impl Refs {
     /// one before the loose, so a ref that exists all the time is seen.
     pub fn read(git_dir: &Path, kind: gix::hash::Kind) -> Self {
         let mut refs = Self::default();
-        refs.read_folder(&git_dir.join("refs"), b"refs".to_vec(), kind, 0);
+        refs.read_directory(&git_dir.join("refs"), b"refs".to_vec(), kind, 0);
         match read_packed(git_dir, kind) {
             Ok(packed) => {
                 for (name, value) in packed {
@@ -56,7 +56,7 @@ impl Refs {
         refs
     }
 
-    /// What is known of this ref.
+    /// The state of a ref.
     pub fn state(&self, name: &[u8]) -> RefState {
         if let Some(state) = self.found.get(name) {
             return state.clone();
@@ -67,36 +67,36 @@ impl Refs {
         }
     }
 
-    /// Whether something was found under this name.
+    /// Whether the ref was found.
     pub fn contains(&self, name: &[u8]) -> bool {
         self.found.contains_key(name)
     }
 
-    /// The names under which something was found.
+    /// The names of all refs found.
     pub fn names(&self) -> impl Iterator<Item = &[u8]> {
         self.found.keys().map(Vec::as_slice)
     }
 
-    /// What could not be read, in words.
+    /// The errors from reading directories and packed-refs.
     pub fn doubts(&self) -> impl Iterator<Item = &str> {
         self.doubts.iter().map(|(_, reason)| reason.as_str())
     }
 
-    /// Why nothing can be said of any ref that was not found: packed-refs, or the folder of all refs, cannot be read.
+    /// The error from reading packed-refs or `refs/` itself, which leaves every missing ref unknown.
     pub fn doubt_of_all(&self) -> Option<&str> {
         let of_all = |prefix: &[u8]| b"refs/".starts_with(prefix);
         self.doubts.iter().find(|(prefix, _)| of_all(prefix)).map(|(_, reason)| reason.as_str())
     }
 
-    fn read_folder(&mut self, folder: &Path, name: Vec<u8>, kind: gix::hash::Kind, depth: usize) {
-        let doubt = |error: io::Error| ([name.as_slice(), b"/"].concat(), format!("{}: {error}", folder.display()));
+    fn read_directory(&mut self, directory: &Path, name: Vec<u8>, kind: gix::hash::Kind, depth: usize) {
+        let doubt = |error: io::Error| ([name.as_slice(), b"/"].concat(), format!("{}: {error}", directory.display()));
         if depth > DEPTH_MAX {
             self.doubts.push(doubt(io::Error::other("nested too deep")));
             return;
         }
-        let entries = match std::fs::read_dir(folder) {
+        let entries = match std::fs::read_dir(directory) {
             Ok(entries) => entries,
-            // An empty folder goes when git needs its name.
+            // Git removes an empty directory when a ref needs its name.
             Err(error) if error.kind() == io::ErrorKind::NotFound && depth > 0 => return,
             Err(error) => {
                 self.doubts.push(doubt(error));
@@ -114,11 +114,11 @@ impl Refs {
             let mut child = name.clone();
             child.push(b'/');
             child.extend_from_slice(&entry.file_name().into_vec());
-            let is_folder =
+            let is_directory =
                 entry.file_type().map(|kind| if kind.is_symlink() { entry.path().is_dir() } else { kind.is_dir() });
-            match is_folder {
-                Ok(true) => self.read_folder(&entry.path(), child, kind, depth + 1),
-                // Lock files and what editors leave behind have names that git does not accept.
+            match is_directory {
+                Ok(true) => self.read_directory(&entry.path(), child, kind, depth + 1),
+                // Lock files and editor backups are not valid ref names.
                 _ if !is_ref_name(&child) => {}
                 _ => match read_loose_file(&entry.path(), kind) {
                     RefState::Absent => {}
@@ -131,8 +131,7 @@ impl Refs {
     }
 }
 
-/// Reads these refs alone: loose, then packed-refs for those that are not there, then loose again, since a ref that is
-/// unpacked in between would be missed.
+/// Reads only these refs: loose, then packed, then loose again, to catch a ref that was unpacked in between.
 pub fn read_some<'a>(
     git_dir: &Path,
     kind: gix::hash::Kind,
@@ -155,17 +154,17 @@ pub fn read_some<'a>(
     states
 }
 
-/// Reads one loose ref; `Absent` says nothing about packed-refs.
+/// Reads one loose ref. An `Absent` ref may still be in packed-refs.
 pub fn read_loose(git_dir: &Path, kind: gix::hash::Kind, name: &[u8]) -> RefState {
     read_loose_file(&ref_path(git_dir, name), kind)
 }
 
-/// Where the loose file of a ref lies.
+/// The path of a loose ref.
 pub fn ref_path(git_dir: &Path, name: &[u8]) -> PathBuf {
     git_dir.join(OsStr::from_bytes(name))
 }
 
-/// Opens a file to be read. The owner of an imported repository may have put a pipe in its place: nobody waits for a writer.
+/// Opens a file for reading, without blocking if the repository's owner has replaced it with a named pipe.
 pub(super) fn open_file(path: &Path) -> io::Result<std::fs::File> {
     let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     std::fs::OpenOptions::new().read(true).custom_flags(flags).open(path)
@@ -178,7 +177,7 @@ pub fn is_ref_name(name: &[u8]) -> bool {
 
 fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
     let unknown = |reason: &dyn std::fmt::Display| RefState::Unknown(format!("{}: {reason}", path.display()));
-    // Long ago a symbolic ref was a symbolic link.
+    // Old versions of Git stored symbolic refs as symbolic links.
     if let Ok(target) = std::fs::read_link(path)
         && target.as_os_str().as_bytes().starts_with(b"refs/")
     {
@@ -201,11 +200,11 @@ fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
     }
     let digits = kind.len_in_hex();
     if text.len() < digits || text.get(digits).is_some_and(|byte| !byte.is_ascii_whitespace()) {
-        return unknown(&"it holds no object id");
+        return unknown(&"not a valid object id");
     }
     match ObjectId::from_hex(&text[..digits]) {
         Ok(value) if !value.is_null() => RefState::Value(value),
-        _ => unknown(&"it holds no object id"),
+        _ => unknown(&"not a valid object id"),
     }
 }
 
@@ -220,7 +219,7 @@ fn read_packed(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>
     parse_packed(&bytes, kind).map_err(|line| format!("{}: line {line} is damaged", path.display()))
 }
 
-/// The refs of a packed-refs file; `Err` is the number of the line that is none.
+/// Parses packed-refs. The error is the number of the first malformed line.
 fn parse_packed(bytes: &[u8], kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, ObjectId>, usize> {
     let digits = kind.len_in_hex();
     let mut refs = BTreeMap::new();
@@ -258,16 +257,16 @@ mod tests {
         RefState::Value(ObjectId::from_hex(id(digit).as_bytes()).unwrap())
     }
 
-    fn put(folder: &Path, name: &[u8], text: &str) {
-        let path = ref_path(folder, name);
+    fn put(directory: &Path, name: &[u8], text: &str) {
+        let path = ref_path(directory, name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
 
     #[test]
     fn loose_refs_come_before_packed_ones() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path();
+        let directory = tempfile::tempdir().unwrap();
+        let dir = directory.path();
         put(dir, b"refs/heads/both", &format!("{}\n", id('b')));
         put(
             dir,
@@ -284,15 +283,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_ref_is_passed_over() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path();
+    fn files_that_are_not_refs_are_skipped() {
+        let directory = tempfile::tempdir().unwrap();
+        let dir = directory.path();
         put(dir, b"refs/heads/caf\xe9", &id('a'));
         put(dir, b"refs/heads/x.lock", &id('a'));
         put(dir, b"refs/heads/x~", &id('a'));
         put(dir, b"worktrees/w/refs/bisect/bad", &id('a'));
         put(dir, b"refs/heads/link", "ref: refs/heads/main\n");
-        fs::create_dir_all(dir.join("refs/heads/empty/folder")).unwrap();
+        fs::create_dir_all(dir.join("refs/heads/empty/directory")).unwrap();
         std::os::unix::fs::symlink("refs/heads/main", dir.join("refs/heads/old-link")).unwrap();
         let refs = Refs::read(dir, KIND);
         assert_eq!(
@@ -306,9 +305,9 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_unknown_and_not_gone() {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path();
+    fn an_unreadable_ref_is_unknown_not_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let dir = directory.path();
         put(dir, b"refs/heads/empty", "");
         put(dir, b"refs/heads/zeros", &id('0'));
         put(dir, b"refs/heads/short", "abc");

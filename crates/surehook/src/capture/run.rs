@@ -1,4 +1,4 @@
-//! One announce of one repository: rounds of looking and accepting until nothing is left to tell.
+//! One capture of one repository: reads and commits in rounds until no update is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -25,14 +25,14 @@ use crate::store::announce::{self as store, Accepted, RefRow, Step};
 use crate::store::repositories::{self, Origin, Repository, RepositoryState, StateChange};
 use crate::store::{pushes, sequence};
 
-/// Ids named in the log line of one commit at most.
+/// The most event ids in one log line.
 const LOGGED_EVENTS_MAX: usize = 20;
 
-/// Announces that came first so often make this one take the lock before it looks.
+/// After losing this many races, a capture locks the repository before reading it.
 const RACES_MAX: usize = 3;
-/// Transactions of one call; what is left then waits for the next.
+/// The most rounds in one capture. The next capture continues from there.
 const ROUNDS_MAX: usize = 10_000;
-/// How often refs that change while they are read are looked at again.
+/// The most extra rounds for refs that change while they are read.
 const UNSETTLED_ROUNDS_MAX: usize = 5;
 
 /// Whether an operator has confirmed a mass disappearance.
@@ -42,23 +42,23 @@ pub(super) enum Confirmed {
     No,
 }
 
-/// What one transaction did.
+/// The outcome of one transaction.
 enum Round {
     Committed { events: usize, sequence: i64 },
     Raced,
     Nothing,
 }
 
-/// Which refs a round is about.
+/// The refs that a round records.
 #[derive(Clone, Copy)]
 enum Scope<'a> {
     /// All that were not set aside.
     Healthy,
-    /// One alone.
+    /// A single ref.
     Only(&'a [u8]),
 }
 
-/// One announce of one repository.
+/// One capture of one repository.
 pub(super) struct Run<'a> {
     pub(super) announcer: &'a Announcer,
     pub(super) repository: Repository,
@@ -68,7 +68,7 @@ pub(super) struct Run<'a> {
     pub(super) cache: FactsCache,
 }
 
-/// What was noted of pushes, as far as it was read.
+/// The push records read so far.
 #[derive(Clone, Default)]
 pub(super) struct Noted {
     /// The newest first.
@@ -77,9 +77,9 @@ pub(super) struct Noted {
     deletions: Arc<BTreeSet<Vec<u8>>>,
 }
 
-/// What a round leaves beside its events.
+/// The findings of a round, apart from its events.
 #[derive(Default)]
-struct Remarks {
+struct Findings {
     more: bool,
     unsettled: usize,
     unknown: Vec<String>,
@@ -88,53 +88,53 @@ struct Remarks {
 }
 
 impl Run<'_> {
-    /// Tells everything that there is to tell.
+    /// Captures all pending updates.
     pub(super) async fn all(&self) -> Result<Announced, AnnounceError> {
         let mut announced = Announced::default();
-        let remarks = match self.scope(Scope::Healthy, &mut announced).await {
-            Ok(remarks) => remarks,
-            Err((error, remarks)) if is_about_the_content(&error) => {
-                self.one_by_one(&error, remarks, &mut announced).await?
+        let findings = match self.scope(Scope::Healthy, &mut announced).await {
+            Ok(findings) => findings,
+            Err((error, findings)) if is_data_error(&error) => {
+                self.one_by_one(&error, findings, &mut announced).await?
             }
             Err((error, _)) => return Err(error),
         };
-        for name in &remarks.aside {
+        for name in &findings.aside {
             match self.scope(Scope::Only(name), &mut announced).await {
                 Ok(_) => {}
-                Err((error, _)) if is_about_the_content(&error) => announced.set_aside += 1,
+                Err((error, _)) if is_data_error(&error) => announced.set_aside += 1,
                 Err((error, _)) => return Err(error),
             }
         }
-        announced.unsettled = remarks.unsettled;
-        announced.unknown = remarks.unknown;
+        announced.unsettled = findings.unsettled;
+        announced.unknown = findings.unknown;
         for reason in &announced.unknown {
-            tracing::error!(repository = %self.repository.name, reason, "A ref cannot be read; nothing is told of it");
+            tracing::error!(repository = %self.repository.name, reason, "skipped an unreadable ref");
         }
         Ok(announced)
     }
 
-    /// The transaction with all refs was refused for what was in it: tells each ref by itself and sets aside what fails.
+    /// Retries a rejected transaction ref by ref, and sets aside the refs that still fail.
     async fn one_by_one(
         &self,
         error: &AnnounceError,
-        remarks: Remarks,
+        findings: Findings,
         announced: &mut Announced,
-    ) -> Result<Remarks, AnnounceError> {
-        tracing::error!(repository = %self.repository.name, error = %error_chain(error), "An announcement was refused; its refs are told one by one");
-        for name in &remarks.names {
+    ) -> Result<Findings, AnnounceError> {
+        tracing::error!(repository = %self.repository.name, error = %error_chain(error), "the database rejected a capture; retrying each ref separately");
+        for name in &findings.names {
             match self.scope(Scope::Only(name), announced).await {
                 Ok(_) => {}
-                Err((error, _)) if is_about_the_content(&error) => {
+                Err((error, _)) if is_data_error(&error) => {
                     announced.set_aside += 1;
                     self.set_aside(name, &error_chain(&error)).await?;
                 }
                 Err((error, _)) => return Err(error),
             }
         }
-        // What did not fit into the refused transaction is found by looking again; it ends, since each pass sets aside or tells.
+        // Continue with the updates that did not fit. This terminates, because each pass records or sets aside a ref.
         match Box::pin(self.scope(Scope::Healthy, announced)).await {
-            Ok(left) => Ok(Remarks { aside: Vec::new(), ..left }),
-            Err((error, left)) if is_about_the_content(&error) && left.names != remarks.names => {
+            Ok(left) => Ok(Findings { aside: Vec::new(), ..left }),
+            Err((error, left)) if is_data_error(&error) && left.names != findings.names => {
                 Box::pin(self.one_by_one(&error, left, announced)).await
             }
             Err((error, _)) => Err(error),
@@ -142,24 +142,24 @@ impl Run<'_> {
     }
 
     async fn set_aside(&self, name: &[u8], reason: &str) -> Result<(), AnnounceError> {
-        tracing::error!(repository = %self.repository.name, name = %text(name), reason, "A ref cannot be announced and is set aside; the others go on");
+        tracing::error!(repository = %self.repository.name, name = %text(name), reason, "cannot record a ref; it is set aside and other refs continue");
         let session = self.announcer.database.session().await?;
         let kind = hash_kind(&self.repository);
         Ok(store::set_aside(&session, self.repository.repository_id, name, kind.null(), reason).await?)
     }
 
-    /// Rounds until nothing is left to tell.
-    async fn scope(&self, scope: Scope<'_>, announced: &mut Announced) -> Result<Remarks, (AnnounceError, Remarks)> {
+    /// Runs rounds until no update is left.
+    async fn scope(&self, scope: Scope<'_>, announced: &mut Announced) -> Result<Findings, (AnnounceError, Findings)> {
         let (mut races, mut unsettled_rounds) = (0, 0);
-        let mut remarks = Remarks::default();
+        let mut findings = Findings::default();
         for _ in 0..ROUNDS_MAX {
-            remarks = Remarks::default();
-            match self.round(scope, races >= RACES_MAX, &mut remarks).await {
+            findings = Findings::default();
+            match self.round(scope, races >= RACES_MAX, &mut findings).await {
                 Ok(Round::Committed { events, sequence }) => {
                     announced.events += events;
                     announced.last_sequence = Some(sequence);
                     (self.announcer.wake)();
-                    // What was told is not asked for again, and very many steps would not fit into memory.
+                    // Committed facts are not needed again, and a large push would exhaust memory.
                     self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
                     races = 0;
                 }
@@ -172,19 +172,19 @@ impl Run<'_> {
                     races += 1;
                     continue;
                 }
-                Err(error) => return Err((error, remarks)),
+                Err(error) => return Err((error, findings)),
             }
-            if remarks.unsettled > 0 && unsettled_rounds < UNSETTLED_ROUNDS_MAX {
+            if findings.unsettled > 0 && unsettled_rounds < UNSETTLED_ROUNDS_MAX {
                 unsettled_rounds += 1;
-            } else if !remarks.more {
+            } else if !findings.more {
                 break;
             }
         }
-        Ok(remarks)
+        Ok(findings)
     }
 
-    /// Reads, looks, and accepts in one transaction. The lock is taken at the end, or first where others always came first.
-    async fn round(&self, scope: Scope<'_>, lock_first: bool, remarks: &mut Remarks) -> Result<Round, AnnounceError> {
+    /// Reads the refs and commits their updates. The row lock is taken last, unless `lock_first` is set.
+    async fn round(&self, scope: Scope<'_>, lock_first: bool, findings: &mut Findings) -> Result<Round, AnnounceError> {
         let id = self.repository.repository_id;
         let mut session = self.announcer.database.session().await?;
         if lock_first {
@@ -193,15 +193,15 @@ impl Run<'_> {
             store::lock(&transaction, id).await?;
             let rows = store::read_refs(&transaction, id).await?;
             let noted = self.read_notes(&transaction).await?;
-            let prepared = self.look(scope, rows, noted, remarks).await?;
-            return self.accept(transaction, &prepared, lock_first, remarks).await;
+            let prepared = self.look(scope, rows, noted, findings).await?;
+            return self.accept(transaction, &prepared, lock_first, findings).await;
         }
         let rows = store::read_refs(&session, id).await?;
         let noted = self.read_notes(&session).await?;
-        // The slow part keeps no session from others.
+        // Release the connection during the slow part.
         drop(session);
         point("announce.cursors_read");
-        let prepared = self.look(scope, rows, noted, remarks).await?;
+        let prepared = self.look(scope, rows, noted, findings).await?;
         if prepared.steps.is_empty() {
             return Ok(Round::Nothing);
         }
@@ -209,10 +209,10 @@ impl Run<'_> {
         let mut session = self.announcer.database.session().await?;
         let transaction = session.transaction().await?;
         store::bound_lock_waits(&transaction).await?;
-        self.accept(transaction, &prepared, lock_first, remarks).await
+        self.accept(transaction, &prepared, lock_first, findings).await
     }
 
-    /// What was noted of pushes to this repository. Each note is read once.
+    /// Returns the repository's push records, fetching only the new ones.
     async fn read_notes(&self, client: &impl Sql) -> Result<Noted, AnnounceError> {
         let known: Vec<Uuid> = self.noted().pushes.iter().map(|push| push.push_id).collect();
         let new = pushes::noted(client, self.repository.repository_id, &known).await?;
@@ -235,11 +235,11 @@ impl Run<'_> {
         scope: Scope<'_>,
         rows: BTreeMap<Vec<u8>, RefRow>,
         noted: Noted,
-        remarks: &mut Remarks,
+        findings: &mut Findings,
     ) -> Result<Prepared, AnnounceError> {
         let aside: Vec<Vec<u8>> =
             rows.iter().filter(|(_, row)| row.set_aside.is_some()).map(|(name, _)| name.clone()).collect();
-        remarks.aside.clone_from(&aside);
+        findings.aside.clone_from(&aside);
         let cursors: BTreeMap<Vec<u8>, Cursor> = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
         let seqs: BTreeMap<Vec<u8>, i64> = cursors.iter().map(|(name, cursor)| (name.clone(), cursor.seq)).collect();
         let only = match scope {
@@ -266,15 +266,15 @@ impl Run<'_> {
             Origin::Hosted => blocking(read).await??,
             Origin::Imported => {
                 let git_dir = self.git_dir.clone();
-                blocking(move || Owner::read(&git_dir, read)).await?.map_err(not_as_owner)??
+                blocking(move || Owner::read(&git_dir, read)).await?.map_err(owner_error)??
             }
         };
-        remarks.more = prepared.more;
-        remarks.unsettled = prepared.found.unsettled;
-        remarks.unknown.clone_from(&prepared.found.unknown);
-        remarks.names = prepared.steps.iter().map(|prepared| prepared.step.name.clone()).collect();
-        remarks.names.sort_unstable();
-        remarks.names.dedup();
+        findings.more = prepared.more;
+        findings.unsettled = prepared.found.unsettled;
+        findings.unknown.clone_from(&prepared.found.unknown);
+        findings.names = prepared.steps.iter().map(|prepared| prepared.step.name.clone()).collect();
+        findings.names.sort_unstable();
+        findings.names.dedup();
         let known = |name: &Vec<u8>| seqs.get(name).copied();
         let moved: Vec<(&[u8], i64, Place)> = prepared
             .found
@@ -294,17 +294,17 @@ impl Run<'_> {
         transaction: Transaction<'_>,
         prepared: &Prepared,
         locked_first: bool,
-        remarks: &mut Remarks,
+        findings: &mut Findings,
     ) -> Result<Round, AnnounceError> {
         if prepared.steps.is_empty() {
             return Ok(Round::Nothing);
         }
         let id = self.repository.repository_id;
-        // Read after the disk: whoever moved what was found there had noted it before.
+        // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
         let Noted { pushes, .. } = self.read_notes(&transaction).await?;
         let pushes: Vec<Option<&NotedPush>> = prepared.steps.iter().map(|step| push_of(step, &pushes)).collect();
         let fitting = fitting(&prepared.steps, &pushes);
-        remarks.more |= fitting.len() < prepared.steps.len();
+        findings.more |= fitting.len() < prepared.steps.len();
         let pushers: Vec<Option<Person>> =
             fitting.iter().zip(&pushes).map(|(step, push)| pusher(step, *push)).collect();
         let mut steps: Vec<Step<'_>> = fitting
@@ -337,7 +337,7 @@ impl Run<'_> {
                 self.write_mark(move |git_dir| folder::write_high_water(git_dir, high_water)).await?;
                 point("announce.marked");
                 let sequence = high_water.sequence;
-                // The event id is what a reader follows from here to the delivery and the receipt.
+                // Operators follow the event id from here to the delivery and the receiver.
                 let ids =
                     event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
                 tracing::info!(
@@ -359,7 +359,7 @@ impl Run<'_> {
         let reconstructed = match transition.evidence {
             Evidence::Exact => false,
             Evidence::Reconstructed => true,
-            // Git keeps no log of a ref that is gone: this is how an ordinary deletion looks.
+            // Git deletes the reflog with the ref, so this is normal for a deletion.
             Evidence::Unexplained => !transition.after.is_null(),
         };
         let push = Push {
@@ -376,7 +376,7 @@ impl Run<'_> {
         Step { push, seq: prepared.seq, place: transition.place }
     }
 
-    /// Records the state that the announce found the repository in.
+    /// Saves the state in which the capture found the repository.
     pub(super) async fn set_state(&self, state: RepositoryState, reason: Option<&str>) -> Result<(), AnnounceError> {
         if self.repository.state == state && self.repository.state_reason.as_deref() == reason {
             return Ok(());
@@ -386,14 +386,14 @@ impl Run<'_> {
         match (change, state) {
             (StateChange::Unchanged, _) => {}
             (StateChange::Changed, RepositoryState::Active) => {
-                tracing::info!(repository = %repository.name, "The repository is active again");
+                tracing::info!(repository = %repository.name, "the repository is active again");
             }
             (StateChange::Changed, _) => {
                 tracing::error!(
                     repository = %repository.name,
                     state = state.as_str(),
                     reason = reason.unwrap_or_default(),
-                    "Nothing is announced of a repository until this is put right"
+                    "capture is suspended until the repository is fixed"
                 );
             }
         }
@@ -401,7 +401,7 @@ impl Run<'_> {
     }
 }
 
-/// As many of the steps as one transaction takes, but one at least: each event repeats the options of its push.
+/// The updates that fit into one transaction, at least one. Each event repeats the options of its push.
 fn fitting<'s>(steps: &'s [PreparedStep], pushes: &[Option<&NotedPush>]) -> &'s [PreparedStep] {
     let options = |push: &NotedPush| push.push_options.iter().map(Vec::len).sum::<usize>();
     let mut bytes = 0;
@@ -414,8 +414,7 @@ fn fitting<'s>(steps: &'s [PreparedStep], pushes: &[Option<&NotedPush>]) -> &'s 
     &steps[..count.max(1)]
 }
 
-/// The push that asked for this step. Where several did, git has done it for one of them: the one whose pusher stands in the log, else
-/// the newest.
+/// The push that requested this update. Among several, prefers the one whose pusher is in the reflog, then the newest.
 fn push_of<'p>(prepared: &PreparedStep, pushes: &'p [Arc<NotedPush>]) -> Option<&'p NotedPush> {
     let RefTransition { name, transition } = &prepared.step;
     let mut asked =
@@ -428,7 +427,7 @@ fn push_of<'p>(prepared: &PreparedStep, pushes: &'p [Arc<NotedPush>]) -> Option<
     std::iter::once(newest).chain(asked).find(is_in_the_log).or(Some(newest))
 }
 
-/// Who pushed: by what was noted, else by the line of the log.
+/// The pusher from the push record, or else from the reflog.
 fn pusher(prepared: &PreparedStep, noted: Option<&NotedPush>) -> Option<Person> {
     if let Some(name) = noted.and_then(|push| push.pusher.clone()) {
         return Some(Person { name, email: None });
@@ -441,18 +440,18 @@ pub(super) fn hash_kind(repository: &Repository) -> gix::hash::Kind {
     if repository.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 }
 }
 
-/// Runs what blocks away from the tasks that do not.
+/// Runs `work` on the blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, AnnounceError> {
     tokio::task::spawn_blocking(work).await.map_err(|error| AnnounceError::Broken(error.to_string()))
 }
 
-/// The rights of the owner of an imported repository could not be taken on.
-pub(super) fn not_as_owner(error: std::io::Error) -> AnnounceError {
+/// The error for a failure to switch to the owner of an imported repository.
+pub(super) fn owner_error(error: std::io::Error) -> AnnounceError {
     AnnounceError::Unavailable(format!("it cannot be read as its owner: {error}"))
 }
 
-/// Whether what was in the transaction made it fail, and not the state of the server: full, stopping, damaged, read-only.
-fn is_about_the_content(error: &AnnounceError) -> bool {
+/// Whether the transaction's data caused the failure, as opposed to a full, stopping, corrupt or read-only server.
+fn is_data_error(error: &AnnounceError) -> bool {
     let of_the_server = |code: &str| ["25", "53", "57", "58", "XX"].iter().any(|class| code.starts_with(class));
     match error {
         AnnounceError::Database(error) => {

@@ -1,4 +1,4 @@
-//! Reads refs and their logs so that both belong to the same moment, and derives what is to be told. Blocking; writes nothing.
+//! Reads each ref consistently with its reflog, and derives its uncaptured updates. Blocking and read-only.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -17,35 +17,35 @@ use super::transitions::{
 };
 use crate::store::announce::REF_NAME_BYTES_MAX;
 
-/// How often a ref that is pushed to while it is read is read again.
+/// The most attempts to read a ref that keeps changing.
 const ROUNDS_MAX: usize = 8;
 /// Reflogs that one capture keeps open at a time.
 const OPEN_LOGS_MAX: u64 = 4096;
 
-/// What the disk says, compared with the cursors.
+/// The differences between the refs on disk and their cursors.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// Per ref what is to be told.
+    /// The uncaptured updates of each ref.
     pub chains: BTreeMap<Vec<u8>, Vec<Transition>>,
-    /// Refs of which nothing is to be told, but whose line stands elsewhere in a rewritten log.
+    /// New positions for unchanged refs whose reflog was rewritten.
     pub moved: BTreeMap<Vec<u8>, Place>,
-    /// What could not be read, in words; nothing is told of these.
+    /// A description of each unreadable ref or directory. These refs are skipped.
     pub unknown: Vec<String>,
-    /// Refs that changed all the time while they were read, or of which two reads disagreed: to be looked at again.
+    /// The number of refs that changed while they were read, and must be read again.
     pub unsettled: usize,
-    /// Why the refs as a whole cannot be read, if so; then nothing is told.
+    /// The error, if the refs cannot be read at all.
     pub unreadable: Option<String>,
     /// Whether so many refs are gone that an operator must confirm it.
     pub disappearance: Option<Disappearance>,
 }
 
-/// Where the log of a ref lies.
+/// The path of a ref's reflog.
 pub fn log_path(git_dir: &Path, name: &[u8]) -> PathBuf {
     git_dir.join("logs").join(OsStr::from_bytes(name))
 }
 
-/// Reads the repository and derives what is to be told of each ref. `deletions` names refs that may be gone: a push asked for
-/// it. The caller checks, before and after, that this is the repository that it takes it for.
+/// Derives the uncaptured updates of every ref. `deletions` are the refs that a push asked to delete. The caller
+/// verifies the repository's identity before and after.
 pub fn look(
     git_dir: &Path,
     kind: gix::hash::Kind,
@@ -72,7 +72,7 @@ pub fn look(
             RefState::Symbolic if cursor.is_none() => {}
             state => {
                 let cursor = cursor.copied().unwrap_or_else(|| Cursor::new(kind));
-                if !is_quiet(git_dir, name, &cursor, &state) {
+                if !matches_cursor(git_dir, name, &cursor, &state) {
                     candidates.push(name);
                 }
             }
@@ -97,7 +97,7 @@ pub fn look(
     found
 }
 
-/// The present refs and where the cursor of each stands if they count as announced. Symbolic refs are left out.
+/// The current value and reflog position of every ref, except symbolic refs.
 pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, (gix::ObjectId, Place)>, String> {
     let all = Refs::read(git_dir, kind);
     let mut found = Found::default();
@@ -119,7 +119,7 @@ pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8
     }
     match found.unsettled {
         0 => Ok(baseline),
-        count => Err(format!("{count} refs change all the time; try again when nobody pushes")),
+        count => Err(format!("{count} refs keep changing; retry when no push is in progress")),
     }
 }
 
@@ -139,8 +139,8 @@ pub(super) fn first_uncaptured(
     names.into_iter().find(|name| !is_captured(name)).map(<[u8]>::to_vec)
 }
 
-/// Whether neither the value nor the log of a ref has changed since it was told.
-fn is_quiet(git_dir: &Path, name: &[u8], cursor: &Cursor, state: &RefState) -> bool {
+/// Whether both the value and the reflog of a ref still match its cursor.
+fn matches_cursor(git_dir: &Path, name: &[u8], cursor: &Cursor, state: &RefState) -> bool {
     let same_value = match state {
         RefState::Value(value) => *value == cursor.value,
         RefState::Absent | RefState::Symbolic => cursor.value.is_null(),
@@ -150,7 +150,7 @@ fn is_quiet(git_dir: &Path, name: &[u8], cursor: &Cursor, state: &RefState) -> b
     match open_log(git_dir, name) {
         Ok(None) => place == Place::START,
         Ok(Some((file, stamp))) => {
-            reflog::is_all_told(&file, stamp.bytes, &place, cursor.value.kind()).is_ok_and(|told| told)
+            reflog::is_all_told(&file, stamp.bytes, &place, cursor.value.kind()).is_ok_and(|captured| captured)
         }
         Err(_) => false,
     }
@@ -185,7 +185,7 @@ impl OpenLog {
     }
 }
 
-/// What tells one state of a log file from another.
+/// Identifies one version of a reflog file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Stamp {
     device: u64,
@@ -193,8 +193,8 @@ struct Stamp {
     bytes: u64,
 }
 
-/// Reads log, ref, and the state of the log again, until the log did not change around the reading of the ref: only then do
-/// the two belong together. (A push back to an older value that has its line but not yet its rename would look finished.)
+/// Reads each reflog, then its ref, and retries if the reflog changed meanwhile. Otherwise a push back to an earlier
+/// value would appear complete between writing its line and renaming the ref.
 fn settle<'a>(
     git_dir: &Path,
     kind: gix::hash::Kind,
@@ -256,20 +256,20 @@ fn keep(found: &mut Found, name: &[u8], derived: Derived) {
     }
 }
 
-/// Reads once more the refs with a step that no log explains, and drops those that now say something else.
+/// Rereads the refs with an update that is not in the reflog, and drops those whose value has changed.
 fn confirm(git_dir: &Path, kind: gix::hash::Kind, found: &mut Found) {
-    let doubtful: Vec<Vec<u8>> = found
+    let unexplained: Vec<Vec<u8>> = found
         .chains
         .iter()
         .filter(|(_, chain)| chain.iter().any(|step| step.evidence == Evidence::Unexplained))
         .map(|(name, _)| name.clone())
         .collect();
-    let states = refs::read_some(git_dir, kind, doubtful.iter().map(Vec::as_slice));
-    for name in &doubtful {
-        let told = found.chains.get(name).and_then(|chain| chain.last()).map(|step| step.after);
+    let states = refs::read_some(git_dir, kind, unexplained.iter().map(Vec::as_slice));
+    for name in &unexplained {
+        let captured = found.chains.get(name).and_then(|chain| chain.last()).map(|step| step.after);
         let confirmed = match states.get(name.as_slice()) {
-            Some(RefState::Value(value)) => told == Some(*value),
-            Some(RefState::Absent | RefState::Symbolic) => told.is_some_and(|value| value.is_null()),
+            Some(RefState::Value(value)) => captured == Some(*value),
+            Some(RefState::Absent | RefState::Symbolic) => captured.is_some_and(|value| value.is_null()),
             Some(RefState::Unknown(_)) | None => false,
         };
         if !confirmed {

@@ -1,9 +1,9 @@
-//! The pure heart of capture: from what was announced of a ref, its value on disk and its reflog, derive what to tell.
+//! Derives the updates of a ref from its cursor, its value on disk and its reflog. Pure.
 //!
-//! The walk goes back from the value on disk: a line whose `new` is that value produced it, and its `old` is the value before.
-//! Git appends the line before it renames the ref, so a line that does not join on is a push that is still at work or never
-//! happened. The cursor's place is the end of the line that produced the announced value and never moves over such lines: it
-//! would lose the push whose line is there already and whose rename is not.
+//! The walk starts at the value on disk and goes backwards: the line whose `new` is that value produced it, and its
+//! `old` is the previous value. Git appends the line before it renames the ref, so a line that does not connect belongs
+//! to a push that failed or is still running. The cursor stops at the line that produced the captured value, because
+//! moving past later lines would lose a running push.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,19 @@ use gix::ObjectId;
 
 use super::reflog::{Begins, Identity, Log, Place};
 
-/// What was last announced of a ref.
+/// The last captured state of a ref.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// The value; zeros for a ref that is gone or was never there.
+    /// The value; zeros if the ref does not exist.
     pub value: ObjectId,
-    /// Up to where its log is told; `None` if that is not known.
+    /// The position in its reflog, if known.
     pub place: Option<Place>,
-    /// How many transitions of it were announced.
+    /// The number of captured updates.
     pub seq: i64,
 }
 
 impl Cursor {
-    /// A ref of which nothing was ever announced.
+    /// The cursor of a ref that was never captured.
     pub fn new(kind: gix::hash::Kind) -> Self {
         Self { value: kind.null(), place: Some(Place::START), seq: 0 }
     }
@@ -34,13 +34,13 @@ impl Cursor {
 pub enum Evidence {
     /// The log has a line for it.
     Exact,
-    /// It bridges a gap that the log shows: both values are true, what lay between is lost.
+    /// It bridges a gap in the reflog. Both values are real, but updates between them are lost.
     Reconstructed,
-    /// The log says nothing about it. Believed only when a second full read of the refs says the same.
+    /// The reflog has no record of it, so a second read of the ref must confirm it.
     Unexplained,
 }
 
-/// One step of a ref.
+/// One update of a ref.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transition {
     /// The value before; zeros for a creation.
@@ -49,25 +49,25 @@ pub struct Transition {
     pub after: ObjectId,
     /// How well it is known.
     pub evidence: Evidence,
-    /// Where the cursor stands once this is announced.
+    /// The cursor's position after this update.
     pub place: Place,
-    /// When, by the clock of whoever wrote the line.
+    /// The Unix time in the reflog line.
     pub seconds: Option<i64>,
-    /// Who, by the line.
+    /// The person in the reflog line.
     pub identity: Option<Identity>,
 }
 
-/// What is to be told of one ref.
+/// The uncaptured updates of one ref.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Derived {
-    /// The steps, oldest first; empty if nothing is to be told.
+    /// The updates, oldest first.
     pub transitions: Vec<Transition>,
-    /// Where the cursor should stand, if that differs from its place although nothing is told.
+    /// The cursor's new position, if it moved without any update.
     pub moved: Option<Place>,
 }
 
-/// Derives the steps from the cursor to `disk` (zeros: the ref is not there). `log` must be read with the cursor's place, and
-/// belong to the same moment as `disk`.
+/// Derives the updates from `cursor` to `disk`, which is zeros for a missing ref. `log` must be read from the cursor's
+/// position and be consistent with `disk`.
 pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
     let walk = walk_back(cursor, disk, log);
     let found = match log.begins {
@@ -105,12 +105,12 @@ pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
             });
         }
     }
-    let stand = found.unwrap_or_else(|| baseline_place(disk, log));
-    let moved = (transitions.is_empty() && cursor.place != Some(stand)).then_some(stand);
+    let position = found.unwrap_or_else(|| baseline_place(disk, log));
+    let moved = (transitions.is_empty() && cursor.place != Some(position)).then_some(position);
     Derived { transitions, moved }
 }
 
-/// A branch that has become a symbolic ref is told as deleted; what its log says from then on is told at its target.
+/// Reports a ref that became symbolic as deleted. Its later updates are captured through its target.
 pub fn derive_symbolic(cursor: &Cursor, log: &Log) -> Derived {
     let place = match (log.lines.last(), log.begins) {
         (Some(line), _) => line.place,
@@ -133,17 +133,17 @@ pub fn derive_symbolic(cursor: &Cursor, log: &Log) -> Derived {
     Derived { transitions, moved }
 }
 
-/// Where the cursor of a ref stands whose present value counts as announced, without anything being told.
+/// The cursor position that treats the current value as already captured.
 pub fn baseline_place(disk: ObjectId, log: &Log) -> Place {
     producer(log, disk).unwrap_or_else(|| boundary(log, disk))
 }
 
 struct Walk {
-    /// Indices of the lines that join on, newest first.
+    /// Indices of the connected lines, newest first.
     lines: Vec<usize>,
     /// The value that the oldest of them begins with.
     reached: ObjectId,
-    /// Set if the walk ended at a line that says where a log was taken from elsewhere.
+    /// Set if the walk stopped at a rename or copy.
     bridge: Option<Place>,
 }
 
@@ -156,7 +156,7 @@ fn walk_back(cursor: &Cursor, disk: ObjectId, log: &Log) -> Walk {
         }
         let Some(update) = line.update.as_ref().filter(|update| update.new == walk.reached) else { continue };
         if update.old == update.new {
-            // A rename or a copy: what stands before it happened to another ref.
+            // A rename or copy: earlier lines belong to another ref.
             walk.bridge = Some(line.place);
             break;
         }
@@ -164,33 +164,33 @@ fn walk_back(cursor: &Cursor, disk: ObjectId, log: &Log) -> Walk {
         walk.reached = update.old;
     }
     if log.begins == Begins::AtFirstLine {
-        cut_to_what_is_new(&mut walk, newest_occurrence, cursor, disk, log);
+        drop_captured_lines(&mut walk, newest_occurrence, cursor, disk, log);
     }
     walk
 }
 
-/// With its place, everything up to the place is new, even where the value comes by the cursor's on the way. Without it, that
-/// must be judged by how the log begins.
-fn cut_to_what_is_new(walk: &mut Walk, newest_occurrence: Option<usize>, cursor: &Cursor, disk: ObjectId, log: &Log) {
+/// Drops lines that may already be captured, judging by the start of the reflog. This is needed only if the cursor's
+/// position is lost: every line after a known position is new, even one that returns to the cursor's value.
+fn drop_captured_lines(walk: &mut Walk, newest_occurrence: Option<usize>, cursor: &Cursor, disk: ObjectId, log: &Log) {
     let Some(first) = log.lines.first() else { return };
     let birth_hash = cursor.place.and_then(|place| place.birth_hash);
     let is_same_log = birth_hash.is_some() && birth_hash == first.place.line_hash;
     let is_creation = first.update.as_ref().is_some_and(|update| update.old.is_null());
     if cursor.place.is_some() && is_creation && !is_same_log {
-        // The ref was made again: this is the whole story of its second life.
+        // The ref was recreated, so the whole reflog is new.
         return;
     }
     if birth_hash.is_some() && !is_same_log && walk.bridge.is_none() && walk.reached == cursor.value {
-        // The log lost its beginning, up to the very line of the announced value.
+        // The reflog was truncated exactly through the captured line.
         return;
     }
     if let Some(count) = newest_occurrence {
-        // What lies before the newest occurrence of the announced value may have been told.
+        // Lines before the last occurrence of the captured value may already be captured.
         walk.lines.truncate(count);
         walk.reached = cursor.value;
         walk.bridge = None;
     } else if is_same_log && walk.reached != cursor.value {
-        // The log was thinned out, and the announced line with it: what is left of it may have been told long ago.
+        // The captured line was pruned, and the remaining lines may be older than it.
         walk.lines.clear();
         walk.reached = disk;
         walk.bridge = None;
@@ -203,24 +203,25 @@ fn producer(log: &Log, value: ObjectId) -> Option<Place> {
     log.lines.iter().rfind(produced).map(|line| line.place)
 }
 
-/// The end of the newest line that is surely past: the lines at the end that set out from this value may be pushes at work.
+/// The end of the last finished line. Trailing lines that start from `value` may belong to running pushes.
 fn boundary(log: &Log, value: ObjectId) -> Place {
-    let may_be_at_work = |line: &&super::reflog::Line| line.update.as_ref().is_some_and(|update| update.old == value);
-    log.lines.iter().rev().find(|line| !may_be_at_work(line)).map_or(Place::START, |line| line.place)
+    let may_be_running = |line: &&super::reflog::Line| line.update.as_ref().is_some_and(|update| update.old == value);
+    log.lines.iter().rev().find(|line| !may_be_running(line)).map_or(Place::START, |line| line.place)
 }
 
-/// A step with the ref that it belongs to.
+/// An update with the name of its ref.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefTransition {
     /// Full name of the ref, as bytes.
     pub name: Vec<u8>,
-    /// The step.
+    /// The update.
     pub transition: Transition,
 }
 
-/// Puts the steps of many refs into one order: by the time of their lines, each ref's own order kept, by name where times are
-/// equal. A step without a time stands right before the next of its ref that has one, and at the end where none follows; a
-/// deletion that makes room for another ref (`a` for `a/b`, or the reverse) stands at the front.
+/// Orders the updates of all refs by reflog time, then by name, preserving the order within each ref.
+///
+/// An update without a time directly precedes the next timed update of its ref, or else comes last. A deletion that
+/// makes room for another ref (`a` for `a/b`, or the reverse) comes first.
 pub fn merge(chains: BTreeMap<Vec<u8>, Vec<Transition>>) -> Vec<RefTransition> {
     let created: Vec<Vec<u8>> = chains
         .iter()
@@ -260,7 +261,7 @@ pub fn merge(chains: BTreeMap<Vec<u8>, Vec<Transition>>) -> Vec<RefTransition> {
 fn makes_room(name: &[u8], created: &[Vec<u8>]) -> bool {
     let below =
         |short: &[u8], long: &[u8]| long.len() > short.len() && long.starts_with(short) && long[short.len()] == b'/';
-    // A parent's name sorts before its children, but not directly: `a-b` stands between `a` and `a/b`.
+    // A parent sorts before its children, but not directly: `a-b` is between `a` and `a/b`.
     let from = created.partition_point(|other| other.as_slice() < [name, b"/"].concat().as_slice());
     created.get(from).is_some_and(|other| below(name, other))
         || name
@@ -270,21 +271,21 @@ fn makes_room(name: &[u8], created: &[Vec<u8>]) -> bool {
             .any(|(at, _)| created.binary_search_by(|other| other.as_slice().cmp(&name[..at])).is_ok())
 }
 
-/// Whether so many refs are gone at once that the disk is doubted.
+/// Whether enough refs disappeared at once to suggest a storage fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disappearance {
-    /// As many as happens on an ordinary day.
+    /// A normal number.
     Ordinary,
     /// More than half of twenty or more.
     Mass {
-        /// How many were announced as present.
+        /// The number of refs that existed at the last capture.
         known: usize,
         /// How many of these are gone.
         gone: usize,
     },
 }
 
-/// Judges the disappearance of refs: `known` were announced as present, `gone` of them are not there.
+/// Classifies the disappearance of `gone` out of `known` refs.
 pub fn judge_disappearance(known: usize, gone: usize) -> Disappearance {
     if known >= 20 && gone * 2 > known { Disappearance::Mass { known, gone } } else { Disappearance::Ordinary }
 }

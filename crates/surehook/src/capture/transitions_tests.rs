@@ -1,7 +1,7 @@
-//! A simulated git that keeps the true sequence of values, and announces in between each of its file steps.
+//! Simulates Git, and captures between its file operations.
 //!
-//! Transitions are exact where their line was still in the log when they were told; where git itself had thrown the line away
-//! (deletion, rename, gc) they may be bridged, but never with a value that the ref did not have.
+//! An update must be exact if its line was still in the reflog at capture time. If Git discarded the line (deletion,
+//! rename, gc), the gap may be bridged, but only with values that the ref really had.
 
 use proptest::prelude::*;
 
@@ -26,9 +26,9 @@ enum Step {
     Append { on: usize, to: u8 },
     /// As before, but only half of the line is written so far.
     AppendHalf { on: usize, to: u8 },
-    /// What a push, deletion or rename at work does next.
+    /// The next operation of a running push, deletion or rename.
     Continue { on: usize },
-    /// Whoever is at work is killed: its lock is removed, what it wrote stays.
+    /// The running process is killed. Its lock is removed and its writes remain.
     Crash { on: usize },
     /// A deletion removes the log; the ref is removed by another step.
     Delete { on: usize },
@@ -38,9 +38,9 @@ enum Step {
     Trim { on: usize, keep: usize },
     /// gc rewrites the log without the lines that touch a value which nothing reaches any more.
     Thin { on: usize, out: u8 },
-    /// surehook's own upkeep takes off what is old and told. Nothing may be told differently for it.
+    /// Maintenance trims old captured lines, which must not change any event.
     Forget { on: usize },
-    /// The announce.
+    /// A capture.
     Announce,
 }
 
@@ -68,7 +68,7 @@ enum Work {
     RemoveRef,
 }
 
-/// A true step, with the number of the line that tells of it, if any does.
+/// A real update, with the number of its reflog line if it has one.
 #[derive(Clone, Copy, Debug)]
 struct Truth {
     before: ObjectId,
@@ -84,10 +84,10 @@ struct Ref {
     lines: Vec<usize>,
     work: Option<Work>,
     pending_value: u8,
-    untold: Vec<Truth>,
+    uncaptured: Vec<Truth>,
     /// Lines up to this one may not be walked over: they came from another ref.
     taken_over: Option<usize>,
-    /// What gc did since the last announce.
+    /// The effects of gc since the last capture.
     trimmed: bool,
     thinned: bool,
 }
@@ -125,10 +125,10 @@ impl Git {
                 r.pending_value = to;
                 r.work = Some(Work::Line { rest });
             }
-            Step::Continue { on } => self.go_on(on),
+            Step::Continue { on } => self.advance(on),
             Step::Crash { on } => match self.refs[on].work {
                 // Short lines are written at once; half of one is seen, but does not stay.
-                Some(Work::Line { .. }) => self.go_on(on),
+                Some(Work::Line { .. }) => self.advance(on),
                 _ => self.refs[on].work = None,
             },
             Step::Delete { on } if self.refs[on].work.is_none() && self.refs[on].value != 0 => {
@@ -147,8 +147,8 @@ impl Git {
                 r.log.drain(..if from == 0 { 0 } else { ends[from - 1] });
                 r.lines.drain(..from);
             }
-            // Of both kinds of gc in between, nothing could tell what of the rest was told; without the line of a rename, nothing
-            // could tell that what stands before it happened to another ref.
+            // After both kinds of gc, captured lines cannot be identified. Without the line of a rename, neither can
+            // the lines of another ref.
             Step::Thin { on, out } if self.refs[on].work.is_none() && !self.refs[on].trimmed => {
                 let r = &mut self.refs[on];
                 let touched = hex(out);
@@ -179,7 +179,7 @@ impl Git {
         Ok(())
     }
 
-    fn go_on(&mut self, on: usize) {
+    fn advance(&mut self, on: usize) {
         let clock = self.clock;
         let r = &mut self.refs[on];
         match r.work.take() {
@@ -189,11 +189,11 @@ impl Git {
                 r.work = Some(Work::Rename { to: r.pending_value, line: clock });
             }
             Some(Work::Rename { to, line }) => {
-                r.untold.push(Truth { before: value(r.value), after: value(to), line: Some(line) });
+                r.uncaptured.push(Truth { before: value(r.value), after: value(to), line: Some(line) });
                 r.value = to;
             }
             Some(Work::RemoveRef) => {
-                r.untold.push(Truth { before: value(r.value), after: KIND.null(), line: None });
+                r.uncaptured.push(Truth { before: value(r.value), after: KIND.null(), line: None });
                 r.value = 0;
             }
             None => {}
@@ -209,13 +209,13 @@ impl Git {
         let line = self.line(moved, moved);
         let source = std::mem::take(&mut self.refs[on].log);
         let lines = std::mem::take(&mut self.refs[on].lines);
-        self.refs[on].untold.push(Truth { before: value(moved), after: KIND.null(), line: None });
+        self.refs[on].uncaptured.push(Truth { before: value(moved), after: KIND.null(), line: None });
         (self.refs[on].value, self.refs[on].taken_over) = (0, None);
         let target = &mut self.refs[to];
         if target.value != 0 {
-            target.untold.push(Truth { before: value(target.value), after: KIND.null(), line: None });
+            target.uncaptured.push(Truth { before: value(target.value), after: KIND.null(), line: None });
         }
-        target.untold.push(Truth { before: KIND.null(), after: value(moved), line: None });
+        target.uncaptured.push(Truth { before: KIND.null(), after: value(moved), line: None });
         target.value = moved;
         (target.log, target.lines) = (source, lines);
         target.log.extend_from_slice(&line);
@@ -224,25 +224,25 @@ impl Git {
     }
 
     fn announce(&mut self, on: usize) -> Result<(), TestCaseError> {
-        let (told, again) = self.tell(on);
-        prop_assert!(again.transitions.is_empty(), "telling twice told twice: {:?}", again);
+        let (captured, again) = self.capture(on);
+        prop_assert!(again.transitions.is_empty(), "a second capture found updates: {:?}", again);
         let r = &mut self.refs[on];
-        let truth = std::mem::take(&mut r.untold);
-        // Where gc took lines out, a push that failed may stand in for one that is gone: its value is a true one all the same.
+        let truth = std::mem::take(&mut r.uncaptured);
+        // After pruning, the line of a failed push may replace a removed one. Its value is still real.
         let thinned = std::mem::take(&mut r.thinned);
         let cursor = self.cursors[on];
         let start = truth.first().map_or(value(r.value), |step| step.before);
         let mut at = start;
-        for step in &told {
+        for step in &captured {
             prop_assert_eq!(step.before, at, "the chain is broken");
             at = step.after;
         }
         prop_assert_eq!(at, value(r.value), "the chain does not end at the value on disk");
         prop_assert_eq!(cursor.value, value(r.value));
 
-        // Each told step is a true one, in order; a bridge ends at a true value.
+        // Each captured update is real and in order, and a bridge ends at a real value.
         let mut from = 0;
-        for step in &told {
+        for step in &captured {
             let found = truth[from..].iter().position(|t| {
                 t.after == step.after
                     && (step.evidence != Evidence::Exact || thinned || t.before == step.before && t.line.is_some())
@@ -250,10 +250,10 @@ impl Git {
             prop_assert!(found.is_some(), "invented {step:?}; the truth is {truth:?}");
             from += found.unwrap() + 1;
         }
-        // Each true step whose line is still there is told exactly.
+        // Each real update whose line remains is captured exactly.
         let log_cut = truth.iter().rposition(|t| t.line.is_none_or(|line| !r.lines.contains(&line)));
         let certain = &truth[log_cut.map_or(0, |at| at + 1)..];
-        // The line of the announced value may be gone too: then only what follows its newest occurrence is sure.
+        // If the captured line is gone too, only updates after the last occurrence of its value are certain.
         let deleted_since = log_cut.is_some_and(|at| truth[at].after.is_null());
         let certain = if (log_cut.is_some() && !deleted_since) || r.trimmed {
             let again = certain.iter().rposition(|t| t.after == start).map_or(0, |at| at + 1);
@@ -262,12 +262,12 @@ impl Git {
             certain
         };
         let exact: Vec<_> =
-            told.iter().filter(|s| s.evidence == Evidence::Exact).map(|s| (s.before, s.after)).collect();
+            captured.iter().filter(|s| s.evidence == Evidence::Exact).map(|s| (s.before, s.after)).collect();
         let certain: Vec<_> = certain.iter().map(|t| (t.before, t.after)).collect();
         r.trimmed = false;
-        prop_assert!(thinned || exact.ends_with(&certain), "told {told:?}, but the log still had {certain:?}");
+        prop_assert!(thinned || exact.ends_with(&certain), "captured {captured:?}, but the log still had {certain:?}");
         if truth.is_empty() {
-            prop_assert!(told.is_empty(), "nothing happened, but told {told:?}");
+            prop_assert!(captured.is_empty(), "nothing happened, but captured {captured:?}");
         }
         Ok(())
     }
@@ -280,7 +280,7 @@ impl Git {
     }
 
     /// Derives, advances the cursor step by step as the database would, and derives again.
-    fn tell(&mut self, on: usize) -> (Vec<Transition>, Derived) {
+    fn capture(&mut self, on: usize) -> (Vec<Transition>, Derived) {
         let r = &self.refs[on];
         let read = |cursor: &Cursor| {
             let log = Log::read(r.log.as_slice(), cursor.place, KIND).unwrap();
@@ -302,7 +302,7 @@ impl Git {
     }
 }
 
-/// Ten thousand, or as many more as the environment asks for.
+/// At least 1,000; `PROPTEST_CASES` can raise it.
 fn cases() -> u32 {
     ProptestConfig::default().cases.max(1_000)
 }
@@ -311,14 +311,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 20_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_told_is_what_was(steps in steps()) {
+    fn captured_updates_match_the_real_history(steps in steps()) {
         let mut git = Git::new();
         for step in &steps {
             git.run(step)?;
         }
         for on in 0..REFS {
-            git.go_on(on);
-            git.go_on(on);
+            git.advance(on);
+            git.advance(on);
         }
         git.run(&Step::Announce)?;
     }
@@ -331,7 +331,7 @@ fn log_of(entries: &[(u8, u8)]) -> (Vec<u8>, Vec<Place>) {
     (bytes, places)
 }
 
-fn told(cursor: u8, place: Option<Place>, disk: u8, bytes: &[u8]) -> Vec<(ObjectId, ObjectId, Evidence)> {
+fn captured(cursor: u8, place: Option<Place>, disk: u8, bytes: &[u8]) -> Vec<(ObjectId, ObjectId, Evidence)> {
     let log = Log::read(bytes, place, KIND).unwrap();
     let cursor = Cursor { value: value(cursor), place, seq: 1 };
     let steps = derive(&cursor, value(disk), &log).transitions;
@@ -339,30 +339,30 @@ fn told(cursor: u8, place: Option<Place>, disk: u8, bytes: &[u8]) -> Vec<(Object
 }
 
 #[test]
-fn there_and_back_is_told() {
+fn an_update_and_its_reversal_are_both_captured() {
     let (bytes, places) = log_of(&[(0, 1), (1, 2), (2, 1)]);
     let exact = |old, new| (value(old), value(new), Evidence::Exact);
-    assert_eq!(told(1, Some(places[0]), 1, &bytes), [exact(1, 2), exact(2, 1)]);
-    assert_eq!(told(1, Some(places[2]), 1, &bytes), []);
+    assert_eq!(captured(1, Some(places[0]), 1, &bytes), [exact(1, 2), exact(2, 1)]);
+    assert_eq!(captured(1, Some(places[2]), 1, &bytes), []);
     // Seen while the push back has its line, but not yet its rename.
-    assert_eq!(told(1, Some(places[0]), 2, &bytes), [exact(1, 2)]);
+    assert_eq!(captured(1, Some(places[0]), 2, &bytes), [exact(1, 2)]);
 }
 
 #[test]
-fn the_place_stays_before_a_push_at_work() {
+fn the_cursor_stops_before_a_running_push() {
     let (bytes, places) = log_of(&[(0, 1), (1, 2)]);
     let log = Log::read(bytes.as_slice(), Some(Place::START), KIND).unwrap();
     let derived = derive(&Cursor::new(KIND), value(1), &log);
     assert_eq!(derived.transitions.last().unwrap().place, places[0]);
-    assert_eq!(told(1, Some(places[0]), 2, &bytes), [(value(1), value(2), Evidence::Exact)]);
+    assert_eq!(captured(1, Some(places[0]), 2, &bytes), [(value(1), value(2), Evidence::Exact)]);
 }
 
 #[test]
-fn another_log_than_the_cursor_knew_is_told_whole() {
+fn a_new_reflog_is_captured_in_full() {
     let (_, places) = log_of(&[(0, 9), (9, 8), (8, 1)]);
     let (bytes, _) = log_of(&[(0, 1), (1, 2)]);
     assert_eq!(
-        told(1, Some(places[2]), 2, &bytes),
+        captured(1, Some(places[2]), 2, &bytes),
         [
             (value(1), value(0), Evidence::Reconstructed),
             (value(0), value(1), Evidence::Exact),
@@ -372,13 +372,13 @@ fn another_log_than_the_cursor_knew_is_told_whole() {
 }
 
 #[test]
-fn a_log_that_lost_its_beginning_is_told_from_the_cursors_value_or_bridged() {
+fn a_truncated_reflog_is_resumed_or_bridged() {
     let (_, places) = log_of(&[(0, 9), (9, 8), (8, 1)]);
     let (bytes, _) = log_of(&[(5, 1), (1, 2), (2, 3)]);
     let exact = |old, new| (value(old), value(new), Evidence::Exact);
-    assert_eq!(told(1, Some(places[2]), 3, &bytes), [exact(1, 2), exact(2, 3)]);
+    assert_eq!(captured(1, Some(places[2]), 3, &bytes), [exact(1, 2), exact(2, 3)]);
     assert_eq!(
-        told(7, Some(places[2]), 3, &bytes),
+        captured(7, Some(places[2]), 3, &bytes),
         [(value(7), value(5), Evidence::Reconstructed), exact(5, 1), exact(1, 2), exact(2, 3)]
     );
 }
@@ -386,16 +386,16 @@ fn a_log_that_lost_its_beginning_is_told_from_the_cursors_value_or_bridged() {
 #[test]
 fn without_a_log_there_is_one_step() {
     let (_, places) = log_of(&[(0, 1)]);
-    assert_eq!(told(1, Some(places[0]), 2, b""), [(value(1), value(2), Evidence::Unexplained)]);
-    assert_eq!(told(1, Some(places[0]), 0, b""), [(value(1), value(0), Evidence::Unexplained)]);
-    assert_eq!(told(1, None, 1, b""), []);
+    assert_eq!(captured(1, Some(places[0]), 2, b""), [(value(1), value(2), Evidence::Unexplained)]);
+    assert_eq!(captured(1, Some(places[0]), 0, b""), [(value(1), value(0), Evidence::Unexplained)]);
+    assert_eq!(captured(1, None, 1, b""), []);
 }
 
 #[test]
 fn a_renamed_branch_begins_with_a_bridge() {
     let (bytes, _) = log_of(&[(0, 1), (1, 2), (2, 2), (2, 3)]);
     assert_eq!(
-        told(0, Some(Place::START), 3, &bytes),
+        captured(0, Some(Place::START), 3, &bytes),
         [(value(0), value(2), Evidence::Reconstructed), (value(2), value(3), Evidence::Exact)]
     );
 }
@@ -405,14 +405,14 @@ fn a_push_that_failed_at_the_start_of_what_is_left_hides_nothing() {
     let (_, places) = log_of(&[(0, 2)]);
     let (bytes, _) = log_of(&[(2, 3), (2, 3), (3, 2)]);
     let exact = |old, new| (value(old), value(new), Evidence::Exact);
-    assert_eq!(told(2, Some(places[0]), 2, &bytes), [exact(2, 3), exact(3, 2)]);
+    assert_eq!(captured(2, Some(places[0]), 2, &bytes), [exact(2, 3), exact(3, 2)]);
 }
 
 #[test]
-fn what_gc_left_of_a_renamed_branch_is_not_told_again() {
+fn a_pruned_renamed_branch_is_not_captured_again() {
     let (_, places) = log_of(&[(0, 2), (2, 2), (2, 1), (1, 3), (3, 1)]);
     let (thinned, _) = log_of(&[(0, 2), (2, 2), (2, 1)]);
-    assert_eq!(told(3, Some(places[3]), 1, &thinned), [(value(3), value(1), Evidence::Unexplained)]);
+    assert_eq!(captured(3, Some(places[3]), 1, &thinned), [(value(3), value(1), Evidence::Unexplained)]);
 }
 
 fn step(before: u8, after: u8, seconds: Option<i64>) -> Transition {
@@ -446,7 +446,7 @@ fn steps_of_many_refs_come_in_the_order_of_their_times() {
 }
 
 #[test]
-fn a_mass_disappearance_is_told_from_an_ordinary_one() {
+fn a_mass_disappearance_is_detected() {
     assert_eq!(judge_disappearance(19, 19), Disappearance::Ordinary);
     assert_eq!(judge_disappearance(20, 10), Disappearance::Ordinary);
     assert_eq!(judge_disappearance(20, 11), Disappearance::Mass { known: 20, gone: 11 });

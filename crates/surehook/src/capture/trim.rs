@@ -1,8 +1,7 @@
-//! Takes old, told lines off the beginning of a reflog. The rule is pure; the rest writes one log at a time, under the lock
-//! that git takes for that ref. Blocking.
+//! Removes old, captured lines from the start of a reflog, under Git's lock for the ref. Blocking.
 //!
-//! What makes this safe is what it leaves: the line at which the cursor stands, so that its place is found again; and a
-//! first line that is no creation, so that the log cannot be taken for that of a second life.
+//! The cursor's line is kept, so that its position can be found again. The new first line is never a creation, which
+//! would make the ref appear recreated.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -14,34 +13,34 @@ use super::reflog::{Log, Place, is_all_told};
 use super::refs::ref_path;
 use super::snapshot::log_path;
 
-/// A log that was written to just now is left for another time: lines of the same second can be equal.
+/// Recently written reflogs are skipped, because lines from the same second can be identical.
 const QUIET: Duration = Duration::from_secs(60);
-/// The new log before it takes the place of the old one. One at a time, so one name.
+/// The temporary file. One name suffices, because reflogs are trimmed one at a time.
 const NEW_LOG: &str = "surehook-log";
 
-/// Which lines of a log may go.
+/// The lines of a reflog that may be removed.
 #[derive(Clone, Copy, Debug)]
 pub enum Told {
     /// All before the one that ends here, if that is the last.
     Before(Place),
-    /// All but the last: nothing is announced of this ref itself, as of HEAD.
+    /// All but the last. For refs that are not captured, such as HEAD.
     All,
 }
 
-/// What became of a log.
+/// The outcome of [`trim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trimmed {
-    /// So many bytes are gone.
+    /// This many bytes were removed.
     Bytes(u64),
-    /// There was nothing old, or not all of it is told.
+    /// No line is old enough, or the reflog has uncaptured lines.
     Nothing,
-    /// Somebody is about to write it, or has just done so.
+    /// The ref is locked or was written recently.
     Busy,
 }
 
-/// Where what must be kept of a log begins; 0: all of it.
-pub fn keep_from(log: &[u8], told: Told, older_than_s: i64, kind: gix::hash::Kind) -> io::Result<u64> {
-    if let Told::Before(place) = told
+/// The offset of the first line to keep.
+pub fn keep_from(log: &[u8], captured: Told, older_than_s: i64, kind: gix::hash::Kind) -> io::Result<u64> {
+    if let Told::Before(place) = captured
         && (place.line_hash.is_none() || !is_all_told(log, log.len() as u64, &place, kind)?)
     {
         return Ok(0);
@@ -54,10 +53,16 @@ pub fn keep_from(log: &[u8], told: Told, older_than_s: i64, kind: gix::hash::Kin
     Ok(first.map_or(0, |first| lines[first - 1].place.offset))
 }
 
-/// Trims the log of one ref. Err: it is as it was.
-pub fn trim(git_dir: &Path, name: &[u8], told: Told, older_than_s: i64, kind: gix::hash::Kind) -> io::Result<Trimmed> {
+/// Trims the reflog of one ref. The file is replaced atomically.
+pub fn trim(
+    git_dir: &Path,
+    name: &[u8],
+    captured: Told,
+    older_than_s: i64,
+    kind: gix::hash::Kind,
+) -> io::Result<Trimmed> {
     let path = log_path(git_dir, name);
-    if keep_from(&read(&path)?, told, older_than_s, kind)? == 0 {
+    if keep_from(&read(&path)?, captured, older_than_s, kind)? == 0 {
         return Ok(Trimmed::Nothing);
     }
     let Some(_lock) = RefLock::take(git_dir, name)? else { return Ok(Trimmed::Busy) };
@@ -66,7 +71,7 @@ pub fn trim(git_dir: &Path, name: &[u8], told: Told, older_than_s: i64, kind: gi
         return Ok(Trimmed::Busy);
     }
     let log = read(&path)?;
-    let from = keep_from(&log, told, older_than_s, kind)?;
+    let from = keep_from(&log, captured, older_than_s, kind)?;
     let (Ok(keep), true) = (usize::try_from(from), from > 0) else { return Ok(Trimmed::Nothing) };
     let new = git_dir.join(NEW_LOG);
     let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(&new)?;
@@ -100,7 +105,7 @@ impl RefLock {
         let mut path = ref_path(git_dir, name).into_os_string();
         path.push(".lock");
         let path = PathBuf::from(path);
-        // Of a packed ref not even the folder need be there.
+        // The directory of a packed ref may not exist.
         fs::create_dir_all(path.parent().unwrap_or(git_dir))?;
         match OpenOptions::new().create_new(true).write(true).open(&path) {
             Ok(_) => Ok(Some(Self(path))),
@@ -112,7 +117,7 @@ impl RefLock {
 
 impl Drop for RefLock {
     fn drop(&mut self) {
-        // Should it stay, it is removed like that of a killed git.
+        // If this fails, the file is removed later as a stale lock.
         let _ = fs::remove_file(&self.0);
     }
 }
@@ -131,40 +136,40 @@ mod tests {
         entries.iter().flat_map(line).collect()
     }
 
-    fn lines_left(bytes: &[u8], told: Told, older_than_s: i64) -> usize {
-        let from = usize::try_from(keep_from(bytes, told, older_than_s, KIND).unwrap()).unwrap();
+    fn lines_left(bytes: &[u8], captured: Told, older_than_s: i64) -> usize {
+        let from = usize::try_from(keep_from(bytes, captured, older_than_s, KIND).unwrap()).unwrap();
         bytes[from..].split_inclusive(|byte| *byte == b'\n').count()
     }
 
     #[test]
-    fn only_old_told_lines_before_the_last_go() {
+    fn only_old_captured_lines_are_removed() {
         let bytes = log(&[('0', 'a', 1), ('a', 'b', 2), ('b', 'c', 3), ('c', 'd', 9)]);
         let places: Vec<Place> =
             Log::read(bytes.as_slice(), None, KIND).unwrap().lines.iter().map(|line| line.place).collect();
-        let told = Told::Before(places[3]);
-        assert_eq!(lines_left(&bytes, told, 1), 4);
-        assert_eq!(lines_left(&bytes, told, 3), 2);
-        assert_eq!(lines_left(&bytes, told, 100), 1);
-        assert_eq!(lines_left(&bytes, Told::Before(places[2]), 100), 4, "something is not told yet");
+        let captured = Told::Before(places[3]);
+        assert_eq!(lines_left(&bytes, captured, 1), 4);
+        assert_eq!(lines_left(&bytes, captured, 3), 2);
+        assert_eq!(lines_left(&bytes, captured, 100), 1);
+        assert_eq!(lines_left(&bytes, Told::Before(places[2]), 100), 4, "a line is not captured yet");
         assert_eq!(lines_left(&bytes, Told::Before(Place::START), 100), 4);
         assert_eq!(lines_left(&bytes, Told::All, 100), 1);
         let recreated = log(&[('0', 'a', 1), ('a', 'b', 2), ('0', 'c', 3)]);
         assert_eq!(lines_left(&recreated, Told::All, 100), 2, "no creation may come first");
         let garbage = [b"garbage\n".to_vec(), bytes].concat();
-        assert_eq!(lines_left(&garbage, Told::All, 100), 5, "what cannot be read stays");
+        assert_eq!(lines_left(&garbage, Told::All, 100), 5, "malformed lines are kept");
     }
 
     #[test]
     fn a_log_is_rewritten_under_the_lock_of_its_ref() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("logs/refs/heads/main");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("logs/refs/heads/main");
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let bytes = log(&[('0', 'a', 1), ('a', 'b', 2), ('b', 'c', 3)]);
         fs::write(&path, &bytes).unwrap();
-        let trim = || trim(folder.path(), b"refs/heads/main", Told::All, 100, KIND).unwrap();
+        let trim = || trim(directory.path(), b"refs/heads/main", Told::All, 100, KIND).unwrap();
         assert_eq!(trim(), Trimmed::Busy, "written just now");
         File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        let lock = folder.path().join("refs/heads/main.lock");
+        let lock = directory.path().join("refs/heads/main.lock");
         File::create(&lock).unwrap();
         assert_eq!(trim(), Trimmed::Busy, "locked");
         fs::remove_file(&lock).unwrap();

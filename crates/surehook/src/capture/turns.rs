@@ -1,5 +1,5 @@
-//! One announce at a time per repository and process. Calls that come while one runs share the next one, and each caller gets
-//! the outcome of an announce that began after its call.
+//! Runs one capture at a time per repository and process. Waiting calls share the next run, so each caller gets the
+//! outcome of a capture that started after its call.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use uuid::Uuid;
 
-/// The turns of all repositories; `Outcome` is what a call gets.
+/// The capture queues of all repositories.
 pub struct Turns<Outcome> {
     slots: Mutex<HashMap<Uuid, Arc<Slot<Outcome>>>>,
 }
 
 struct Slot<Outcome> {
-    /// Held while an announce runs; what it left, and up to which call it counts.
+    /// Locked during a run. Holds the number of the last call that the previous run covered, and its outcome.
     last: tokio::sync::Mutex<Option<(u64, Outcome)>>,
     calls: AtomicU64,
 }

@@ -1,9 +1,7 @@
-//! Remembers how the files of a repository looked when there was nothing to tell, only to decide that nothing has changed
-//! since. Blocking; reads no file, only what the file system says about them.
+//! Fingerprints a repository from file metadata, so that a scan can skip it while it is idle. Blocking.
 //!
-//! Every change leaves a trace in size, inode, modification or change time of a ref, a log, packed-refs or a folder, except
-//! one in the very moment of the look before: times are coarse. So what changed in the last seconds before a look is looked
-//! at again, and now and then everything is.
+//! Every ref update changes the size, inode or timestamps of a file or directory. Timestamps are coarse, so a
+//! fingerprint taken just after a change is not trusted, and a full capture runs periodically in any case.
 
 use std::collections::HashMap;
 use std::fs::{self, Metadata};
@@ -19,10 +17,10 @@ use uuid::Uuid;
 
 /// Coarser than the times of any usual file system.
 const RACY: Duration = Duration::from_secs(2);
-/// After so many looks that were spared, everything is looked at anyway.
-const SPARED_MAX: u32 = 15;
+/// The most consecutive scans that skip a repository.
+const SKIPS_MAX: u32 = 15;
 
-/// How the files of a repository look.
+/// A fingerprint of a repository's ref files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Print {
     digest: [u8; 32],
@@ -30,90 +28,90 @@ pub struct Print {
     settled: bool,
 }
 
-/// What the database says of a repository; another value there means another look, too.
+/// The repository's sequence number and epoch in the database. A change there also forces a capture.
 pub type Row = (i64, Uuid);
 
 #[derive(Clone, Copy, Debug)]
 struct Remembered {
     print: Print,
     row: Row,
-    spared: u32,
+    skips: u32,
 }
 
-/// The repositories that had nothing to tell.
+/// The fingerprints of repositories whose last capture found nothing.
 #[derive(Debug, Default)]
 pub struct Unchanged(Mutex<HashMap<Uuid, Remembered>>);
 
 impl Unchanged {
-    /// Whether nothing has changed since the last full look, so that this one can be spared.
+    /// Whether the scan can skip this repository.
     pub fn spares(&self, repository_id: Uuid, print: &Print, row: Row) -> bool {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match all.get_mut(&repository_id) {
-            Some(known) if known.print == *print && known.row == row && known.spared < SPARED_MAX => {
-                known.spared += 1;
+            Some(known) if known.print == *print && known.row == row && known.skips < SKIPS_MAX => {
+                known.skips += 1;
                 true
             }
             _ => false,
         }
     }
 
-    /// A full look that began after `print` was taken has found nothing to tell.
+    /// Records that a full capture, started after `print` was taken, found nothing.
     pub fn remember(&self, repository_id: Uuid, print: Print, row: Row) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if print.settled {
-            all.insert(repository_id, Remembered { print, row, spared: 0 });
+            all.insert(repository_id, Remembered { print, row, skips: 0 });
         } else {
             all.remove(&repository_id);
         }
     }
 
-    /// Something was found, or could not be read.
+    /// Discards the fingerprint, so that the next scan captures the repository.
     pub fn forget(&self, repository_id: Uuid) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&repository_id);
     }
 }
 
-/// Takes the print of a repository. Err: something cannot be looked at; then a full look says what.
+/// Takes a fingerprint. On an error, run a full capture, which reports the cause.
 pub fn print(git_dir: &Path) -> io::Result<Print> {
-    let mut taking = Taking { hasher: Sha256::new(), newest: SystemTime::UNIX_EPOCH };
-    taking.add(b".", &fs::metadata(git_dir)?);
-    // The identity of the repository stands in its config.
+    let mut fingerprinter = Fingerprinter { hasher: Sha256::new(), newest: SystemTime::UNIX_EPOCH };
+    fingerprinter.add(b".", &fs::metadata(git_dir)?);
+    // The config contains the repository's id.
     for name in ["config", "HEAD"] {
-        taking.add(name.as_bytes(), &fs::symlink_metadata(git_dir.join(name))?);
+        fingerprinter.add(name.as_bytes(), &fs::symlink_metadata(git_dir.join(name))?);
     }
     match fs::symlink_metadata(git_dir.join("packed-refs")) {
-        Ok(found) => taking.add(b"packed-refs", &found),
+        Ok(found) => fingerprinter.add(b"packed-refs", &found),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    taking.folder(&git_dir.join("refs"))?;
-    match taking.folder(&git_dir.join("logs")) {
+    fingerprinter.directory(&git_dir.join("refs"))?;
+    match fingerprinter.directory(&git_dir.join("logs")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // A clock that runs behind that of the file system gives no age: then it is not settled.
-    let settled = taking.newest.elapsed().is_ok_and(|passed| passed > RACY);
-    Ok(Print { digest: taking.hasher.finalize().into(), settled })
+    // A timestamp in the future counts as recent.
+    let settled = fingerprinter.newest.elapsed().is_ok_and(|passed| passed > RACY);
+    Ok(Print { digest: fingerprinter.hasher.finalize().into(), settled })
 }
 
-struct Taking {
+struct Fingerprinter {
     hasher: Sha256,
     newest: SystemTime,
 }
 
-impl Taking {
-    fn folder(&mut self, folder: &Path) -> io::Result<()> {
-        // Before its entries: one that comes while they are read changes the folder's time.
-        self.add(b"/", &fs::metadata(folder)?);
-        for entry in fs::read_dir(folder)? {
+impl Fingerprinter {
+    fn directory(&mut self, directory: &Path) -> io::Result<()> {
+        // The directory comes first, so that an entry added during the listing invalidates the fingerprint.
+        self.add(b"/", &fs::metadata(directory)?);
+        for entry in fs::read_dir(directory)? {
             let entry = entry?;
             let found = entry.metadata()?;
             self.add(entry.file_name().as_bytes(), &found);
             if found.is_symlink() && entry.path().is_dir() {
-                return Err(io::Error::other("a folder elsewhere"));
+                return Err(io::Error::other("symbolic link to a directory"));
             }
             if found.is_dir() {
-                self.folder(&entry.path())?;
+                self.directory(&entry.path())?;
             }
         }
         self.hasher.update([0]);
@@ -149,19 +147,19 @@ mod tests {
     use super::*;
 
     fn repository() -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir_all(folder.path().join("refs/heads")).unwrap();
-        fs::create_dir_all(folder.path().join("logs/refs/heads")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir_all(directory.path().join("refs/heads")).unwrap();
+        fs::create_dir_all(directory.path().join("logs/refs/heads")).unwrap();
         for name in ["config", "HEAD", "refs/heads/main", "logs/refs/heads/main"] {
-            fs::write(folder.path().join(name), "x").unwrap();
+            fs::write(directory.path().join(name), "x").unwrap();
         }
-        folder
+        directory
     }
 
     #[test]
     fn every_change_changes_the_print() {
-        let folder = repository();
-        let path = folder.path();
+        let directory = repository();
+        let path = directory.path();
         let mut last = print(path).unwrap();
         assert!(!last.settled, "written just now");
         assert_eq!(print(path).unwrap(), last);
@@ -184,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_settled_is_spared_and_not_for_ever() {
+    fn only_settled_repositories_are_skipped_and_not_forever() {
         let (unchanged, id, row) = (Unchanged::default(), Uuid::from_u128(1), (7, Uuid::from_u128(2)));
         let print = Print { digest: [1; 32], settled: true };
         assert!(!unchanged.spares(id, &print, row));
@@ -192,9 +190,9 @@ mod tests {
         assert!(!unchanged.spares(id, &print, row));
         unchanged.remember(id, print, row);
         assert!(!unchanged.spares(id, &Print { digest: [2; 32], ..print }, row));
-        assert!(!unchanged.spares(id, &print, (8, row.1)), "the database was put back, or another has announced");
-        assert!((0..SPARED_MAX).all(|_| unchanged.spares(id, &print, row)));
-        assert!(!unchanged.spares(id, &print, row), "now everything is looked at");
+        assert!(!unchanged.spares(id, &print, (8, row.1)), "the database was restored, or another process captured");
+        assert!((0..SKIPS_MAX).all(|_| unchanged.spares(id, &print, row)));
+        assert!(!unchanged.spares(id, &print, row), "a full capture is due");
         unchanged.remember(id, print, row);
         unchanged.forget(id);
         assert!(!unchanged.spares(id, &print, row));

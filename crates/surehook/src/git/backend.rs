@@ -1,5 +1,4 @@
-//! What the Git server needs to be told by the rest of the product: who may do what, and what a push leads to.
-//! Types and one trait; it touches nothing.
+//! The interface through which the Git server authorizes requests and reports pushes.
 
 use futures_util::future::BoxFuture;
 use gix::ObjectId;
@@ -10,9 +9,9 @@ use uuid::Uuid;
 
 use super::name::RepoName;
 
-/// The side of the Git server that knows the database.
+/// Authorization and capture for the Git server.
 pub trait GitBackend: Send + Sync + 'static {
-    /// Decides whether a request may go on. It may be asked several times for one clone or push, and must be cheap.
+    /// Authorizes a request. It is called several times per clone or push, so it must be cheap.
     fn authorize<'a>(
         &'a self,
         name: &'a RepoName,
@@ -20,15 +19,15 @@ pub trait GitBackend: Send + Sync + 'static {
         credentials: Option<Credentials>,
     ) -> BoxFuture<'a, Result<Granted, Refusal>>;
 
-    /// Called before git may move refs: what moved earlier must be announced first. It may be cancelled and repeated.
+    /// Called before Git may update refs, to capture earlier updates first. May be cancelled and repeated.
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>>;
 
-    /// Called when it is known what a push asks for, before git can do it: what the refs will not tell must be noted. The logs of
-    /// refs that it deletes will be gone with them, so what these say must be announced first. It may be cancelled and repeated.
+    /// Called when the commands of a push are known, before Git executes them. It must record the push and capture the
+    /// refs that it deletes, because their reflogs are deleted with them. May be cancelled and repeated.
     fn note_push<'a>(&'a self, granted: &'a Granted, push: NotedPush) -> BoxFuture<'a, Result<(), Refusal>>;
 
-    /// Called after every git process that might have moved refs, whatever its exit code and whether or not the client
-    /// is still there. Idempotent; the client waits for it only for a limited time.
+    /// Called after every Git process that may have updated refs, even if it failed or the client disconnected. Must be
+    /// idempotent. The client waits for it only for a limited time.
     fn pushed<'a>(&'a self, granted: &'a Granted, push_id: Uuid) -> BoxFuture<'a, PushOutcome>;
 
     /// The file through which a deletion excludes other pushes to its ref, from before [`Self::note_push`] until
@@ -38,16 +37,16 @@ pub trait GitBackend: Send + Sync + 'static {
     }
 }
 
-/// What a request wants to do.
+/// The access that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Clone or fetch.
     Read,
-    /// Push, and what comes before a push.
+    /// Push, including its ref advertisement.
     Push,
 }
 
-/// What stood in the `Authorization` header.
+/// The content of the `Authorization` header.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     /// The user name of HTTP Basic; empty with a bearer token.
@@ -56,16 +55,16 @@ pub struct Credentials {
     pub password: SecretString,
 }
 
-/// A request that may go on.
+/// An authorized request.
 #[derive(Clone, Debug)]
 pub struct Granted {
-    /// The repository that is meant.
+    /// The requested repository.
     pub repository: RepositoryOnDisk,
-    /// Who asks, in words for the event and the reflog.
+    /// The caller's name, for the event and the reflog.
     pub pusher: Option<String>,
 }
 
-/// A repository, as the Git server needs to know it.
+/// A repository to serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepositoryOnDisk {
     /// Its id.
@@ -76,16 +75,16 @@ pub struct RepositoryOnDisk {
     pub path: PathBuf,
     /// The hash of its objects.
     pub object_format: ObjectFormat,
-    /// Whose it is.
+    /// Hosted or imported.
     pub origin: Origin,
 }
 
-/// Who made a repository, and so whether surehook may leave a lock file in it.
+/// How a repository was added, which determines whether it may contain surehook's lock file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// Surehook created it: its git processes run under the shared lock.
     Hosted,
-    /// Somebody else's: nothing is written there but what git writes.
+    /// It already existed, and only Git writes to it during a push.
     Imported,
 }
 
@@ -100,7 +99,7 @@ pub enum ObjectFormat {
 }
 
 impl ObjectFormat {
-    /// As git and the database write it.
+    /// The name used by Git and in the database.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -110,37 +109,37 @@ impl ObjectFormat {
     }
 }
 
-/// Why a request may not go on.
+/// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Nobody, or nobody known, asks: 401, and git asks for a password.
+    /// Missing or invalid credentials: 401, which makes Git prompt for a password.
     Unauthenticated,
     /// Known, but not allowed: 403.
     Forbidden,
-    /// There is no such repository, or this one must not learn of it: 404.
+    /// The repository does not exist or is hidden from the caller: 404.
     NotFound,
-    /// Cannot be decided or served just now: 503 with this message, which the person at the client sees.
+    /// A temporary failure: 503. The client prints the message.
     Unavailable(String),
 }
 
-/// What a push asks for, as far as the refs will not tell it.
+/// The details of a push that cannot be recovered from the refs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotedPush {
-    /// Names the push.
+    /// Identifies the push.
     pub push_id: Uuid,
-    /// Who pushed.
+    /// The pusher's name.
     pub pusher: Option<String>,
     /// `git push -o …`, in order, as bytes.
     pub push_options: Vec<Vec<u8>>,
-    /// The refs that it asks to change, and the id that each shall have; zeros: it shall be gone.
+    /// The requested value of each ref; zeros for a deletion.
     pub updates: HashMap<Vec<u8>, ObjectId>,
 }
 
-/// What [`GitBackend::pushed`] did.
+/// The outcome of [`GitBackend::pushed`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PushOutcome {
-    /// All that moved is recorded; so many events were new.
+    /// All updates are recorded, with this number of new events.
     Announced(usize),
-    /// The refs moved, the events follow later; the message says why and is shown to the person at the client.
+    /// The events will be recorded later. The client prints the reason.
     Later(String),
 }

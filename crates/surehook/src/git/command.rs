@@ -1,8 +1,8 @@
-//! The only door to git processes: what they are told, in which environment they run, and how they end.
+//! Starts all Git processes, and controls their arguments, environment and termination.
 //!
-//! Arguments are constants; what a user can influence goes in after `--` or as the value of a configuration key. The
-//! environment is cleared except for `PATH`, so that nothing of the server's leaks into hooks and nothing of the user's changes git.
-#![expect(clippy::disallowed_methods, reason = "this is the door")]
+//! Options are constants. User input is passed only after `--` or as a configuration value. The environment is cleared
+//! except for `PATH`, so that it neither leaks into hooks nor changes Git's behaviour.
+#![expect(clippy::disallowed_methods, reason = "Git processes are started only here")]
 
 use command_fds::CommandFdExt as _;
 use rustix::process::Signal;
@@ -21,18 +21,18 @@ use super::process::{Dropped, GitProcess};
 use crate::git::owner::{Owner, Standing};
 
 const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
-/// How long git may take to end when it is asked to.
+/// The time between SIGTERM and SIGKILL.
 const TERM_TIME_MAX: Duration = Duration::from_secs(3);
 const OUTPUT_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Where git is, and what its processes see of the machine.
+/// The Git executable and its environment.
 #[derive(Clone, Debug)]
 pub struct GitSettings {
     /// The program: a name to look for in `search_path`, or a path.
     pub program: PathBuf,
     /// `PATH` of git and its hooks.
     pub search_path: OsString,
-    /// `HOME` of git and its hooks: an empty or absent folder, so that nobody's personal settings apply.
+    /// `HOME` of Git and its hooks: an empty or missing directory, so that no personal settings apply.
     pub home: PathBuf,
     /// The account that git runs as, if not ours; only root can do that.
     pub run_as: Option<Owner>,
@@ -55,28 +55,28 @@ pub struct Git {
     settings: Arc<GitSettings>,
 }
 
-/// Why a git command gave no result.
+/// Why a Git command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum GitError {
-    /// The process could not be started or talked to.
-    #[error("git could not be run")]
+    /// The process could not be started, or a pipe failed.
+    #[error("cannot run git")]
     Run(#[source] io::Error),
     /// It ended with an error.
     #[error("git {command} failed ({status}): {stderr}")]
     Failed {
-        /// Which command.
+        /// The subcommand.
         command: &'static str,
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
-        /// The beginning of what it said.
+        /// The start of its standard error.
         stderr: String,
     },
-    /// It was ended because it took too long.
-    #[error("git {0} did not end in time")]
+    /// It timed out and was killed.
+    #[error("git {0} timed out")]
     Late(&'static str),
 }
 
-/// The two halves of the Git protocol.
+/// The two services of the Git protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
     /// Clone and fetch.
@@ -86,7 +86,7 @@ pub enum Service {
 }
 
 impl Service {
-    /// The name as it stands in URLs and content types.
+    /// The name used in URLs and content types.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -103,36 +103,35 @@ impl Service {
     }
 }
 
-/// Which half of a request a service process answers.
+/// The phase of the protocol that a process serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
+pub(crate) enum Phase {
     /// List refs and capabilities; reads nothing.
     Advertise,
-    /// Answer one request read from standard input.
-    Answer,
+    /// Respond to one request from standard input.
+    Request,
 }
 
-/// What upkeep has git do.
+/// A maintenance task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GitUpkeep {
-    /// Loose refs become one file.
+    /// Packs loose refs.
     PackRefs,
     /// Loose objects and small packs become larger ones; each pack is then at least twice as large as the next.
     Repack,
-    /// One pack of what is reachable, by refs and their logs; the rest goes into a pack of its own, and is left out of it
-    /// after so many days.
+    /// Packs all objects reachable from refs and reflogs. The others go into a cruft pack until they expire.
     RepackAll {
-        /// How long an object is kept that nothing reaches.
+        /// Days to keep unreachable objects.
         unreachable_days: u16,
     },
-    /// Loose objects go that are so many days old and that nothing reaches: what is damaged, or was left half written.
+    /// Deletes expired unreachable loose objects, including corrupt and partially written ones.
     Prune {
-        /// How long an object is kept that nothing reaches.
+        /// Days to keep unreachable objects.
         unreachable_days: u16,
     },
 }
 
-/// All that a service process is told beside its service and turn.
+/// The parameters of a service process.
 #[derive(Debug)]
 pub(crate) struct ServiceCall<'a> {
     pub(crate) repository: &'a Path,
@@ -140,37 +139,37 @@ pub(crate) struct ServiceCall<'a> {
     pub(crate) protocol: Option<&'a str>,
     pub(crate) pusher: Option<&'a str>,
     pub(crate) config: Vec<(&'static str, String)>,
-    /// Passed on, so that they are held until the last descendant is gone.
+    /// Inherited, so that they are held until the last descendant exits.
     pub(crate) locks: Vec<OwnedFd>,
 }
 
 impl Git {
-    /// A door to this git.
+    /// Uses the Git executable in `settings`.
     #[must_use]
     pub fn new(settings: GitSettings) -> Self {
         Self { settings: Arc::new(settings) }
     }
 
-    /// The same git, run as the owner of what it works on: what it writes stays his.
+    /// Returns a copy that runs as `owner` if this process is root, so that new files belong to the owner.
     #[must_use]
     pub fn acting_as(&self, owner: Owner) -> Self {
         let run_as = (owner.standing() == Standing::Root).then_some(owner);
         Self { settings: Arc::new(GitSettings { run_as, ..(*self.settings).clone() }) }
     }
 
-    /// What `git --version` says.
+    /// The output of `git --version`.
     ///
     /// # Errors
-    /// git is not there or does not work.
+    /// Git is missing or fails.
     pub async fn version(&self) -> Result<String, GitError> {
         let output = self.output("--version", &[], None).await?;
         Ok(String::from_utf8_lossy(&output).trim().to_owned())
     }
 
-    /// Makes an empty bare repository at `path`, without templates, HEAD on `main`. Not yet on disk for good.
+    /// Creates a bare repository without templates, with HEAD on `main`. It is not synced to disk.
     ///
     /// # Errors
-    /// git refuses; what it made so far is left for the caller to remove.
+    /// Git fails. The caller must remove any partial result.
     pub async fn init_bare(&self, path: &Path, object_format: &str) -> Result<(), GitError> {
         let format = format!("--object-format={object_format}");
         let arguments =
@@ -178,10 +177,10 @@ impl Git {
         self.output("init", &[&arguments[..], &[path.as_os_str()]].concat(), Some(path)).await.map(drop)
     }
 
-    /// Reads one value of a repository's own config; `None` if it is not set.
+    /// Reads a value from the repository's config file; `None` if it is not set.
     ///
     /// # Errors
-    /// The config is not there or cannot be read.
+    /// The file cannot be read.
     pub async fn config_value(&self, repository: &Path, key: &'static str) -> Result<Option<String>, GitError> {
         let file = joined("--file=", &repository.join("config"));
         match self.output("config", &[&file, OsStr::new("--get"), OsStr::new(key)], Some(repository)).await {
@@ -191,10 +190,10 @@ impl Git {
         }
     }
 
-    /// Reads the value that applies in a repository, with what it includes and without anybody's personal settings.
+    /// Reads the effective value in a repository, following includes and ignoring personal settings.
     ///
     /// # Errors
-    /// There is no repository, or its config cannot be read.
+    /// The repository is missing or its config cannot be read.
     pub async fn effective_value(&self, repository: &Path, key: &'static str) -> Result<Option<String>, GitError> {
         let mut command = self.command(Some(repository), &[]);
         command.env("GIT_DIR", repository).args(["config", "--get", key]).stdin(Stdio::null());
@@ -205,10 +204,10 @@ impl Git {
         }
     }
 
-    /// Sets one value in a repository's own config. May be repeated.
+    /// Sets a value in the repository's config file. Idempotent.
     ///
     /// # Errors
-    /// The config is not there, cannot be written, or is locked by another.
+    /// The file is missing, read-only or locked.
     pub async fn set_config_value(&self, repository: &Path, key: &'static str, value: &str) -> Result<(), GitError> {
         let file = joined("--file=", &repository.join("config"));
         self.output("config", &[&file, OsStr::new(key), OsStr::new(value)], Some(repository)).await.map(drop)
@@ -224,7 +223,7 @@ impl Git {
         self.output("config", &arguments, Some(repository)).await.map(drop)
     }
 
-    /// Removes the lines of a key whose value matches a regular expression from a repository's own config, if they are there.
+    /// Removes the values of a key that match a regular expression from the repository's config file.
     ///
     /// # Errors
     /// As [`Self::set_config_value`].
@@ -254,11 +253,11 @@ impl Git {
         }
     }
 
-    /// Starts one half of the protocol. A push is not killed when its handle is dropped, a fetch is.
-    pub(crate) fn serve(&self, service: Service, turn: Turn, call: ServiceCall<'_>) -> Result<GitProcess, GitError> {
+    /// Starts a service. Dropping the handle kills a fetch, but not a push.
+    pub(crate) fn serve(&self, service: Service, phase: Phase, call: ServiceCall<'_>) -> Result<GitProcess, GitError> {
         let mut command = self.command(Some(call.repository), &call.config);
         command.args([service.command(), "--stateless-rpc"]);
-        if turn == Turn::Advertise {
+        if phase == Phase::Advertise {
             command.arg("--advertise-refs");
         }
         if service == Service::UploadPack {
@@ -274,27 +273,26 @@ impl Git {
             command.env("GIT_COMMITTER_NAME", &pusher).env("GIT_COMMITTER_EMAIL", "surehook@localhost");
             command.env("REMOTE_USER", &pusher);
         }
-        command.stdin(if turn == Turn::Answer { Stdio::piped() } else { Stdio::null() });
+        command.stdin(if phase == Phase::Request { Stdio::piped() } else { Stdio::null() });
         if !call.locks.is_empty() {
             command.preserved_fds(call.locks);
         }
         let dropping =
-            if service == Service::UploadPack || turn == Turn::Advertise { Dropped::Kill } else { Dropped::Leave };
+            if service == Service::UploadPack || phase == Phase::Advertise { Dropped::Kill } else { Dropped::Leave };
         GitProcess::start(command, dropping).map_err(GitError::Run)
     }
 
-    /// Does a piece of upkeep. Ok(true): it is done. Ok(false): `asked` was cancelled before; git was ended and has left
-    /// the repository as usable as before, perhaps with a temporary file.
+    /// Runs a maintenance task. Returns false if `asked` was cancelled first, which may leave a temporary file.
     ///
     /// # Errors
-    /// git failed; the repository is as usable as before. May be repeated.
+    /// Git failed. The repository remains usable, and the task can be retried.
     pub async fn keep_up(
         &self,
         repository: &Path,
         task: GitUpkeep,
         asked: &CancellationToken,
     ) -> Result<bool, GitError> {
-        // One thread: upkeep has time.
+        // Maintenance is not urgent, so it uses one thread.
         let mut command = self.command(Some(repository), &[("pack.threads", "1".into())]);
         command.arg(joined("--git-dir=", repository)).stdin(Stdio::null());
         let name = match task {
@@ -325,7 +323,7 @@ impl Git {
             never = stderr.drain() => match never {},
         };
         let Some(status) = status else {
-            // Asked to end, git takes its temporary files away.
+            // On SIGTERM, Git removes its temporary files.
             group.signal(Signal::TERM);
             if tokio::time::timeout(TERM_TIME_MAX, process.wait()).await.is_err() {
                 group.signal(Signal::KILL);
@@ -356,7 +354,7 @@ impl Git {
         let mut stderr = process.stderr.take().expect("piped at the start");
         let run = async {
             stdout.read_to_end(&mut output).await?;
-            // Closed before the wait: a process that says more than that must not wait for us.
+            // Closed first, so that a process with more output does not block.
             drop(stdout);
             process.wait().await
         };

@@ -1,7 +1,7 @@
-//! Hosted repositories on disk: made under a temporary name and then moved into place, moved away and then removed.
+//! Creates and deletes hosted repositories below the storage root, each in two steps joined by a rename.
 //!
-//! Between the two steps stands the caller's row in the database; [`HostedRepositories::leftovers`] shows at the next
-//! start which halves were left, so that they can be finished. It touches only what is below the storage root.
+//! The caller updates the database between the steps. After a crash, [`HostedRepositories::leftovers`] lists the
+//! unfinished operations.
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
@@ -19,9 +19,9 @@ use crate::git::owner::hand_over;
 /// The config key that carries a repository's id.
 pub const ID_KEY: &str = "surehook.repositoryId";
 
-// No name of a repository begins with a dot, so these can be nobody's group.
-const NEW_FOLDER: &str = ".new";
-const GONE_FOLDER: &str = ".gone";
+// Repository names cannot start with a dot, so these never collide with a group.
+const NEW_DIRECTORY: &str = ".new";
+const GONE_DIRECTORY: &str = ".gone";
 
 /// The repositories below one storage root.
 #[derive(Clone, Debug)]
@@ -30,18 +30,18 @@ pub struct HostedRepositories {
     git: Git,
 }
 
-/// Why a repository could not be made or removed.
+/// Why a repository could not be created or deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum HostedError {
-    /// Something lies at its place already.
-    #[error("there is already something at {0:?}")]
+    /// The target path exists.
+    #[error("{0:?} already exists")]
     Occupied(PathBuf),
-    /// What lies there is another repository, or none.
-    #[error("{path:?} does not carry the id {expected}")]
+    /// The path does not contain the expected repository.
+    #[error("{path:?} is not the repository with the id {expected}")]
     Foreign {
-        /// The place.
+        /// The path.
         path: PathBuf,
-        /// The id that should be there.
+        /// The expected id.
         expected: Uuid,
     },
     /// git failed.
@@ -50,9 +50,9 @@ pub enum HostedError {
     /// The file system failed.
     #[error("{action} {path:?}")]
     Io {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// To what.
+        /// The path.
         path: PathBuf,
         /// Why it failed.
         #[source]
@@ -60,33 +60,33 @@ pub enum HostedError {
     },
 }
 
-/// A repository that is complete and on disk for good, but not yet at its place.
+/// A complete repository, synced to disk under a temporary name.
 #[derive(Debug)]
-#[must_use = "it becomes a repository only by publish"]
+#[must_use = "call publish to move it into place"]
 pub struct NewRepository {
     id: Uuid,
     path: PathBuf,
 }
 
-/// A repository that was moved away, but is not yet removed.
+/// A withdrawn repository whose files still exist.
 #[derive(Debug)]
-#[must_use = "it is removed only by erase"]
+#[must_use = "call erase to delete its files"]
 pub struct GoneRepository {
     id: Uuid,
     path: PathBuf,
 }
 
-/// The halves that an interrupted process left.
+/// Operations that a crash left unfinished.
 #[derive(Debug, Default)]
 pub struct Leftovers {
-    /// Made but not published; possibly incomplete: publish those whose row exists, discard the others.
+    /// Created but not published, and possibly incomplete. Publish those that have a row and discard the others.
     pub new: Vec<NewRepository>,
-    /// Moved away but not erased.
+    /// Withdrawn but not erased.
     pub gone: Vec<GoneRepository>,
 }
 
 impl NewRepository {
-    /// The id that it carries.
+    /// The repository's id.
     #[must_use]
     pub fn id(&self) -> Uuid {
         self.id
@@ -94,7 +94,7 @@ impl NewRepository {
 }
 
 impl GoneRepository {
-    /// The id that it carried.
+    /// The repository's id.
     #[must_use]
     pub fn id(&self) -> Uuid {
         self.id
@@ -108,23 +108,23 @@ impl HostedRepositories {
         Self { root, git }
     }
 
-    /// Where the repository of this name lies, or would lie.
+    /// The path for a repository with this name.
     #[must_use]
     pub fn path(&self, name: &RepoName) -> PathBuf {
         name.path_below(&self.root)
     }
 
-    /// First step of a creation: an empty repository with this id, fsynced, under a temporary name.
+    /// Creates an empty repository under a temporary name and syncs it to disk.
     ///
     /// # Errors
-    /// Nothing is left but possibly a leftover; may be repeated.
+    /// Git or the file system fails. A temporary directory may remain, and the call can be retried.
     pub async fn create(&self, id: Uuid, object_format: ObjectFormat) -> Result<NewRepository, HostedError> {
-        let folder = self.root.join(NEW_FOLDER);
-        let path = folder.join(format!("{id}.git"));
+        let directory = self.root.join(NEW_DIRECTORY);
+        let path = directory.join(format!("{id}.git"));
         blocking({
             let path = path.clone();
             move || {
-                make_folders(&folder)?;
+                make_folders(&directory)?;
                 remove_all(&path)
             }
         })
@@ -134,7 +134,7 @@ impl HostedRepositories {
             let path = path.clone();
             move || {
                 write_settings(&path, id)?;
-                hand_over(&path).map_err(failed("handing over", &path))?;
+                hand_over(&path).map_err(failed("changing the owner of", &path))?;
                 sync_all(&path)
             }
         })
@@ -142,10 +142,10 @@ impl HostedRepositories {
         Ok(NewRepository { id, path })
     }
 
-    /// Second step of a creation: moves it to the place of `name`, for good. Repeating it after success is fine.
+    /// Moves a new repository into place, durably. Idempotent.
     ///
     /// # Errors
-    /// `Occupied` if something else lies there; the new repository stays where it was.
+    /// `Occupied` if the path exists. The new repository is then not moved.
     pub async fn publish(&self, new: &NewRepository, name: &RepoName) -> Result<PathBuf, HostedError> {
         let target = self.path(name);
         if !new.path.exists() && self.read_id(&target).await.ok().flatten() == Some(new.id) {
@@ -160,21 +160,21 @@ impl HostedRepositories {
         Ok(target)
     }
 
-    /// Takes a creation back before [`Self::publish`].
+    /// Deletes a new repository that was not published.
     ///
     /// # Errors
-    /// The file system fails; may be repeated.
+    /// The file system fails.
     pub async fn discard(&self, new: NewRepository) -> Result<(), HostedError> {
         blocking(move || remove_all(&new.path)).await
     }
 
-    /// First step of a deletion: moves the repository away, so that no request finds it any more.
+    /// Starts a deletion by moving the repository out of the served tree.
     ///
     /// # Errors
-    /// `Foreign` if what lies there does not carry this id. Nothing is touched then.
+    /// `Foreign` if the directory has a different id. Nothing is changed.
     pub async fn withdraw(&self, name: &RepoName, id: Uuid) -> Result<GoneRepository, HostedError> {
-        let (source, folder) = (self.path(name), self.root.join(GONE_FOLDER));
-        let path = folder.join(format!("{id}.git"));
+        let (source, directory) = (self.path(name), self.root.join(GONE_DIRECTORY));
+        let path = directory.join(format!("{id}.git"));
         if !source.exists() && path.exists() {
             return Ok(GoneRepository { id, path });
         }
@@ -183,7 +183,7 @@ impl HostedRepositories {
         }
         let to = path.clone();
         blocking(move || {
-            make_folders(&folder)?;
+            make_folders(&directory)?;
             move_to(&source, &to)
         })
         .await?;
@@ -192,7 +192,7 @@ impl HostedRepositories {
 
     /// Like [`Self::withdraw`], for a directory that is known to belong to this id and may be absent.
     pub(crate) fn withdraw_from(&self, source: &Path, id: Uuid) -> Result<GoneRepository, HostedError> {
-        let path = self.root.join(GONE_FOLDER).join(format!("{id}.git"));
+        let path = self.root.join(GONE_DIRECTORY).join(format!("{id}.git"));
         if source.exists() {
             make_folders(parent(&path))?;
             move_to(source, &path)?;
@@ -200,21 +200,21 @@ impl HostedRepositories {
         Ok(GoneRepository { id, path })
     }
 
-    /// Second step of a deletion. Empty groups stay: a creation beside it may be about to use them.
+    /// Completes a deletion. Empty group directories are kept, because a concurrent creation may need them.
     ///
     /// # Errors
-    /// The file system fails; may be repeated.
+    /// The file system fails. The call can be retried.
     pub async fn erase(&self, gone: &GoneRepository) -> Result<(), HostedError> {
         let path = gone.path.clone();
         blocking(move || remove_all(&path)).await
     }
 
-    /// What interrupted creations and deletions left. To be called when nothing else works below this root.
+    /// Lists interrupted creations and deletions. Call it only while no others are in progress.
     ///
     /// # Errors
     /// The storage root cannot be read.
     pub async fn leftovers(&self) -> Result<Leftovers, HostedError> {
-        let (new, gone) = (self.root.join(NEW_FOLDER), self.root.join(GONE_FOLDER));
+        let (new, gone) = (self.root.join(NEW_DIRECTORY), self.root.join(GONE_DIRECTORY));
         blocking(move || {
             Ok(Leftovers {
                 new: list(&new)?.into_iter().map(|(id, path)| NewRepository { id, path }).collect(),
@@ -224,18 +224,18 @@ impl HostedRepositories {
         .await
     }
 
-    /// The id that the repository at `path` carries; `None` if it carries none that is one.
+    /// Reads the id of the repository at `path`; `None` if it has no valid id.
     ///
     /// # Errors
-    /// There is no repository, or its config cannot be read.
+    /// Its config cannot be read.
     pub async fn read_id(&self, path: &Path) -> Result<Option<Uuid>, GitError> {
         let value = self.git.config_value(path, ID_KEY).await?;
         Ok(value.and_then(|text| Uuid::parse_str(&text).ok()))
     }
 }
 
-/// Reflogs are the memory of what refs were, so they are always written and never expired by git; upkeep is ours,
-/// since a detached gc would hold the lock; and what git has acknowledged must survive a power cut.
+/// Capture depends on reflogs, so Git must always write them and never expire them. Automatic gc is off because a
+/// detached gc would hold the repository lock. Acknowledged pushes must survive a power failure.
 fn write_settings(repository: &Path, id: Uuid) -> Result<(), HostedError> {
     let settings = format!(
         "[core]\n\tlogAllRefUpdates = always\n\tfsync = all\n\
@@ -255,18 +255,18 @@ fn write_settings(repository: &Path, id: Uuid) -> Result<(), HostedError> {
     File::create(&lock).map(drop).map_err(failed("creating", &lock))
 }
 
-/// Makes a folder and those above it, each recorded in its parent for good.
-pub(crate) fn make_folders(folder: &Path) -> Result<(), HostedError> {
-    if folder.is_dir() {
+/// Creates a directory and its parents, durably.
+pub(crate) fn make_folders(directory: &Path) -> Result<(), HostedError> {
+    if directory.is_dir() {
         return Ok(());
     }
-    make_folders(parent(folder))?;
-    match fs::create_dir(folder) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(failed("creating", folder)(error)),
+    make_folders(parent(directory))?;
+    match fs::create_dir(directory) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(failed("creating", directory)(error)),
         Err(_) => {}
-        Ok(()) => hand_over(folder).map_err(failed("handing over", folder))?,
+        Ok(()) => hand_over(directory).map_err(failed("changing the owner of", directory))?,
     }
-    sync(parent(folder))
+    sync(parent(directory))
 }
 
 pub(crate) fn move_to(from: &Path, to: &Path) -> Result<(), HostedError> {
@@ -299,14 +299,14 @@ pub(crate) fn sync(path: &Path) -> Result<(), HostedError> {
     File::open(path).and_then(|file| file.sync_all()).map_err(failed("syncing", path))
 }
 
-pub(crate) fn list(folder: &Path) -> Result<Vec<(Uuid, PathBuf)>, HostedError> {
-    let entries = match fs::read_dir(folder) {
+pub(crate) fn list(directory: &Path) -> Result<Vec<(Uuid, PathBuf)>, HostedError> {
+    let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        other => other.map_err(failed("reading", folder))?,
+        other => other.map_err(failed("reading", directory))?,
     };
     let mut found = Vec::new();
     for entry in entries {
-        let path = entry.map_err(failed("reading", folder))?.path();
+        let path = entry.map_err(failed("reading", directory))?.path();
         if let Some(id) = path.file_stem().and_then(|stem| Uuid::parse_str(stem.to_str()?).ok()) {
             found.push((id, path));
         }
@@ -336,19 +336,19 @@ async fn blocking<T: Send + 'static>(
 mod tests {
     use super::*;
 
-    fn store(folder: &Path) -> HostedRepositories {
-        HostedRepositories::new(folder.to_owned(), Git::new(super::super::command::GitSettings::default()))
+    fn store(directory: &Path) -> HostedRepositories {
+        HostedRepositories::new(directory.to_owned(), Git::new(super::super::command::GitSettings::default()))
     }
 
     #[tokio::test]
-    async fn a_life() {
-        let folder = tempfile::tempdir().unwrap();
-        let (store, id, name) = (store(folder.path()), Uuid::new_v4(), RepoName::parse("group/sub/x").unwrap());
+    async fn create_publish_withdraw_and_erase() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, id, name) = (store(directory.path()), Uuid::new_v4(), RepoName::parse("group/sub/x").unwrap());
         let new = store.create(id, ObjectFormat::Sha1).await.unwrap();
         assert!(!store.path(&name).exists());
         assert_eq!(store.leftovers().await.unwrap().new[0].id(), id);
         let path = store.publish(&new, &name).await.unwrap();
-        assert_eq!(path, folder.path().join("group/sub/x.git"));
+        assert_eq!(path, directory.path().join("group/sub/x.git"));
         assert_eq!(store.publish(&new, &name).await.unwrap(), path);
         assert_eq!(store.read_id(&path).await.unwrap(), Some(id));
         assert_eq!(store.git.config_value(&path, "core.logAllRefUpdates").await.unwrap().as_deref(), Some("always"));
@@ -370,14 +370,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_root_makes_belongs_to_whom_the_storage_belongs() {
+    async fn files_created_by_root_belong_to_the_storage_owner() {
         use std::os::unix::fs::MetadataExt as _;
         if !rustix::process::geteuid().is_root() {
             return;
         }
-        let folder = tempfile::tempdir().unwrap();
-        std::os::unix::fs::chown(folder.path(), Some(54_321), Some(54_322)).unwrap();
-        let store = store(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        std::os::unix::fs::chown(directory.path(), Some(54_321), Some(54_322)).unwrap();
+        let store = store(directory.path());
         let new = store.create(Uuid::new_v4(), ObjectFormat::Sha1).await.unwrap();
         let path = store.publish(&new, &RepoName::parse("group/x").unwrap()).await.unwrap();
         for made in [parent(&path), &path, &path.join("config"), &path.join("objects/pack"), &path.join(LOCK_FILE)] {
@@ -388,8 +388,8 @@ mod tests {
 
     #[tokio::test]
     async fn config_values_come_and_go() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = store(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        let store = store(directory.path());
         let new = store.create(Uuid::new_v4(), ObjectFormat::Sha1).await.unwrap();
         assert_eq!(store.git.config_value(&new.path, "surehook.test").await.unwrap(), None);
         store.git.set_config_value(&new.path, "surehook.test", "-x y").await.unwrap();

@@ -1,8 +1,7 @@
-//! Imported repositories on disk: what can be followed at all, and the few things that following changes there. All of it is
-//! done as the owner of the repository, and [`ImportedRepository::release`] undoes all of it.
+//! Checks whether an existing repository can be imported, and makes the few changes that an import needs.
 //!
-//! What is changed: the reflog setting (a line is added, none replaced, so that taking it away restores what was), the id,
-//! and the hook that rings the doorbell. A hook that is there stays as it is.
+//! It adds a reflog setting, an id and a `post-receive` hook, all as the repository's owner. Existing settings and
+//! hooks are never replaced, so [`ImportedRepository::release`] restores the original state.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -19,43 +18,43 @@ use crate::git::owner::{Owner, Standing};
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
 const LOG_ALWAYS: &str = "always";
-/// Set where the reflog setting was added by us.
+/// Set if the import added the reflog setting.
 const LOG_ADDED_KEY: &str = "surehook.addedLogAllRefUpdates";
-/// Set where the folder of the hooks was made by us.
+/// Set if the import created the hooks directory.
 const HOOKS_ADDED_KEY: &str = "surehook.addedHooksFolder";
-/// What stands in every hook of ours, and nowhere else.
+/// Identifies a hook that an import installed.
 const HOOK_MARK: &str = "# Installed by `surehook repo import`";
-/// No hook that we would take for ours is longer.
+/// Larger hooks are not read.
 const HOOK_BYTES_MAX: u64 = 64 * 1024;
 
-/// Why a repository cannot be imported, or let go.
+/// Why a repository cannot be imported or detached.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportedError {
-    /// There is nothing, or nothing that is a repository.
-    #[error("{path} is no bare repository: {reason}")]
+    /// The path is not a bare repository.
+    #[error("{path} is not a bare repository: {reason}")]
     NotBare {
-        /// Where.
+        /// The path.
         path: PathBuf,
-        /// What was found instead.
+        /// The check that failed.
         reason: String,
     },
-    /// Its refs are stored in a way that keeps no log files.
-    #[error("{0} stores its refs as `reftable`; surehook follows the files of refs and their logs")]
+    /// Its ref format has no reflog files.
+    #[error("{0} uses the `reftable` ref format, which is not supported; run git refs migrate --ref-format=files")]
     RefStorage(PathBuf),
-    /// Its disk is another machine's.
-    #[error("{path} lies on a network file system ({kind}), where others can change it unseen")]
+    /// It is on a network file system.
+    #[error("{path} is on a network file system ({kind}), where changes by other machines can go undetected")]
     NetworkDisk {
-        /// Where.
+        /// The path.
         path: PathBuf,
-        /// Which kind.
+        /// The file system type.
         kind: &'static str,
     },
     /// It belongs to another account, and we are not root.
     #[error("{path} belongs to {}, and surehook writes there only as that account", .owner.name())]
     NotOwner {
-        /// Where.
+        /// The path.
         path: PathBuf,
-        /// Whose it is.
+        /// Its owner.
         owner: Owner,
     },
     /// git failed.
@@ -64,9 +63,9 @@ pub enum ImportedError {
     /// The file system failed.
     #[error("{action} {path}")]
     Io {
-        /// What was being done.
+        /// The operation.
         action: &'static str,
-        /// To what.
+        /// The path.
         path: PathBuf,
         /// Why it failed.
         #[source]
@@ -74,57 +73,57 @@ pub enum ImportedError {
     },
 }
 
-/// What became of the hook.
+/// The outcome of installing the hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hook {
-    /// It rings.
+    /// The hook is installed.
     Installed,
-    /// It is there, but the owner may not run this program, so it does not ring.
+    /// The hook is installed, but has no effect because the owner cannot execute surehook.
     Mute {
         /// The program.
         program: PathBuf,
     },
-    /// There is one of somebody else's; this line, added to it, rings.
+    /// Another hook exists. The operator must add a line to it.
     Line {
         /// The hook.
         hook: PathBuf,
-        /// What to add to it.
+        /// The shell command to add.
         line: String,
     },
 }
 
-/// What the hook runs.
+/// The command with which the hook notifies the server.
 #[derive(Clone, Debug)]
 pub struct Ringer {
     /// This program, by an absolute path.
     pub program: PathBuf,
-    /// The socket that it rings.
+    /// The server's hook socket.
     pub socket: PathBuf,
 }
 
-/// A bare repository that somebody else made, and that can be followed.
+/// An existing bare repository that can be imported.
 #[derive(Clone, Debug)]
 pub struct ImportedRepository {
-    /// Where it lies: absolute, without links.
+    /// Its canonical path.
     pub path: PathBuf,
-    /// Whose it is.
+    /// Its owner.
     pub owner: Owner,
     /// The hash of its object ids.
     pub object_format: ObjectFormat,
-    /// The id that it carries already, if it does.
+    /// The id from an earlier import, if any.
     pub id: Option<Uuid>,
     git: Git,
 }
 
 impl ImportedRepository {
-    /// Looks whether the repository at `path` can be followed. Writes nothing. Err says what is in the way.
+    /// Checks that the repository at `path` can be imported. Writes nothing.
     pub async fn inspect(git: &Git, path: &Path) -> Result<Self, ImportedError> {
-        let path = std::fs::canonicalize(path).map_err(failed("looking at", path))?;
-        is_git_folder(&path)?;
-        if let Some(kind) = network_disk::kind_of(&path).map_err(failed("looking at the disk of", &path))? {
+        let path = std::fs::canonicalize(path).map_err(failed("accessing", path))?;
+        check_layout(&path)?;
+        if let Some(kind) = network_disk::kind_of(&path).map_err(failed("checking the file system of", &path))? {
             return Err(ImportedError::NetworkDisk { path, kind });
         }
-        let owner = Owner::of(&path).map_err(failed("looking at", &path))?;
+        let owner = Owner::of(&path).map_err(failed("accessing", &path))?;
         if owner.standing() == Standing::Stranger {
             return Err(ImportedError::NotOwner { path, owner });
         }
@@ -147,53 +146,53 @@ impl ImportedRepository {
         Ok(Self { path, owner, object_format, id, git })
     }
 
-    /// The repository at `path` that is registered already, whatever is there now.
+    /// Refers to a registered repository without validating its content.
     pub fn known(git: &Git, path: PathBuf, object_format: ObjectFormat) -> Result<Self, ImportedError> {
-        let owner = Owner::of(&path).map_err(failed("looking at", &path))?;
+        let owner = Owner::of(&path).map_err(failed("accessing", &path))?;
         if owner.standing() == Standing::Stranger {
             return Err(ImportedError::NotOwner { path, owner });
         }
         Ok(Self { git: git.acting_as(owner), path, owner, object_format, id: None })
     }
 
-    /// Has git log every change of a ref from now on, and writes the id. May be repeated.
+    /// Enables reflogs for all refs and writes the id. Idempotent.
     ///
     /// # Errors
-    /// What was done so far stays, for [`Self::release`] to undo.
+    /// Partial changes remain until [`Self::release`] undoes them.
     pub async fn adopt(&self, id: Uuid) -> Result<(), ImportedError> {
         let (git, path) = (&self.git, &self.path);
         let logs = git.config_value(path, LOG_KEY).await?;
         if !logs.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS)) {
-            // The note first: interrupted in between, nobody else's line is taken for ours.
+            // The marker comes first, so that `release` can undo an interrupted import.
             git.set_config_value(path, LOG_ADDED_KEY, "true").await?;
             git.add_config_value(path, LOG_KEY, LOG_ALWAYS).await?;
         }
         Ok(git.set_config_value(path, ID_KEY, &id.to_string()).await?)
     }
 
-    /// Installs the hook that rings, unless there is one already. May be repeated.
+    /// Installs the `post-receive` hook, unless another one exists. Idempotent.
     ///
     /// # Errors
     /// As [`Self::adopt`].
     pub async fn install_hook(&self, id: Uuid, ringer: &Ringer) -> Result<Hook, ImportedError> {
         let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
-        let folder = self.path.join("hooks");
-        let hook = folder.join("post-receive");
-        let line = ring_line(id, ringer);
+        let directory = self.path.join("hooks");
+        let hook = directory.join("post-receive");
+        let line = notify_command(id, ringer);
         if let Some(elsewhere) = elsewhere {
-            // A folder that other repositories may share is not ours to write to.
+            // Other repositories may share that directory.
             return Ok(Hook::Line { hook: self.path.join(elsewhere).join("post-receive"), line });
         }
-        if !folder.exists() {
+        if !directory.exists() {
             self.git.set_config_value(&self.path, HOOKS_ADDED_KEY, "true").await?;
         }
         let text = format!(
             "#!/bin/sh\n{HOOK_MARK}; `surehook repo detach` removes it.\n\
-             # It tells the server that refs have moved. It never fails a push: what no ring told of, the next scan finds.\n\
+             # It notifies the server of ref updates and never fails a push. The next scan finds any that it misses.\n\
              {line}\nexit 0\n"
         );
         let installed = self.owner.act(|| {
-            std::fs::create_dir_all(&folder)?;
+            std::fs::create_dir_all(&directory)?;
             if std::fs::symlink_metadata(&hook).is_ok() {
                 if !is_our_hook(&hook) {
                     return Ok(false);
@@ -214,31 +213,31 @@ impl ImportedRepository {
         Ok(if self.owner.act(can_run).is_ok() { Hook::Installed } else { Hook::Mute { program } })
     }
 
-    /// Undoes everything that following changed, `files` among it. May be repeated.
+    /// Undoes the changes of the import and deletes `files`. Idempotent.
     ///
     /// # Errors
-    /// Some of it is left; repeat it.
+    /// Some changes remain. Retry the call.
     pub async fn release(&self, files: &[&str]) -> Result<(), ImportedError> {
         let (git, path) = (&self.git, &self.path);
         let hook = path.join("hooks/post-receive");
-        let remove_folder = git.config_value(path, HOOKS_ADDED_KEY).await?.is_some();
+        let remove_directory = git.config_value(path, HOOKS_ADDED_KEY).await?.is_some();
         let removed = self.owner.act(|| {
             if is_our_hook(&hook) {
                 std::fs::remove_file(&hook)?;
             }
-            if remove_folder {
-                // Somebody may have put a hook of his own there.
+            if remove_directory {
+                // This fails if other hooks were added since.
                 let _ = std::fs::remove_dir(path.join("hooks"));
             }
             Ok(())
         });
-        removed.map_err(failed("removing what surehook wrote in", path))?;
+        removed.map_err(failed("removing surehook's files from", path))?;
         if git.config_value(path, LOG_ADDED_KEY).await?.is_some() {
             git.remove_config_value(path, LOG_KEY, "^always$").await?;
             git.unset_config_value(path, LOG_ADDED_KEY).await?;
         }
         git.unset_config_value(path, HOOKS_ADDED_KEY).await?;
-        // After this it cannot be repeated, and nobody writes these files any more.
+        // Without the id, no capture writes these files again, and the detach can no longer be retried.
         git.unset_config_value(path, ID_KEY).await?;
         let removed = self.owner.act(|| {
             for file in files {
@@ -249,17 +248,17 @@ impl ImportedRepository {
             }
             Ok(())
         });
-        removed.map_err(failed("removing what surehook wrote in", path))
+        removed.map_err(failed("removing surehook's files from", path))
     }
 }
 
-/// Whether git logs every change of a ref there, whatever other settings the repository has.
+/// Whether the effective configuration enables reflogs for all refs.
 pub async fn keeps_logs(git: &Git, repository: &Path) -> bool {
     let value = git.effective_value(repository, LOG_KEY).await.ok().flatten();
     value.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS))
 }
 
-/// Whether a hook runs after each push that names this id.
+/// Whether the repository has an executable `post-receive` hook that mentions this id.
 pub async fn rings(git: &Git, repository: &Path, id: Uuid) -> bool {
     let elsewhere = git.config_value(repository, "core.hooksPath").await.ok().flatten();
     let hook = repository.join(elsewhere.as_deref().unwrap_or("hooks")).join("post-receive");
@@ -267,13 +266,13 @@ pub async fn rings(git: &Git, repository: &Path, id: Uuid) -> bool {
     is_executable && read_hook(&hook).is_some_and(|text| text.contains(&id.to_string()))
 }
 
-/// A line of shell that rings, and succeeds whatever happens.
-fn ring_line(id: Uuid, ringer: &Ringer) -> String {
+/// A shell command that notifies the server and never fails.
+fn notify_command(id: Uuid, ringer: &Ringer) -> String {
     let (program, socket) = (quoted(&ringer.program), quoted(&ringer.socket));
     format!("{program} ring --socket {socket} {id} </dev/null >/dev/null 2>&1 || true")
 }
 
-/// As one word of the shell.
+/// Quotes a path as one shell word.
 fn quoted(path: &Path) -> String {
     format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
 }
@@ -288,13 +287,13 @@ fn read_hook(hook: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn is_git_folder(path: &Path) -> Result<(), ImportedError> {
+fn check_layout(path: &Path) -> Result<(), ImportedError> {
     let not_bare = |reason: String| Err(ImportedError::NotBare { path: path.to_owned(), reason });
     if path.join(".git").exists() {
         return not_bare("it has a work tree".into());
     }
     if path.join("commondir").exists() {
-        return not_bare("it is the private folder of a linked worktree".into());
+        return not_bare("it is the administrative directory of a linked worktree".into());
     }
     match ["HEAD", "config", "objects", "refs"].iter().find(|name| !path.join(name).exists()) {
         Some(missing) => not_bare(format!("it has no {missing}")),

@@ -1,8 +1,7 @@
-//! The lock file of a hosted repository. It touches that one file.
+//! The lock file of a hosted repository.
 //!
-//! Every push of ours to a hosted repository runs under a shared lock on it, held by git and whatever it starts. Who gets
-//! the exclusive lock therefore knows that none of them is left, and that a ref lock lying there belongs to nobody of ours.
-//! Fetches change nothing and run without.
+//! Every push holds it shared, through Git and its child processes. The exclusive lock therefore proves that no push
+//! through surehook is running or owns a ref lock. Fetches do not take it.
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -20,32 +19,32 @@ pub const LOCK_FILE: &str = "surehook.lock";
 
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
-/// Whether the lock was had.
+/// The outcome of a lock attempt.
 #[derive(Debug)]
 pub enum Locked {
-    /// Held until the last copy of this descriptor is closed, in whatever process.
+    /// Held until every process has closed its copy of this descriptor.
     Held(OwnedFd),
-    /// Somebody else holds it in a way that excludes us.
+    /// Another process holds a conflicting lock.
     Busy,
 }
 
-/// Takes the shared lock, waiting up to `wait_max` for an exclusive holder to end.
+/// Takes the shared lock, waiting up to `wait_max`.
 ///
 /// # Errors
-/// The lock file cannot be opened: the repository is not there, or not ours to write.
+/// The lock file cannot be opened, because the repository is missing or not writable.
 pub async fn shared(repository: &Path, wait_max: Duration) -> io::Result<Locked> {
-    let give_up = Instant::now() + wait_max;
+    let deadline = Instant::now() + wait_max;
     loop {
-        // A waiting flock would hold a thread; the exclusive holder is upkeep, which is rare and short.
+        // A blocking flock would occupy a thread. Only maintenance locks exclusively, rarely and briefly.
         match take(repository, FlockOperation::NonBlockingLockShared)? {
             Locked::Held(lock) => return Ok(Locked::Held(lock)),
-            Locked::Busy if Instant::now() >= give_up => return Ok(Locked::Busy),
+            Locked::Busy if Instant::now() >= deadline => return Ok(Locked::Busy),
             Locked::Busy => tokio::time::sleep(RETRY_EVERY).await,
         }
     }
 }
 
-/// Takes the exclusive lock if no git process of ours is in the repository.
+/// Takes the exclusive lock if no push is running.
 ///
 /// # Errors
 /// As [`shared`].

@@ -1,9 +1,8 @@
-//! Git over smart HTTP, and the git processes behind it.
+//! Git processes, the wire protocol and repositories on disk.
 //!
-//! [`http`] serves clones, fetches and pushes; who may do what, and what happens after a push, it asks a
-//! [`backend::GitBackend`]. [`command`] is the only door to git processes, [`hosted`] makes and removes repositories on
-//! disk, [`stale`] removes what killed ones left there, [`imported`] changes what must be changed in those of others. [`name`],
-//! [`pktline`], [`push_request`] and [`push_answer`] are pure.
+//! [`command`] starts all Git processes. [`hosted`] creates and deletes repositories, [`imported`] configures existing
+//! ones, and [`stale`] cleans up after killed processes. [`name`], [`pktline`], [`push_request`] and [`push_answer`]
+//! are pure.
 
 pub mod backend;
 pub mod command;
@@ -25,7 +24,7 @@ pub mod stale;
 
 pub use crate::compat::in_git::*;
 
-/// How gix opens a repository here: the one at the path and none above it, whoever owns it, without the user's and the system's configuration.
+/// Options that open exactly the given path, regardless of its owner, without user or system configuration.
 pub(crate) fn open_options() -> gix::open::Options {
     gix::open::Options::isolated().with_enforced_trust(gix::sec::Trust::Full).open_path_as_is(true)
 }

@@ -1,6 +1,6 @@
-//! Names of repositories as they stand in URLs and in the database. Pure: it touches nothing.
+//! Validated repository names.
 //!
-//! A name becomes a path below the storage root, so the type is the proof that it cannot leave it.
+//! A name becomes a path, and the type guarantees that this path is below the storage root.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use std::str::FromStr;
 pub const NAME_BYTES_MAX: usize = 200;
 /// Longest segment in bytes, with room for `.git` and a suffix below the 255 that file systems allow.
 pub const SEGMENT_BYTES_MAX: usize = 100;
-/// Most segments: groups may be nested, but not without end.
+/// The deepest nesting of groups.
 pub const SEGMENTS_MAX: usize = 20;
 /// First segments that the HTTP server needs for itself.
 pub const RESERVED_FIRST_SEGMENTS: [&str; 4] = ["api", "healthz", "readyz", "metrics"];
@@ -19,10 +19,10 @@ pub const RESERVED_FIRST_SEGMENTS: [&str; 4] = ["api", "healthz", "readyz", "met
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RepoName(String);
 
-/// Why a text is no name of a repository.
+/// Why a repository name is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing is left, or a segment between two slashes is empty.
+    /// The name or one of its segments is empty.
     #[error("a repository name must not be empty or have empty parts")]
     Empty,
     /// The name, a segment, or the number of segments is over its limit.
@@ -45,10 +45,10 @@ pub enum NameError {
 }
 
 impl RepoName {
-    /// Checks a name. `x` and `x.git` give the same name; a trailing slash is not forgiven.
+    /// Validates a name. `x` and `x.git` are the same name; a trailing slash is invalid.
     ///
     /// # Errors
-    /// Says which rule the name breaks.
+    /// The rule that the name breaks.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let name = text.strip_suffix(".git").unwrap_or(text);
         if name.is_empty() {
@@ -74,7 +74,7 @@ impl RepoName {
         &self.0
     }
 
-    /// Where a hosted repository of this name lies, relative to the storage root: `group/name.git`.
+    /// The path of a hosted repository, relative to the storage root: `group/name.git`.
     #[must_use]
     pub fn relative_path(&self) -> PathBuf {
         PathBuf::from(format!("{}.git", self.0))
@@ -120,15 +120,14 @@ fn check_segment(segment: &str) -> Result<(), NameError> {
     if segment.starts_with(['.', '-']) {
         return Err(NameError::Start);
     }
-    // A segment that still ends in `.git` would be the folder of another repository (a group), or `x.git.git`, which
-    // a URL could not tell from `x.git`.
+    // A group that ends in `.git` would be another repository's directory, and `x.git.git` is ambiguous in a URL.
     if segment.ends_with('.') || has_suffix(segment, ".lock") || has_suffix(segment, ".git") {
         return Err(NameError::End);
     }
     Ok(())
 }
 
-/// Without regard to case, since a file system may have none.
+/// Ignores case, as some file systems do.
 fn has_suffix(segment: &str, suffix: &str) -> bool {
     segment.len() >= suffix.len()
         && segment.as_bytes()[segment.len() - suffix.len()..].eq_ignore_ascii_case(suffix.as_bytes())

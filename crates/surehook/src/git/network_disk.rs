@@ -1,10 +1,10 @@
-//! Tells disks of this machine from those that other machines write to as well. Asks the kernel; touches nothing.
+//! Detects network file systems, which other machines can also write to.
 
 use std::io;
 use std::path::Path;
 
-/// Kinds of file systems by the number that `statfs` gives (linux/magic.h, and the sources of those that are not in it).
-/// FUSE is among them: it may be `sshfs` or anything else, and does not tell.
+/// `statfs` magic numbers, from linux/magic.h and the sources of out-of-tree file systems. FUSE is included because it
+/// may be `sshfs` or similar.
 const NETWORK_KINDS: [(u64, &str); 17] = [
     (0x6969, "nfs"),
     (0x517b, "smb"),
@@ -25,9 +25,9 @@ const NETWORK_KINDS: [(u64, &str); 17] = [
     (0x786f_4256, "vboxsf"),
 ];
 
-/// The name of the network file system that `path` lies on; `None`: the disk is this machine's.
+/// The type of the network file system that contains `path`; `None` if it is local.
 pub fn kind_of(path: &Path) -> io::Result<Option<&'static str>> {
-    // The type of this field has another width and sign on each architecture; the numbers have 32 bits.
+    // The field's type varies by architecture, but magic numbers have 32 bits.
     let number = rustix::fs::statfs(path)?.f_type as u64 & 0xffff_ffff;
     Ok(name_of(number))
 }

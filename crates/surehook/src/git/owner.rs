@@ -1,7 +1,7 @@
-//! Acting as the owner of a folder that is somebody else's. Changes the identity of one thread, which ends afterwards.
+//! Accesses files as the owner of a directory.
 //!
-//! What root writes in an imported repository, its owner can no longer write: a log of root's makes the owner's next push
-//! fail. So whatever is written there is written as the owner, by a thread that gives root's rights away for good.
+//! A reflog created by root would make the owner's next push fail. Root therefore writes to an imported repository from
+//! a short-lived thread that has permanently switched to the owner's account.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd};
@@ -11,34 +11,34 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, chownat, fstat, openat};
 use rustix::process::{Gid, Uid, geteuid};
 
-/// The account that a folder belongs to.
+/// The account that a directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// Its number.
+    /// The user id.
     pub user: u32,
-    /// The group of the folder.
+    /// The group of the directory.
     pub group: u32,
 }
 
-/// How this process can write what belongs to an owner.
+/// The relation of this process to an owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// It is the owner.
     Same,
-    /// It is root, and becomes the owner for what it writes.
+    /// It is root, and switches to the owner to write.
     Root,
     /// It is neither: it must not write there.
     Stranger,
 }
 
 impl Owner {
-    /// The owner of what lies at `path`; links are followed.
+    /// The owner of `path`, following symbolic links.
     pub fn of(path: &Path) -> io::Result<Self> {
         let metadata = std::fs::metadata(path)?;
         Ok(Self { user: metadata.uid(), group: metadata.gid() })
     }
 
-    /// What this process is to the owner.
+    /// The relation of this process to the owner.
     pub fn standing(self) -> Standing {
         let us = geteuid();
         if us.as_raw() == self.user {
@@ -50,7 +50,7 @@ impl Owner {
         }
     }
 
-    /// The name of the account where the system knows one, else its number.
+    /// The account's name, or its id if it has none.
     pub fn name(self) -> String {
         let known = std::fs::read("/etc/passwd").unwrap_or_default();
         let known = String::from_utf8_lossy(&known);
@@ -62,7 +62,7 @@ impl Owner {
         named.unwrap_or_else(|| format!("user {}", self.user))
     }
 
-    /// Does blocking work on files as the owner. Err with `PermissionDenied`: this process may not, and nothing was done.
+    /// Runs blocking work as the owner. Fails with `PermissionDenied` unless this process is the owner or root.
     pub fn act<T: Send>(self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         match self.standing() {
             Standing::Same => work(),
@@ -75,13 +75,14 @@ impl Owner {
                     self.become_owner()?;
                     work()
                 });
-                thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread that acted as the owner died")))
+                thread.join().unwrap_or_else(|_| Err(io::Error::other("the thread running as the owner panicked")))
             }),
         }
     }
 
-    /// Reads as the owner where we are root: what he may not read, such as another's objects that he names as his own, must not
-    /// come out through us. Anybody else reads with his own rights. Err: the owner's could not be taken on, and nothing was read.
+    /// Runs `work` as the owner of `path` if this process is root, and otherwise unchanged. This keeps the owner from
+    /// exposing files through surehook, such as another account's objects listed as alternates. Fails if the switch
+    /// fails.
     pub fn read<T: Send>(path: &Path, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         match Self::of(path) {
             Ok(owner) if owner.standing() == Standing::Root => owner.act(|| Ok(work())),
@@ -89,7 +90,7 @@ impl Owner {
         }
     }
 
-    /// Groups first: without the rights of root they could not be changed any more.
+    /// Groups come first, because changing them requires root.
     fn become_owner(self) -> io::Result<()> {
         let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
         rustix::thread::set_thread_groups(&[])?;
@@ -99,11 +100,11 @@ impl Owner {
     }
 }
 
-/// Gives what root has made at `path`, and all that is in it, to the owner of the folder that it lies in: a command of root's must not
-/// leave anything behind that the server, which runs under that account, cannot write. For anybody else there is nothing to do.
+/// If this process is root, recursively gives `path` to the owner of its parent directory, so that a server running
+/// under that account can write to it.
 ///
-/// It goes by what is open, not by names, and from the inside to the outside: until a folder is handed over only root can change it, and
-/// what the owner puts in its place meanwhile is neither followed nor given to him.
+/// It uses file descriptors and changes children before their directory. Only root can modify a directory until then,
+/// so the owner cannot substitute a link to other files.
 pub fn hand_over(path: &Path) -> io::Result<()> {
     if !geteuid().is_root() {
         return Ok(());
@@ -117,8 +118,8 @@ pub fn hand_over(path: &Path) -> io::Result<()> {
 }
 
 impl Owner {
-    fn take(self, folder: BorrowedFd<'_>, name: impl rustix::path::Arg) -> io::Result<()> {
-        let it = openat(folder, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
+    fn take(self, directory: BorrowedFd<'_>, name: impl rustix::path::Arg) -> io::Result<()> {
+        let it = openat(directory, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
         let found = fstat(&it)?;
         if FileType::from_raw_mode(found.st_mode) == FileType::Directory {
             let entries = openat(&it, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
@@ -129,7 +130,7 @@ impl Owner {
                 }
             }
         } else if found.st_nlink > 1 {
-            // It has another name elsewhere, so it is not ours to give.
+            // A hard link may lead to a file outside the tree.
             return Ok(());
         }
         let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
@@ -143,21 +144,21 @@ mod tests {
 
     #[test]
     fn what_is_written_is_the_owners() {
-        let folder = tempfile::tempdir().unwrap();
-        let ours = Owner::of(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let ours = Owner::of(directory.path()).unwrap();
         assert_eq!(ours.standing(), Standing::Same);
-        ours.act(|| std::fs::write(folder.path().join("a"), "")).unwrap();
+        ours.act(|| std::fs::write(directory.path().join("a"), "")).unwrap();
         if geteuid().is_root() {
             let other = Owner { user: 54_321, group: 54_322 };
-            std::os::unix::fs::chown(folder.path(), Some(other.user), Some(other.group)).unwrap();
-            let owner = Owner::of(folder.path()).unwrap();
+            std::os::unix::fs::chown(directory.path(), Some(other.user), Some(other.group)).unwrap();
+            let owner = Owner::of(directory.path()).unwrap();
             assert_eq!((owner, owner.standing(), owner.name()), (other, Standing::Root, "user 54321".into()));
-            owner.act(|| std::fs::write(folder.path().join("b"), "")).unwrap();
-            assert_eq!(Owner::of(&folder.path().join("b")).unwrap(), other);
+            owner.act(|| std::fs::write(directory.path().join("b"), "")).unwrap();
+            assert_eq!(Owner::of(&directory.path().join("b")).unwrap(), other);
             // This thread has kept its rights, and the owner has only the owner's.
-            std::fs::write(folder.path().join("c"), "").unwrap();
-            assert_eq!(Owner::of(&folder.path().join("c")).unwrap(), ours);
-            let denied = owner.act(|| std::fs::write(folder.path().join("c"), "x")).unwrap_err();
+            std::fs::write(directory.path().join("c"), "").unwrap();
+            assert_eq!(Owner::of(&directory.path().join("c")).unwrap(), ours);
+            let denied = owner.act(|| std::fs::write(directory.path().join("c"), "x")).unwrap_err();
             assert_eq!(denied.kind(), io::ErrorKind::PermissionDenied);
         }
     }

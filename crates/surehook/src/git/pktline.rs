@@ -1,13 +1,13 @@
-//! git's pkt-line framing and its side-bands. Pure: bytes in, enums out, whatever way the bytes are cut.
+//! Git's pkt-line framing and side-bands. Pure, and independent of how the input is chunked.
 //!
-//! The rules are those of gitprotocol-common(5): four hex digits give the length with themselves included; `0000`,
-//! `0001` and `0002` are flush, delimiter and end of response; `0004` is an empty packet; the longest has 65520 bytes.
+//! As in gitprotocol-common(5), four hex digits give the length, including themselves. `0000`, `0001` and `0002` are
+//! flush, delimiter and end of response. `0004` is an empty packet, and the maximum length is 65520.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 /// Longest packet with its header.
 pub const PACKET_BYTES_MAX: usize = 65520;
-/// The packet that ends a section or an answer.
+/// The packet that ends a section or a response.
 pub const FLUSH: &[u8] = b"0000";
 /// An empty progress packet: keeps the connection alive and prints nothing.
 pub const EMPTY_PROGRESS: &[u8] = b"0005\x02";
@@ -23,30 +23,30 @@ pub enum Packet {
     Delimiter,
     /// `0002`, protocol v2.
     ResponseEnd,
-    /// What stood after the header; may be empty.
+    /// The payload, which may be empty.
     Data(Bytes),
 }
 
-/// These bytes are not packets.
+/// An invalid packet header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a pkt-line header: {0:?}")]
 pub struct BadPacket(pub [u8; 4]);
 
-/// What the first byte of a packet says in an answer with side-bands.
+/// A side-band packet, classified by its first byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Band {
-    /// Band 1: the answer itself.
+    /// Band 1: the response itself.
     Data(Bytes),
-    /// Band 2: shown to the person at the client as `remote: …`.
+    /// Band 2: printed by the client as `remote: …`.
     Progress(Bytes),
-    /// Band 3: a last word; the client fails.
+    /// Band 3: a fatal error.
     Error(Bytes),
-    /// No band that git knows, or none at all.
+    /// A missing or unknown band.
     Unknown,
 }
 
 impl Band {
-    /// Takes the payload of one packet apart.
+    /// Parses the payload of a packet.
     #[must_use]
     pub fn of(mut payload: Bytes) -> Self {
         if payload.is_empty() {
@@ -73,10 +73,10 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next whole packet, or `None` until more bytes are pushed.
+    /// The next complete packet, or `None` until more bytes are pushed.
     ///
     /// # Errors
-    /// The bytes at this place are no header. The decoder stays there: each further call says the same.
+    /// The header is invalid. Further calls return the same error.
     #[expect(clippy::should_implement_trait, reason = "None means \"not yet\" here, which an Iterator must not say")]
     pub fn next(&mut self) -> Result<Option<Packet>, BadPacket> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
@@ -92,20 +92,20 @@ impl Decoder {
         Ok(Some(special.unwrap_or(Packet::Data(packet))))
     }
 
-    /// True when no half packet is waiting.
+    /// Whether no partial packet is buffered.
     #[must_use]
     pub fn is_at_boundary(&self) -> bool {
         self.buffer.is_empty()
     }
 
-    /// The bytes that are no packet yet; the decoder is empty afterwards.
+    /// Takes the buffered bytes that have not been decoded.
     #[must_use]
     pub fn take_rest(&mut self) -> Bytes {
         self.buffer.split().freeze()
     }
 }
 
-/// Puts a header before `payload`, which must be at most [`PACKET_BYTES_MAX`] less the header; what is longer is cut.
+/// Encodes a packet, truncating it to [`PACKET_BYTES_MAX`].
 #[must_use]
 pub fn packet(payload: &[u8]) -> Bytes {
     let payload = &payload[..payload.len().min(PACKET_BYTES_MAX - HEADER_BYTES)];
@@ -115,19 +115,19 @@ pub fn packet(payload: &[u8]) -> Bytes {
     bytes.into()
 }
 
-/// A line for the person at the client (band 2).
+/// A progress message (band 2).
 #[must_use]
 pub fn progress(line: &str) -> Bytes {
     packet(&[b"\x02", line.as_bytes(), b"\n"].concat())
 }
 
-/// A last word to the client (band 3), after which it fails.
+/// A fatal error message (band 3).
 #[must_use]
 pub fn fatal(line: &str) -> Bytes {
     packet(&[b"\x03", line.as_bytes(), b"\n"].concat())
 }
 
-/// Puts a packet back as it was on the wire.
+/// Encodes a decoded packet.
 #[must_use]
 pub fn encode(packet_read: &Packet) -> Bytes {
     match packet_read {

@@ -1,7 +1,7 @@
-//! Who else is in a repository: looks through `/proc` for processes of this machine. Only reads. Blocking.
+//! Searches `/proc` for processes that use a repository. Blocking.
 //!
-//! Nothing in a lock file says whose it is. But a git that works in a bare repository has its working directory there, or
-//! was given the repository by an argument or in its environment, or has a file of it open.
+//! Git's lock files do not name their owner. A Git process that works in a bare repository has its working directory
+//! there, names it in an argument or environment variable, or has one of its files open.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,28 +10,28 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Who is in a repository, beside this process.
+/// The other processes that use a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Presence {
-    /// No process of this machine.
+    /// None on this machine.
     Nobody,
-    /// Of some git it cannot be read where it is.
+    /// A Git process could not be inspected.
     Unknown,
-    /// A process that is no git: perhaps somebody's shell.
+    /// A process other than Git, such as a shell.
     Somebody,
-    /// A git.
+    /// A Git process.
     Git,
 }
 
-/// Looks for processes in the repository. What began after this call is not seen.
+/// Searches for processes in the repository. Processes that start during the search may be missed.
 pub fn look(repository: &Path) -> Presence {
-    let Ok(place) = Place::of(repository) else { return Presence::Unknown };
+    let Ok(location) = Location::of(repository) else { return Presence::Unknown };
     let Ok(entries) = fs::read_dir("/proc") else { return Presence::Unknown };
     let own = std::process::id();
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     pids.filter(|pid| *pid != own)
         .map(|pid| {
-            place.presence_of(Path::new("/proc").join(pid.to_string()).as_path()).unwrap_or_else(|error| {
+            location.presence_of(Path::new("/proc").join(pid.to_string()).as_path()).unwrap_or_else(|error| {
                 match error.kind() {
                     // It has ended meanwhile.
                     io::ErrorKind::NotFound => Presence::Nobody,
@@ -46,10 +46,10 @@ pub fn look(repository: &Path) -> Presence {
 
 /// The `/proc` directories of the visible processes that are receiving a push to the repository.
 pub(crate) fn receive_packs(repository: &Path) -> io::Result<Vec<PathBuf>> {
-    let place = Place::of(repository)?;
+    let location = Location::of(repository)?;
     let processes = fs::read_dir("/proc")?.flatten().map(|entry| entry.path());
     Ok(processes
-        .filter(|process| is_receive_pack(process) && matches!(place.presence_of(process), Ok(Presence::Git)))
+        .filter(|process| is_receive_pack(process) && matches!(location.presence_of(process), Ok(Presence::Git)))
         .collect())
 }
 
@@ -59,14 +59,14 @@ pub(crate) fn is_receive_pack(process: &Path) -> bool {
     command_line.split(|byte| *byte == 0).any(|word| word.ends_with(b"receive-pack"))
 }
 
-/// The repository, by name and by what it is.
-struct Place {
+/// The path and inode of a repository.
+struct Location {
     path: PathBuf,
     device: u64,
     inode: u64,
 }
 
-impl Place {
+impl Location {
     fn of(repository: &Path) -> io::Result<Self> {
         let metadata = fs::metadata(repository)?;
         Ok(Self { path: fs::canonicalize(repository)?, device: metadata.dev(), inode: metadata.ino() })
@@ -78,12 +78,12 @@ impl Place {
             return Ok(Presence::Nobody);
         }
         let working = match fs::read_link(process.join("cwd")) {
-            // Another account's process that does not even call itself git: no repository that surehook made is its to write.
+            // Another account's process that is not Git is not expected to write to a hosted repository.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && !is_git => return Ok(Presence::Nobody),
             other => other?,
         };
         let is_in = self.holds(&working)
-            // Another name of the same folder, by a bind mount.
+            // Another name of the same directory, by a bind mount.
             || fs::metadata(process.join("cwd")).is_ok_and(|found| (found.dev(), found.ino()) == (self.device, self.inode))
             || (is_git && self.is_named(process, &working)?)
             || self.is_open(process)?;
@@ -98,7 +98,7 @@ impl Place {
         path.starts_with(&self.path)
     }
 
-    /// Whether an argument or `GIT_DIR` leads here: git then stays where it was started.
+    /// Whether an argument or `GIT_*` variable names the repository. Git then keeps its working directory.
     fn is_named(&self, process: &Path, working: &Path) -> io::Result<bool> {
         let arguments = fs::read(process.join("cmdline"))?;
         let environment = fs::read(process.join("environ"))?;
@@ -116,7 +116,7 @@ impl Place {
     }
 }
 
-/// Whether it is a git that serves a clone or a fetch: it takes no locks, and may last as long as its client likes.
+/// Whether the process serves a fetch. It takes no locks, and its client can keep it running indefinitely.
 fn reads_only(command_line: &[u8]) -> bool {
     let mut words = command_line.split(|byte| *byte == 0);
     words.any(|word| matches!(word, b"upload-pack" | b"git-upload-pack" | b"pack-objects"))
@@ -139,9 +139,14 @@ mod tests {
     }
 
     /// A git that waits on its standard input.
-    fn waiting(arguments: &[&str], folder: &Path) -> Ended {
+    fn waiting(arguments: &[&str], directory: &Path) -> Ended {
         let mut command = Command::new("git");
-        command.args(arguments).current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .args(arguments)
+            .current_dir(directory)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         Ended(command.spawn().unwrap())
     }
 
@@ -155,24 +160,25 @@ mod tests {
 
     #[test]
     fn a_git_is_seen_wherever_it_was_started() {
-        let folder = tempfile::tempdir().unwrap();
-        let repository = folder.path().join("app.git");
-        let status = Command::new("git").args(["init", "--quiet", "--bare", "app.git"]).current_dir(&folder).status();
+        let directory = tempfile::tempdir().unwrap();
+        let repository = directory.path().join("app.git");
+        let status =
+            Command::new("git").args(["init", "--quiet", "--bare", "app.git"]).current_dir(&directory).status();
         assert!(status.unwrap().success());
-        // A git of another account may be at work elsewhere on this machine, and may not be looked into.
+        // Another account may be running a Git process that cannot be inspected.
         let nobody = look(&repository);
         assert!(nobody <= Presence::Unknown);
         let in_it = waiting(&["update-ref", "--stdin"], &repository);
         until(&repository, Presence::Git);
         drop(in_it);
         until(&repository, nobody);
-        let above = waiting(&["--git-dir=app.git", "update-ref", "--stdin"], folder.path());
+        let above = waiting(&["--git-dir=app.git", "update-ref", "--stdin"], directory.path());
         until(&repository, Presence::Git);
         drop(above);
         let shell = Ended(Command::new("cat").current_dir(&repository).stdin(Stdio::piped()).spawn().unwrap());
         until(&repository, Presence::Somebody);
         drop(shell);
         until(&repository, nobody);
-        assert_eq!(look(&folder.path().join("none")), Presence::Unknown);
+        assert_eq!(look(&directory.path().join("none")), Presence::Unknown);
     }
 }

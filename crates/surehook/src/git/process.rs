@@ -1,4 +1,4 @@
-//! A running git process: its pipes, its group, its end. It starts nothing; [`super::command`] does.
+//! A running Git process with its pipes and process group. [`super::command`] builds the commands.
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::convert::Infallible;
@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 
-/// Most bytes of a process's standard error that are kept; what comes first says most.
+/// The most bytes of standard error to keep. The first lines are the most informative.
 pub(super) const STDERR_BYTES_MAX: usize = 16 * 1024;
 const STDERR_SETTLE: Duration = Duration::from_millis(200);
 
-/// What happens to a process whose handle is dropped.
+/// The effect of dropping a process handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dropped {
     Kill,
@@ -66,12 +66,12 @@ impl Drop for GitProcess {
     }
 }
 
-/// Sends signals to git and what it started, as long as its number cannot have been given to another.
+/// Signals Git and its children, until Git is reaped and its pid can be reused.
 #[derive(Clone, Debug)]
 pub(crate) struct ProcessGroup(Arc<Mutex<Option<Pid>>>);
 
 impl ProcessGroup {
-    /// A process that is gone already is no error.
+    /// Does nothing if the process has exited.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             let _ = kill_process_group(pid, signal);
@@ -83,7 +83,7 @@ impl ProcessGroup {
     }
 }
 
-/// The beginning of what a process says on its standard error.
+/// The start of a process's standard error.
 #[derive(Debug)]
 pub(crate) struct StderrHead {
     pipe: Option<ChildStderr>,
@@ -91,7 +91,7 @@ pub(crate) struct StderrHead {
 }
 
 impl StderrHead {
-    /// Reads for ever, so that the process never waits for us; to be polled beside the real work and then dropped.
+    /// Keeps reading so that the process never blocks on the pipe. Never returns; poll it alongside other work.
     pub(crate) async fn drain(&mut self) -> Infallible {
         self.read_to_end().await;
         std::future::pending().await

@@ -1,15 +1,15 @@
-//! git's answer to a push, on its way to the client: progress passes at once, the verdict waits. Pure.
+//! Filters Git's response to a push: forwards progress at once and holds back the status report. Pure.
 //!
-//! The client believes that its push is done when it has read the report. Until then the events can be recorded, so the
-//! report (all of band 1, and the end) is held back. An answer that git did not finish must never look finished: a
-//! client that is given half a packet and then a proper end waits for ever.
+//! The client considers the push complete when it reads the report, so the report (band 1 and the final flush) waits
+//! until the events are recorded. An incomplete response must never appear complete: a client that receives a partial
+//! packet followed by a normal end of stream waits forever.
 
 use bytes::{Bytes, BytesMut};
 
 use super::pktline::{Band, Decoder, Packet, encode};
 use super::push_request::Framing;
 
-/// Takes git's bytes in and says what may go out now.
+/// Separates the output that can be forwarded from the report.
 #[derive(Debug)]
 pub struct AnswerFilter {
     framing: Framing,
@@ -26,23 +26,23 @@ enum State {
     Broken,
 }
 
-/// How git's answer ended.
+/// How Git's response ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// It is complete with these held bytes.
+    /// The held bytes complete it.
     Whole(Bytes),
-    /// It is not. With side-bands, what went out so far ends between two packets, so that a last word can follow.
+    /// It is incomplete. With side-bands, only whole packets were forwarded, so an error message can follow.
     Broken,
 }
 
 impl AnswerFilter {
-    /// For an answer framed like this, of whose verdict at most `held_bytes_max` are held.
+    /// Creates a filter that holds at most `held_bytes_max` bytes of the report.
     #[must_use]
     pub fn new(framing: Framing, held_bytes_max: usize) -> Self {
         Self { framing, decoder: Decoder::default(), held: BytesMut::new(), held_bytes_max, state: State::Open }
     }
 
-    /// Takes what git wrote next, and gives what may pass at once: whole packets only.
+    /// Consumes Git's output and returns the whole packets that can be forwarded now.
     pub fn push(&mut self, bytes: &[u8]) -> Bytes {
         if self.state == State::Broken {
             return Bytes::new();
@@ -64,13 +64,13 @@ impl AnswerFilter {
         }
     }
 
-    /// git has ended: `Exit` says how, and decides where the bytes cannot.
+    /// Finishes after Git has exited. `exit` decides whether an empty response is complete.
     #[must_use]
     pub fn finish(self, exit: Exit) -> Ending {
         let is_whole = match (self.state, self.framing) {
             (State::Broken, _) => false,
             (State::Flushed, _) => self.decoder.is_at_boundary(),
-            // Without a report asked for, nothing at all is a complete answer.
+            // The response is empty if the client requested no report.
             (State::Open, Framing::Plain) => exit == Exit::Success && self.held.is_empty(),
             (State::Open, Framing::SideBand) => false,
         };
@@ -82,7 +82,7 @@ impl AnswerFilter {
         if self.framing == Framing::SideBand && self.state != State::Broken {
             match &packet {
                 Packet::Data(payload) => match Band::of(payload.clone()) {
-                    // git's own sign of life while it unpacks: no part of the verdict.
+                    // Git's keepalive is not part of the report.
                     Band::Data(data) if data.is_empty() => pass.extend_from_slice(&encode(&packet)),
                     Band::Data(_) => self.hold(&encode(&packet)),
                     Band::Progress(_) | Band::Error(_) => pass.extend_from_slice(&encode(&packet)),

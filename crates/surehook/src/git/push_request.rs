@@ -1,8 +1,7 @@
-//! The head of a push as the client sends it: commands, capabilities and push options, up to the packfile. Pure.
+//! Parses the head of a push request: the commands, capabilities and push options before the packfile. Pure.
 //!
-//! The head is read while it is on its way to git, and git alone decides on it: what is learnt here is how git's
-//! answer will be framed, and what the push's event wants to know. Source: gitprotocol-pack(5), "Pushing Data To a
-//! Server".
+//! The parser observes the bytes on their way to Git, to learn the framing of the response and the details for the
+//! event. See "Pushing Data To a Server" in gitprotocol-pack(5).
 
 use std::collections::HashMap;
 
@@ -11,7 +10,7 @@ use gix::bstr::BString;
 
 use super::pktline::{Decoder, Packet};
 
-/// The names of a push with very many refs may be so long on average: all are kept until it is announced.
+/// The average name length allowed in the largest push. All names stay in memory until it is captured.
 const NAME_BYTES_EACH: usize = 256;
 
 /// Limits on the head of a push.
@@ -23,63 +22,63 @@ pub struct HeadLimits {
     pub name_bytes_max: usize,
     /// Most bytes of push options, all together.
     pub option_bytes_max: usize,
-    /// Most bytes of the whole head: git keeps in memory what it says of shallow clones, too.
+    /// Most bytes of the whole head, including `shallow` lines, which Git also keeps in memory.
     pub bytes_max: usize,
 }
 
-/// Why a push is refused by its head.
+/// Why the head of a push is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeadError {
     /// More commands than [`HeadLimits::refs_max`].
     #[error("too many refs in one push")]
     TooManyRefs,
     /// Longer than [`HeadLimits::name_bytes_max`].
-    #[error("the name of a ref is too long")]
+    #[error("a ref name is too long")]
     NameTooLong,
     /// More than [`HeadLimits::option_bytes_max`].
     #[error("the push options are too long")]
     OptionsTooLong,
-    /// A ref is to be deleted whatever it is by then: the client names no value, since it has seen none. git would compare
-    /// nothing, and delete with the ref what others push at that moment, and its log.
-    #[error("a ref is to be deleted without its value")]
+    /// A deletion has no old value, because the client did not see the ref. Git would delete it unconditionally,
+    /// together with any concurrent update and its reflog.
+    #[error("a deletion does not specify the ref's old value")]
     BlindDeletion,
     /// Longer than [`HeadLimits::bytes_max`].
     #[error("the commands are too long")]
     TooLong,
-    /// The commands stand in a certificate. Nobody was offered that, and git would read them otherwise than this parser.
+    /// The commands are in a push certificate. That capability is not advertised, and this parser cannot read them.
     #[error("the push is signed")]
     Signed,
-    /// The body does not begin with commands, each for another ref.
+    /// The body does not start with commands for distinct refs.
     #[error("the request is not a push")]
     NotAPush,
 }
 
-/// What the head said.
+/// The parsed head of a push.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushHead {
-    /// Whether the answer will be in side-bands.
+    /// The framing of the response.
     pub framing: Framing,
     /// How many ref updates the client asked for.
     pub commands: usize,
-    /// The refs that they change, and the id that each shall have; zeros: it shall be gone.
+    /// The requested value of each ref; zeros for a deletion.
     pub updates: HashMap<Vec<u8>, ObjectId>,
-    /// The ids that refs are said to have which shall be gone.
+    /// The old values that the client gave for deleted refs.
     pub deleted: Vec<ObjectId>,
     /// The push options in their order, as bytes.
     pub options: Vec<Vec<u8>>,
 }
 
-/// How git frames its answer to a push.
+/// How Git frames its response to a push.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Framing {
-    /// The report stands there bare, and there is no way to say anything beside it.
+    /// Only the report, with no channel for messages.
     #[default]
     Plain,
     /// Packets with a band in their first byte.
     SideBand,
 }
 
-/// Reads the head of a push, whatever way its bytes are cut; holds one packet, the names and the options at most.
+/// An incremental parser. It buffers one packet, the ref names and the options.
 #[derive(Debug)]
 pub struct HeadParser {
     decoder: Decoder,
@@ -101,10 +100,10 @@ enum Section {
     Pack,
 }
 
-/// Where the parser is after a piece of the body.
+/// The state of the parser after a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The head goes on.
+    /// The head is incomplete.
     Reading,
     /// The head is complete: all that follows is the packfile.
     Complete,
@@ -193,7 +192,7 @@ impl HeadParser {
         if line.starts_with(b"shallow ") {
             return Ok(());
         }
-        // git reads the capabilities up to the next zero.
+        // Git reads the capabilities up to the next NUL.
         let mut parts = line.split(|byte| *byte == 0);
         let command = parts.next().unwrap_or_default().trim_ascii_end();
         if let Some(capabilities) = parts.next() {
@@ -210,7 +209,7 @@ impl HeadParser {
         let mut words = command.splitn(3, |byte| *byte == b' ');
         if let (Some(old), Some(new), Some(name)) = (words.next(), words.next(), words.next()) {
             let new = ObjectId::from_hex(new).map_err(|_| HeadError::NotAPush)?;
-            // What is there already may be deleted.
+            // An existing ref can be deleted even if its name is too long.
             if name.len() > self.limits.name_bytes_max && !new.is_null() {
                 return Err(HeadError::NameTooLong);
             }

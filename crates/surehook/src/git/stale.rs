@@ -1,9 +1,7 @@
-//! What a killed git leaves in a repository: locks that block a ref for ever, and quarantine folders. Finds them, and
-//! removes those that belong to nobody. It touches nothing else.
+//! Removes the lock files and quarantine directories that killed Git processes leave in a hosted repository.
 //!
-//! Only in repositories that surehook made, and only under the exclusive lock: then no git of ours is left there. A git of
-//! somebody else does not know that lock, so processes are looked for too. A lock that is found before the look and is
-//! still the same afterwards belonged to a process that was gone at the look, and nobody can have taken it since.
+//! The exclusive repository lock proves that no push through surehook is running. Other Git processes ignore that lock,
+//! so `/proc` is searched too. A file that is unchanged across a search that finds no process is stale.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -17,28 +15,28 @@ use tokio::time::Instant;
 use super::lock::{self, Locked};
 use super::presence::{self, Presence};
 
-/// Where nobody can say whether somebody is there: a git holds the lock of a ref for moments only.
+/// The age at which a ref lock is stale if the process search is inconclusive. Git holds such locks only briefly.
 const LOCK_AGE: Duration = Duration::from_secs(60);
 /// The same for a quarantine, in which a slow upload may pause.
 const QUARANTINE_AGE: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long the exclusive lock is tried for where something is there to remove.
+/// How long to wait for the exclusive lock.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(500);
 const RETRY_EVERY: Duration = Duration::from_millis(20);
-/// Directory entries of refs that are looked at in one repository.
+/// The most directory entries to examine under `refs/`.
 const ENTRIES_MAX: usize = 1_000_000;
-/// Folders in which a git keeps the objects of a push until it is accepted; the second name is that of git before 2.35.
+/// Directories in which a git keeps the objects of a push until it is accepted; the second name is that of git before 2.35.
 const QUARANTINES: [&str; 2] = ["tmp_objdir-incoming-", "incoming-"];
 
-/// What became of what was left.
+/// The outcome of a cleanup.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Cleaned {
     /// Removed.
     pub removed: Vec<PathBuf>,
-    /// Still there, since it may belong to somebody.
+    /// Kept, because it may be in use.
     pub kept: Vec<PathBuf>,
 }
 
-/// Something that a git made and should have removed.
+/// A temporary file or directory of Git's.
 #[derive(Debug)]
 struct Leftover {
     path: PathBuf,
@@ -46,25 +44,25 @@ struct Leftover {
     age_min: Duration,
 }
 
-/// Removes what killed gits left in this repository, which surehook made. Logged.
+/// Removes stale files from a hosted repository, and logs each.
 ///
 /// # Errors
-/// The repository cannot be read or locked; nothing was removed.
+/// The repository cannot be read or locked.
 pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
     let path = repository.to_path_buf();
     let found = blocking(move || find(&path)).await?;
     if found.is_empty() {
         return Ok(Cleaned::default());
     }
-    let give_up = Instant::now() + LOCK_WAIT_MAX;
+    let deadline = Instant::now() + LOCK_WAIT_MAX;
     loop {
         match lock::exclusive_now(repository)? {
-            Locked::Held(alone) => {
+            Locked::Held(exclusive) => {
                 let path = repository.to_path_buf();
-                return blocking(move || clean_alone(&path, &alone)).await;
+                return blocking(move || clean_alone(&path, &exclusive)).await;
             }
-            // A push is under way here: the lock may be its own.
-            Locked::Busy if Instant::now() >= give_up => {
+            // The files may belong to a running push.
+            Locked::Busy if Instant::now() >= deadline => {
                 let kept = found.into_iter().map(|leftover| leftover.path).collect();
                 return Ok(Cleaned { removed: Vec::new(), kept });
             }
@@ -77,25 +75,25 @@ pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
 ///
 /// # Errors
 /// As [`clean`].
-pub fn clean_alone(repository: &Path, _alone: &OwnedFd) -> io::Result<Cleaned> {
-    remove_nobodys(repository, find(repository)?)
+pub fn clean_alone(repository: &Path, _exclusive: &OwnedFd) -> io::Result<Cleaned> {
+    remove_unused(repository, find(repository)?)
 }
 
 /// The caller holds the exclusive lock.
-fn remove_nobodys(repository: &Path, found: Vec<Leftover>) -> io::Result<Cleaned> {
+fn remove_unused(repository: &Path, found: Vec<Leftover>) -> io::Result<Cleaned> {
     let mut cleaned = Cleaned::default();
     if found.is_empty() {
         return Ok(cleaned);
     }
     let presence = presence::look(repository);
     for leftover in found {
-        let is_nobodys = match presence {
+        let is_unused = match presence {
             Presence::Nobody => true,
             Presence::Unknown | Presence::Somebody => is_older(&leftover.path, leftover.age_min),
             Presence::Git => false,
         };
-        if is_nobodys && is_same(&leftover) && remove(&leftover)? {
-            tracing::info!(path = %leftover.path.display(), "removed what a killed git had left");
+        if is_unused && is_same(&leftover) && remove(&leftover)? {
+            tracing::info!(path = %leftover.path.display(), "removed a stale file left by a killed Git process");
             cleaned.removed.push(leftover.path);
         } else {
             cleaned.kept.push(leftover.path);
@@ -104,17 +102,18 @@ fn remove_nobodys(repository: &Path, found: Vec<Leftover>) -> io::Result<Cleaned
     Ok(cleaned)
 }
 
-/// Removes half-written packs and objects that killed gits left, and the marks that keep the pack of a killed push from
-/// being repacked. For upkeep, which looks at the folders of objects anyway. Blocking.
+/// Removes partially written packs and objects, and the `.keep` files of killed pushes. It lists every object
+/// directory, so only maintenance calls it. Blocking.
 ///
 /// # Errors
 /// As [`clean`].
-pub fn clean_temporary(repository: &Path, _alone: &OwnedFd) -> io::Result<Cleaned> {
+pub fn clean_temporary(repository: &Path, _exclusive: &OwnedFd) -> io::Result<Cleaned> {
     let objects = repository.join("objects");
     let mut found = Vec::new();
-    for folder in entries(&objects)?.into_iter().filter(|entry| entry.file_name().len() == 2).map(|entry| entry.path())
+    for directory in
+        entries(&objects)?.into_iter().filter(|entry| entry.file_name().len() == 2).map(|entry| entry.path())
     {
-        found.extend(entries(&folder)?.into_iter().filter(|entry| is_named(entry, &["tmp_obj_"])));
+        found.extend(entries(&directory)?.into_iter().filter(|entry| is_named(entry, &["tmp_obj_"])));
     }
     let is_mark = |entry: &fs::DirEntry| {
         entry.path().extension().is_some_and(|end| end == "keep")
@@ -126,23 +125,23 @@ pub fn clean_temporary(repository: &Path, _alone: &OwnedFd) -> io::Result<Cleane
         let found = fs::symlink_metadata(&path).ok()?;
         Some(Leftover { path, found, age_min: QUARANTINE_AGE })
     });
-    remove_nobodys(repository, left.collect())
+    remove_unused(repository, left.collect())
 }
 
-/// The locks of refs, of packed-refs and of HEAD. What vanishes meanwhile is passed over.
+/// Lists the lock files of refs, packed-refs and HEAD.
 ///
 /// # Errors
-/// A folder cannot be read.
+/// A directory cannot be read.
 pub fn ref_locks(repository: &Path) -> io::Result<Vec<PathBuf>> {
     let mut locks: Vec<PathBuf> = ["HEAD.lock", "packed-refs.lock", "packed-refs.new"]
         .iter()
         .map(|name| repository.join(name))
         .filter(|path| path.is_file())
         .collect();
-    let mut folders = vec![repository.join("refs")];
+    let mut directories = vec![repository.join("refs")];
     let mut entries_left = ENTRIES_MAX;
-    while let Some(folder) = folders.pop() {
-        for entry in entries(&folder)? {
+    while let Some(directory) = directories.pop() {
+        for entry in entries(&directory)? {
             entries_left = entries_left.saturating_sub(1);
             if entries_left == 0 {
                 return Ok(locks);
@@ -150,7 +149,7 @@ pub fn ref_locks(repository: &Path) -> io::Result<Vec<PathBuf>> {
             let kind = entry.file_type()?;
             let path = entry.path();
             if kind.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else if kind.is_file() && path.extension().is_some_and(|end| end == "lock") {
                 locks.push(path);
             }
@@ -160,9 +159,9 @@ pub fn ref_locks(repository: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(locks)
 }
 
-/// Whether nothing at this path, or below it, has changed for so long.
+/// Whether `path` and everything below it were last modified more than `age` ago.
 pub fn is_older(path: &Path, age: Duration) -> bool {
-    // A file system whose clock runs ahead gives no age: then it is young.
+    // A timestamp in the future counts as recent.
     let old = |path: &Path| {
         fs::symlink_metadata(path)
             .and_then(|found| found.modified())
@@ -202,9 +201,9 @@ fn remove(leftover: &Leftover) -> io::Result<bool> {
     }
 }
 
-/// What is in a folder; nothing if the folder has just gone, as empty ones below refs/ do.
-fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
-    match fs::read_dir(folder) {
+/// Lists a directory. A missing one is empty, because Git removes empty directories under `refs/`.
+fn entries(directory: &Path) -> io::Result<Vec<fs::DirEntry>> {
+    match fs::read_dir(directory) {
         Ok(entries) => entries.collect(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
@@ -220,10 +219,10 @@ mod tests {
     use super::*;
 
     fn repository() -> tempfile::TempDir {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for name in ["refs/heads/team", "objects/tmp_objdir-incoming-abc/pack", "objects/incoming-xyz", "objects/pack"]
         {
-            fs::create_dir_all(folder.path().join(name)).unwrap();
+            fs::create_dir_all(directory.path().join(name)).unwrap();
         }
         for name in [
             "refs/heads/team/main.lock",
@@ -233,24 +232,24 @@ mod tests {
             "HEAD.lock",
             "config.lock",
         ] {
-            fs::write(folder.path().join(name), "").unwrap();
+            fs::write(directory.path().join(name), "").unwrap();
         }
-        folder
+        directory
     }
 
     fn held(repository: &Path) -> OwnedFd {
         match lock::exclusive_now(repository).unwrap() {
-            Locked::Held(alone) => alone,
+            Locked::Held(exclusive) => exclusive,
             Locked::Busy => panic!("nobody else is here"),
         }
     }
 
     #[test]
-    fn old_leftovers_go_and_nothing_else() {
-        let folder = repository();
-        let path = folder.path();
+    fn only_old_leftovers_are_removed() {
+        let directory = repository();
+        let path = directory.path();
         assert_eq!(find(path).unwrap().len(), 6);
-        // As another account than root it may be unknown who is there: then only what is old goes.
+        // Without root, the process search may be inconclusive, and then only old files are removed.
         for leftover in find(path).unwrap() {
             fs::File::open(leftover.path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         }
@@ -258,19 +257,19 @@ mod tests {
             .unwrap()
             .set_modified(std::time::UNIX_EPOCH)
             .unwrap();
-        let alone = held(path);
-        assert_eq!(clean_alone(path, &alone).unwrap().removed.len(), 6);
+        let exclusive = held(path);
+        assert_eq!(clean_alone(path, &exclusive).unwrap().removed.len(), 6);
         assert!(path.join("refs/heads/main").exists() && path.join("config.lock").exists());
         assert!(find(path).unwrap().is_empty());
     }
 
     #[tokio::test]
-    async fn nothing_goes_while_a_push_is_under_way() {
-        let folder = repository();
-        let push = lock::shared(folder.path(), Duration::ZERO).await.unwrap();
-        let cleaned = clean(folder.path()).await.unwrap();
+    async fn nothing_is_removed_during_a_push() {
+        let directory = repository();
+        let push = lock::shared(directory.path(), Duration::ZERO).await.unwrap();
+        let cleaned = clean(directory.path()).await.unwrap();
         assert!(cleaned.removed.is_empty() && cleaned.kept.len() == 6);
         drop(push);
-        assert!(clean(&folder.path().join("none")).await.unwrap() == Cleaned::default());
+        assert!(clean(&directory.path().join("none")).await.unwrap() == Cleaned::default());
     }
 }

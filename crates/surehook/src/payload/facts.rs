@@ -1,6 +1,6 @@
-//! Reads from git what the payload of a step needs. Blocking and sometimes slow, so it happens before any transaction.
+//! Reads the commits and files of a ref update. Blocking and sometimes slow, so it runs before the transaction.
 //!
-//! What cannot be read is left out and named in `incomplete`: a payload is never a reason not to tell.
+//! Unreadable data is omitted and described in `incomplete`. It never prevents the event.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::objects::{Objects, Unreadable};
 use super::text::{Encoding, convert, shortened, text};
 use super::{files, range};
 
-/// How much a payload may hold.
+/// Limits on the size of a payload.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Commits in the list; the newest are kept.
@@ -41,7 +41,7 @@ impl Default for Limits {
     }
 }
 
-/// Reasons of incompleteness that are listed at most.
+/// The most entries in `incomplete`.
 const REASONS_MAX: usize = 20;
 /// Bytes of a name or an address.
 const NAME_BYTES_MAX: usize = 1024;
@@ -64,7 +64,7 @@ impl Person {
     }
 }
 
-/// A commit as a payload tells it.
+/// A commit in a payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commit {
     /// Its id.
@@ -75,17 +75,17 @@ pub struct Commit {
     pub parents: Vec<ObjectId>,
     /// Its message.
     pub message: String,
-    /// Whether the message is longer than that.
+    /// Whether the message was shortened.
     pub message_truncated: bool,
-    /// When it was recorded, RFC 3339 with its zone; `None` if it has no date that RFC 3339 can express.
+    /// The commit time in RFC 3339 format with its offset; `None` if that format cannot express it.
     pub timestamp: Option<String>,
-    /// Who wrote it.
+    /// The author.
     pub author: Person,
-    /// Who recorded it.
+    /// The committer.
     pub committer: Person,
     /// New files.
     pub added: Vec<String>,
-    /// Files that are gone.
+    /// Deleted files.
     pub removed: Vec<String>,
     /// Changed files.
     pub modified: Vec<String>,
@@ -93,25 +93,25 @@ pub struct Commit {
     pub files_truncated: bool,
 }
 
-/// What git says about one step.
+/// The commits and files of one ref update.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// The newest commits that the step brought, oldest first.
+    /// The newest commits that the update added, oldest first.
     pub commits: Vec<Commit>,
-    /// How many it brought.
+    /// The number of commits that it added.
     pub total_commits: u64,
-    /// The commit that `after` is or leads to.
+    /// The commit that `after` resolves to.
     pub head_commit: Option<Commit>,
-    /// Its id, which may be known though the commit cannot be read whole.
+    /// Its id, which may be known even if the commit is unreadable.
     pub head_id: Option<ObjectId>,
-    /// Whether `before` is no ancestor of `after`; false for creations and deletions.
+    /// Whether `before` is not an ancestor of `after`; false for creations and deletions.
     pub forced: bool,
-    /// What could not be read, in words.
+    /// Descriptions of unreadable data.
     pub incomplete: Vec<String>,
 }
 
 impl Facts {
-    /// How much memory they take, roughly.
+    /// The approximate size in memory.
     pub fn bytes(&self) -> usize {
         let paths = |paths: &[String]| paths.iter().map(String::len).sum::<usize>();
         let commit = |commit: &Commit| {
@@ -121,7 +121,7 @@ impl Facts {
     }
 }
 
-/// A step, as far as git is concerned.
+/// A ref update to read.
 #[derive(Clone, Copy, Debug)]
 pub struct Step<'a> {
     /// Full ref name.
@@ -130,11 +130,11 @@ pub struct Step<'a> {
     pub before: ObjectId,
     /// Value after; zeros for a deletion.
     pub after: ObjectId,
-    /// For a creation: the values that the repository's refs had before this step, so that only what is new is listed.
+    /// The values of all refs before the update. A new ref lists only commits that they do not reach.
     pub known: &'a BTreeSet<ObjectId>,
 }
 
-/// Reads the facts of a step. Never fails: what cannot be read is named in them.
+/// Reads the facts of an update. Read errors are reported in [`Facts::incomplete`].
 pub fn read(objects: &mut Objects<'_>, step: Step<'_>, limits: &Limits) -> Facts {
     let mut reading = Reading { objects, limits, files_left: limits.files_per_event_max, facts: Facts::default() };
     if !step.after.is_null() {
@@ -170,14 +170,14 @@ impl Reading<'_, '_> {
         }
         let hidden: Vec<ObjectId> = match before {
             Some(before) => vec![before],
-            // Another ref has it: it brings nothing, and the rest need not be looked at.
+            // Another ref already points to it, so no commit is new.
             None if step.known.contains(&head) => vec![head],
             None => step.known.iter().filter_map(|value| self.objects.peel(*value).ok().flatten()).collect(),
         };
         let listed_max = if is_tag { 0 } else { self.limits.commits_max };
         let found = range::range(self.objects, head, &hidden, before, listed_max, self.limits.visits_max);
         self.facts.forced = !step.before.is_null() && !found.ancestor_reached;
-        // The head comes first: its files are the last to be left out where there are too many.
+        // The head comes first, so that its files have priority under the limit.
         self.facts.head_commit = self.commit(head);
         if is_tag {
             return;
@@ -202,7 +202,7 @@ impl Reading<'_, '_> {
         self.facts.commits.reverse();
     }
 
-    /// The commit of the value before. Where it is gone from the repository the list goes by the other refs instead.
+    /// The commit that `before` resolves to. If it is missing, the update is compared with the other refs instead.
     fn peeled_before(&mut self, before: ObjectId) -> Option<ObjectId> {
         if before.is_null() {
             return None;

@@ -1,16 +1,16 @@
-//! Which files a commit changed against its first parent: a comparison of two trees.
+//! Lists the files that a commit changed, by comparing its tree with that of its first parent.
 //!
-//! A root commit adds all its files; a merge is compared with its first parent. A change of content, mode or type, and of the
-//! commit of a submodule, is `modified`. There is no rename detection: a renamed file is removed and added.
+//! A root commit adds all its files. A change of content, mode, type or submodule commit is `modified`. Renames are not
+//! detected, and appear as a removal and an addition.
 
 use gix::ObjectId;
 
 use super::object::TreeEntry;
 use super::objects::{Objects, Unreadable};
 
-/// Folders nested deeper than this are not followed.
+/// Directories nested deeper than this are not followed.
 const DEPTH_MAX: usize = 256;
-/// Trees that are read for one commit at most.
+/// The most trees to read for one commit.
 const TREES_MAX: usize = 100_000;
 
 /// Paths, as bytes and in the order of the trees.
@@ -18,7 +18,7 @@ const TREES_MAX: usize = 100_000;
 pub struct Changes {
     /// New files.
     pub added: Vec<Vec<u8>>,
-    /// Files that are gone.
+    /// Deleted files.
     pub removed: Vec<Vec<u8>>,
     /// Changed files.
     pub modified: Vec<Vec<u8>>,
@@ -33,7 +33,8 @@ impl Changes {
     }
 }
 
-/// Compares two trees (`None`: the empty one) and lists at most `files_max` paths. Err: the tree that could not be read.
+/// Compares two trees (`None` is the empty tree) and lists at most `files_max` paths. The error names an unreadable
+/// tree.
 pub fn compare(
     objects: &Objects<'_>,
     old: Option<ObjectId>,
@@ -110,9 +111,9 @@ impl Comparison<'_, '_> {
             entry.filter(|entry| !entry.is_tree()).map(|entry| (entry.canonical_mode(), entry.id))
         };
         match (file_of(old), file_of(new)) {
-            (Some(_), None) => self.tell(Change::Removed, path),
-            (None, Some(_)) => self.tell(Change::Added, path),
-            (Some(before), Some(after)) if before != after => self.tell(Change::Modified, path),
+            (Some(_), None) => self.record(Change::Removed, path),
+            (None, Some(_)) => self.record(Change::Added, path),
+            (Some(before), Some(after)) if before != after => self.record(Change::Modified, path),
             _ => {}
         }
         let result = self.trees(tree_of(old), tree_of(new), path, depth + 1);
@@ -130,7 +131,7 @@ impl Comparison<'_, '_> {
         self.objects.tree(tree).map_err(|reason| (tree, reason))
     }
 
-    fn tell(&mut self, change: Change, path: &[u8]) {
+    fn record(&mut self, change: Change, path: &[u8]) {
         if self.changes.count() >= self.files_max {
             self.changes.truncated = true;
             return;

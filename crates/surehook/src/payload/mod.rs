@@ -1,4 +1,4 @@
-//! What an event says: reads from git what a step brought ([`facts`], slow) and renders it ([`native`], pure and fast).
+//! Event payloads. [`facts`] reads the commits of a ref update, which can be slow, and [`native`] renders them.
 
 pub(crate) mod alert;
 pub mod facts;

@@ -1,7 +1,7 @@
-//! The native format: what an event says, as the bytes that every attempt sends. Pure.
+//! Renders the native payload, the bytes that every attempt sends. Pure.
 //!
-//! A payload that would be longer than its limit is shortened, step by step and with flags, and never dropped: first the file
-//! lists and messages of all commits, then the oldest commits.
+//! An oversized payload is shortened and flagged, never dropped. File lists and messages are cut first, then the oldest
+//! commits.
 
 use base64::Engine;
 use gix::ObjectId;
@@ -12,13 +12,13 @@ use super::text::{shortened, text};
 use crate::model::event::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use crate::store::identity::RepositoryIdentity;
 
-/// The event type of all that is rendered here.
+/// The event type of a ref update.
 pub const EVENT_TYPE: &str = "RepositoryPushed";
-/// Push options that are told at most, and the bytes of each.
+/// The most push options in a payload.
 const OPTIONS_MAX: usize = 100;
 const OPTION_BYTES_MAX: usize = 1024;
 
-/// A step as it is told, but for the numbers that are known under the repository's lock only.
+/// The content of an event, except for its [`Numbers`].
 #[derive(Clone, Copy, Debug)]
 pub struct Push<'a> {
     /// The repository.
@@ -31,31 +31,31 @@ pub struct Push<'a> {
     pub before: ObjectId,
     /// Value after; zeros for a deletion.
     pub after: ObjectId,
-    /// Whether the step was bridged rather than read from the log.
+    /// Whether the update bridges a gap in the reflog.
     pub reconstructed: bool,
-    /// What git says.
+    /// Its commits and files.
     pub facts: &'a Facts,
-    /// Who pushed.
+    /// The pusher, if known.
     pub pusher: Option<&'a Person>,
     /// The options of the push, as bytes.
     pub push_options: &'a [Vec<u8>],
 }
 
-/// What is known under the lock only.
+/// The fields that are assigned under the repository's row lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Numbers<'a> {
     /// The event's id.
     pub event_id: Uuid,
     /// Gap-free number of the event in its repository.
     pub sequence: i64,
-    /// What the number may be compared within.
+    /// Sequence numbers are comparable only within one epoch.
     pub sequence_epoch: Uuid,
     /// The repository's name.
     pub repository_name: &'a str,
 }
 
-/// The event id: a name-based UUID (version 5) in the namespace of the repository's id, so that telling the same step again
-/// gives the same id. The name is the per-ref number, the two values with their lengths, and the ref: no two can be confused.
+/// The event id: a version 5 UUID in the repository's namespace, so that capturing an update again gives the same id.
+/// The two values are prefixed with their lengths to make the hashed name unambiguous.
 pub fn event_id(repository_id: Uuid, name: &[u8], seq: i64, before: ObjectId, after: ObjectId) -> Uuid {
     let mut bytes = seq.to_be_bytes().to_vec();
     for value in [before, after] {
@@ -66,7 +66,7 @@ pub fn event_id(repository_id: Uuid, name: &[u8], seq: i64, before: ObjectId, af
     Uuid::new_v5(&repository_id, &bytes)
 }
 
-/// Renders a step. The same input gives the same bytes.
+/// Renders an event. The same input gives the same bytes.
 pub fn render(push: &Push<'_>, numbers: &Numbers<'_>, limits: &Limits) -> Vec<u8> {
     render_with_urls(push, numbers, None, limits)
 }
@@ -170,7 +170,7 @@ fn body(commit: &Commit, level: &Level) -> event::Commit {
     event::Commit {
         id: commit.id.to_string(),
         tree_id: commit.tree.to_string(),
-        // An octopus may have thousands of arms.
+        // An octopus merge can have thousands of parents.
         parents: commit.parents.iter().take(100).map(ToString::to_string).collect(),
         message: message.into(),
         message_truncated: commit.message_truncated || shortened_now,
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_no_utf8_is_given_whole_beside() {
+    fn a_name_that_is_not_utf8_is_also_given_in_base64() {
         let (_, event) = rendered(&Facts::default(), b"refs/heads/caf\xe9");
         assert_eq!(event["ref"], "refs/heads/caf\u{fffd}");
         assert_eq!(event["ref_base64"], "cmVmcy9oZWFkcy9jYWbp");

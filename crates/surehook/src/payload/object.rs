@@ -1,9 +1,9 @@
-//! Reads commits, tags and trees from their bytes: pure, and content with whatever git itself stores without complaint.
+//! Parses commits, tags and trees, accepting everything that Git accepts. Pure.
 
 use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
 
-/// Who wrote or recorded a commit, as bytes.
+/// The author or committer of a commit, as bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signature<'a> {
     /// Name.
@@ -23,9 +23,9 @@ pub struct Commit<'a> {
     pub tree: ObjectId,
     /// Its parents, in order.
     pub parents: Vec<ObjectId>,
-    /// Who wrote it.
+    /// The author.
     pub author: Signature<'a>,
-    /// Who recorded it.
+    /// The committer.
     pub committer: Signature<'a>,
     /// The value of its `encoding` header.
     pub encoding: Option<&'a [u8]>,
@@ -40,7 +40,7 @@ pub struct TreeEntry {
     pub mode: u32,
     /// Name, as bytes.
     pub name: Vec<u8>,
-    /// What it names.
+    /// The object id.
     pub id: ObjectId,
 }
 
@@ -66,7 +66,7 @@ impl TreeEntry {
     }
 }
 
-/// Reads a commit; `None` if it has no tree or a parent that is no id.
+/// Parses a commit; `None` if its tree or a parent is invalid.
 pub fn commit(bytes: &[u8]) -> Option<Commit<'_>> {
     let (mut headers, message) = split(bytes);
     let tree = ObjectId::from_hex(headers.next()?.strip_prefix(b"tree ")?).ok()?;
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_trees_are_told_from_whole_ones() {
+    fn corrupt_trees_are_detected() {
         let mut bytes = b"100644 f\xff\0".to_vec();
         bytes.extend_from_slice(&[7; 20]);
         let entries = tree(&bytes, gix::hash::Kind::Sha1).unwrap();

@@ -1,4 +1,4 @@
-//! Reads objects of one repository, with small caches. Blocking; the only place of the payload that touches the disk.
+//! Reads and caches the objects of one repository. Blocking.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -8,26 +8,26 @@ use gix::objs::Kind;
 
 use super::object;
 
-/// Links between commits that are kept at most; beyond, the cache starts again.
+/// The commit cache is cleared when it reaches this size.
 const LINKS_MAX: usize = 500_000;
-/// Tags that are peeled one after the other at most.
+/// The longest chain of tags to peel.
 const TAG_DEPTH_MAX: usize = 10_000;
 
-/// What a walk needs of a commit.
+/// The parts of a commit that a history walk needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// When it was recorded, by its committer's clock.
+    /// The commit time.
     pub seconds: i64,
     /// Its parents.
     pub parents: Vec<ObjectId>,
 }
 
-/// Why an object could not be had.
+/// Why an object cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unreadable {
-    /// It is not there.
+    /// It does not exist.
     Missing,
-    /// It is there, but damaged or of another kind than expected.
+    /// It is corrupt or has an unexpected type.
     Damaged,
 }
 
@@ -76,7 +76,7 @@ impl<'repo> Objects<'repo> {
         self.repository.object_hash()
     }
 
-    /// The bytes of an object and what it is. Zeros are never looked up.
+    /// Reads the type and content of an object. The null id is always missing.
     pub fn read(&self, id: ObjectId) -> Result<(Kind, Vec<u8>), Unreadable> {
         if id.is_null() {
             return Err(Unreadable::Missing);
@@ -88,7 +88,7 @@ impl<'repo> Objects<'repo> {
         }
     }
 
-    /// What an object is, without reading it: a tag may lead to a blob that does not fit into memory.
+    /// Reads only the type, because a tag may point to a blob that does not fit into memory.
     fn kind_of(&self, id: ObjectId) -> Result<Kind, Unreadable> {
         if id.is_null() {
             return Err(Unreadable::Missing);
@@ -134,7 +134,7 @@ impl<'repo> Objects<'repo> {
         Ok(link)
     }
 
-    /// The commit that an object is or leads to through tags; `None` if it leads to something else.
+    /// Follows tags to a commit; `None` if they end at a tree or blob.
     pub fn peel(&mut self, id: ObjectId) -> Result<Option<ObjectId>, Unreadable> {
         if let Some(commit) = self.peeled.get(&id) {
             return Ok(*commit);

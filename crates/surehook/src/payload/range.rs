@@ -1,8 +1,8 @@
-//! Which commits a step brought: reachable from `after`, and from none of the hidden tips.
+//! Finds the commits that are reachable from a tip, but not from any hidden commit.
 //!
-//! A walk in the order of dates from both sides, as git does it: it ends when only hidden commits are left to visit, so that
-//! two new commits on a long history cost a few reads. Clocks may be wrong, so it goes on for a while after that, and a commit
-//! that turns out to be hidden hides what was visited below it.
+//! Like Git, it walks both sides in date order and stops when only hidden commits remain, so the cost does not depend
+//! on the length of the history. To tolerate wrong clocks it continues a little further, and a commit that turns out to
+//! be hidden also hides its visited ancestors.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -12,26 +12,26 @@ use gix::ObjectId;
 
 use super::objects::{Link, Objects, Unreadable};
 
-/// Hidden commits that are visited beyond the point where all dates say that the walk is over.
+/// The number of hidden commits to visit after the dates indicate that the walk is complete.
 const SLACK_COMMITS: usize = 256;
 
-/// What [`range`] found.
+/// The result of [`range`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Range {
-    /// The newest commits, newest first; each stands before its parents.
+    /// The newest commits, newest first and each before its parents.
     pub newest: Vec<ObjectId>,
-    /// How many there are in all.
+    /// The total number of commits.
     pub total: u64,
-    /// Whether the wanted ancestor was met on the way from the tip.
+    /// Whether `ancestor` is reachable from the tip.
     pub ancestor_reached: bool,
-    /// Commits that could not be read, so that what lies below them is left out.
+    /// Unreadable commits, whose ancestors are omitted.
     pub unreadable: Vec<(ObjectId, Unreadable)>,
-    /// Whether the walk was given up because it became too long; `total` is what was found until then.
+    /// Whether the walk reached its limit, which makes `total` a partial count.
     pub cut: bool,
 }
 
-/// The commits from `tip` that no commit of `hidden` reaches. `ancestor` is looked for on the way; `commits_max` bounds the
-/// list, `visits_max` the work.
+/// Lists up to `commits_max` commits that `tip` reaches and `hidden` does not, visiting at most `visits_max`. Also
+/// checks whether `tip` reaches `ancestor`.
 pub fn range(
     objects: &mut Objects<'_>,
     tip: ObjectId,
@@ -115,7 +115,7 @@ impl Walk<'_, '_> {
                 self.open += usize::from(!hidden);
                 self.nodes.insert(id, Node { link, hidden, queued: true });
             }
-            // What is hidden needs no reading to stay hidden.
+            // A hidden commit is not listed, so the error does not matter.
             Err(_) if hidden => {}
             Err(reason) => {
                 if !self.found.unreadable.iter().any(|(known, _)| *known == id) {
@@ -125,7 +125,7 @@ impl Walk<'_, '_> {
         }
     }
 
-    /// Hides a commit that was taken for a new one, and whatever was visited below it.
+    /// Hides a commit that was considered new, and its visited ancestors.
     fn hide(&mut self, id: ObjectId) {
         let mut stack = vec![id];
         while let Some(id) = stack.pop() {

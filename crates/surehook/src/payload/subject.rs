@@ -1,9 +1,9 @@
-//! What a payload is about. Pure.
+//! The subject of a payload, which determines whether a newer event supersedes it. Pure.
 
-/// What a push is about, so that an older one is not delivered after a newer one: its ref. Where its name is not UTF-8,
-/// two names may look alike; then the exact one stands beside it. None: no other message can outdate it.
+/// The subject of a payload, or `None` if no event can supersede it.
 ///
-/// An alert is about its `dedup_key`, so that a `trigger` is not replayed after its `resolve`.
+/// For a push it is the ref, using the exact name if that is not UTF-8. For an alert it is the `dedup_key`, so that a
+/// `trigger` is not replayed after its `resolve`.
 pub fn subject_of(payload: &[u8]) -> Option<String> {
     #[derive(serde::Deserialize)]
     struct Push {

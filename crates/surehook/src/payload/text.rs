@@ -6,7 +6,7 @@
 /// UTF-8 and the Latin encodings. Commits can also be in any other encoding that `encoding_rs` knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// UTF-8, and whatever is not known here.
+    /// UTF-8, also used for unknown encodings.
     Utf8,
     /// ISO-8859-1: each byte is the character of that number.
     Latin1,
@@ -89,7 +89,7 @@ pub fn text(bytes: &[u8]) -> String {
     Encoding::Utf8.decode(bytes)
 }
 
-/// As much of the text from its beginning as has at most `bytes_max` bytes, and whether that is less than all.
+/// Truncates text to `bytes_max` at a character boundary. Also returns whether anything was cut.
 pub fn shortened(text: &str, bytes_max: usize) -> (&str, bool) {
     if text.len() <= bytes_max {
         return (text, false);

@@ -1,4 +1,4 @@
-//! What the Git server asks: may this token do that, and what became of the push? Joins tokens, repositories and capture.
+//! Connects the Git server to tokens, repositories and capture.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ use crate::store::pushes;
 use crate::store::repositories::{self, Repository, RepositoryState};
 use crate::store::tokens::{self, Verdict};
 
-/// The side of the Git server that knows the database.
+/// The database-backed [`GitBackend`].
 pub(super) struct Backend {
     database: Database,
     storage_id: Uuid,
@@ -32,7 +32,7 @@ pub(super) struct Backend {
     announcer: Arc<Announcer>,
     give_way: GiveWay,
     drift: Drift,
-    /// Announced whole since this process started.
+    /// Repositories that were fully captured since this process started and since their last failed capture.
     caught_up: Mutex<HashSet<Uuid>>,
 }
 
@@ -48,7 +48,7 @@ impl Backend {
         Self { database, storage_id, storage_root, announcer, give_way, drift, caught_up: Mutex::default() }
     }
 
-    async fn decide(
+    async fn authorize_request(
         &self,
         name: &RepoName,
         access: Access,
@@ -60,15 +60,16 @@ impl Backend {
         };
         let credentials = credentials.ok_or(Refusal::Unauthenticated)?;
         let token = credentials.password.expose_secret();
-        let verdict = tokens::authorize(&self.database, token, name.as_str(), wanted).await.map_err(away)?;
+        let verdict =
+            tokens::authorize(&self.database, token, name.as_str(), wanted).await.map_err(database_unavailable)?;
         let pusher = match verdict {
             Verdict::Granted { token_id, note, .. } => note.unwrap_or_else(|| format!("token {token_id}")),
             Verdict::Unknown => return Err(Refusal::Unauthenticated),
             Verdict::Forbidden => return Err(Refusal::Forbidden),
         };
-        let found = repositories::find_by_name(&self.database, name.as_str()).await.map_err(away)?;
+        let found = repositories::find_by_name(&self.database, name.as_str()).await.map_err(database_unavailable)?;
         let repository = self.on_disk(found.ok_or(Refusal::NotFound)?, name, access)?;
-        self.is_itself(&repository).await?;
+        self.verify_identity(&repository).await?;
         Ok(Granted { repository, pusher: Some(pusher) })
     }
 
@@ -98,12 +99,14 @@ impl Backend {
         let object_format = if found.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
         let path = found.git_dir(&self.storage_root);
         if origin == Origin::Imported {
-            let owner = Owner::of(&path).map_err(|error| Refusal::Unavailable(format!("its folder: {error}")))?;
-            // git run as another account would leave files that the owner cannot write, and obey a stranger's hooks.
+            let owner = Owner::of(&path)
+                .map_err(|error| Refusal::Unavailable(format!("cannot access the repository's directory: {error}")))?;
+            // Under another account, Git would create files that the owner cannot write, and would run the owner's
+            // hooks.
             if owner.standing() != Standing::Same {
                 return Err(Refusal::Unavailable(
-                    "this repository lives elsewhere and belongs to another account: push and fetch where it lives; its \
-                     webhooks come all the same"
+                    "this imported repository belongs to another account: push and fetch at its original URL; its \
+                     webhooks are still sent"
                         .into(),
                 ));
             }
@@ -111,18 +114,18 @@ impl Backend {
         Ok(RepositoryOnDisk { id: found.repository_id, name: name.clone(), path, object_format, origin })
     }
 
-    /// A volume that was unmounted or swapped since the last look must not take a push. Announcing records what is wrong.
-    async fn is_itself(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
+    /// Rejects requests if the volume was unmounted or swapped. The capture records the problem and opens the alert.
+    async fn verify_identity(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
         let (path, id) = (repository.path.clone(), repository.id);
         let opened = tokio::task::spawn_blocking(move || folder::open(&path, id).map(drop)).await;
         let Ok(Err(reason)) = opened else { return Ok(()) };
         let Err(error) = self.announcer.announce(id).await else { return Ok(()) };
-        tracing::debug!(repository = %repository.name, %error, "refused: its folder is in doubt");
+        tracing::debug!(repository = %repository.name, %error, "request rejected: the directory failed verification");
         Err(Refusal::Unavailable(format!("this repository is unavailable: {reason}")))
     }
 
     /// Captures earlier changes. Refs that cannot be captured are tolerated, except for those in `required`.
-    async fn announce_earlier(&self, granted: &Granted, required: Vec<Vec<u8>>) -> Result<(), Refusal> {
+    async fn capture_earlier(&self, granted: &Granted, required: Vec<Vec<u8>>) -> Result<(), Refusal> {
         let reason = match self.announcer.capture_refs(granted.repository.id, required).await {
             Ok(None) => return Ok(()),
             Ok(Some(name)) => format!("{} has updates that are not captured", String::from_utf8_lossy(&name)),
@@ -143,7 +146,10 @@ impl Backend {
 
     /// A push can wait for a slot after it is authorized, and the repository may be removed or renamed in that time.
     async fn require_unchanged(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
-        match repositories::find_by_name(&self.database, repository.name.as_str()).await.map_err(away)? {
+        match repositories::find_by_name(&self.database, repository.name.as_str())
+            .await
+            .map_err(database_unavailable)?
+        {
             Some(row) if row.repository_id == repository.id && row.state.is_followed() => Ok(()),
             _ => Err(Refusal::NotFound),
         }
@@ -161,7 +167,7 @@ impl GitBackend for Backend {
         access: Access,
         credentials: Option<Credentials>,
     ) -> BoxFuture<'a, Result<Granted, Refusal>> {
-        Box::pin(self.decide(name, access, credentials))
+        Box::pin(self.authorize_request(name, access, credentials))
     }
 
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>> {
@@ -174,7 +180,7 @@ impl GitBackend for Backend {
             if self.caught_up().contains(&id) {
                 return Ok(());
             }
-            self.announce_earlier(granted, Vec::new()).await?;
+            self.capture_earlier(granted, Vec::new()).await?;
             self.caught_up().insert(id);
             Ok(())
         })
@@ -183,11 +189,11 @@ impl GitBackend for Backend {
     fn note_push<'a>(&'a self, granted: &'a Granted, push: NotedPush) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
             self.require_unchanged(&granted.repository).await?;
-            // The note comes first: no announce then sees deletions that nobody seems to have asked for.
-            let refused = |error| Refusal::Unavailable(format!("it could not be noted: {error}"));
+            // Record the push first, so that no capture sees its deletions without the request for them.
+            let refused = |error| Refusal::Unavailable(format!("cannot record the push: {error}"));
             pushes::note(&self.database, granted.repository.id, &push).await.map_err(refused)?;
             let at_risk = self.refs_at_risk(granted.repository.id, &push).await.map_err(refused)?;
-            if at_risk.is_empty() { Ok(()) } else { self.announce_earlier(granted, at_risk).await }
+            if at_risk.is_empty() { Ok(()) } else { self.capture_earlier(granted, at_risk).await }
         })
     }
 
@@ -203,52 +209,55 @@ impl GitBackend for Backend {
             match self.announcer.announce(repository_id).await {
                 Ok(announced) => {
                     announcing.done();
-                    // What is unsettled may be of this push, and is told by the next.
+                    // An unsettled ref may belong to this push, and the next capture needs the record.
                     if announced.unsettled == 0
                         && let Err(error) = pushes::forget(&self.database, push_id).await
                     {
-                        tracing::debug!(repository, %error, "the note of a push stays for a day");
+                        tracing::debug!(repository, %error, "cannot delete the push record; it expires in a day");
                     }
                     PushOutcome::Announced(announced.events)
                 }
                 Err(error) => {
                     // The next push waits until this one is recorded.
                     self.caught_up().remove(&repository_id);
-                    let told = words(&error).to_owned();
+                    let message = client_message(&error).to_owned();
                     let error = &error as &dyn std::error::Error;
-                    tracing::warn!(repository, %repository_id, error, "the push is on disk, its events follow");
-                    PushOutcome::Later(told)
+                    tracing::warn!(repository, %repository_id, error, "push stored but not captured yet; its events will follow");
+                    PushOutcome::Later(message)
                 }
             }
         })
     }
 }
 
-/// Locks that a killed git left would refuse the push. Where they cannot be removed, git says so itself.
+/// Removes stale locks, which would fail the push. If they remain, Git reports them to the client.
 async fn remove_leftovers(granted: &Granted) {
     let (repository, path) = (&granted.repository.name, &granted.repository.path);
     match stale::clean(path).await {
         Ok(cleaned) if !cleaned.kept.is_empty() => {
-            tracing::debug!(%repository, kept = ?cleaned.kept, "locks or quarantines stay: they may belong to somebody");
+            tracing::debug!(%repository, kept = ?cleaned.kept, "kept locks or quarantine directories that may be in use");
         }
         Ok(_) => {}
         // Renamed or deleted since the push was authorized.
         Err(_) if !path.exists() => {}
-        Err(error) => tracing::warn!(%repository, %error, "what killed gits left could not be removed"),
+        Err(error) => tracing::warn!(%repository, %error, "cannot remove stale Git files"),
     }
 }
 
-/// What the person at the client is told; the details stand in the log.
-fn words(error: &AnnounceError) -> &'static str {
+/// The reason shown to the pusher. The details are logged.
+fn client_message(error: &AnnounceError) -> &'static str {
     match error {
-        AnnounceError::Held(_) => "many refs vanished at once, and they are held until the operator confirms",
-        AnnounceError::Unavailable(_) => "the storage is in doubt",
-        AnnounceError::Database(_) => "the database is away or did not take them",
+        AnnounceError::Held(_) => "many refs disappeared at once, and they are held until the operator confirms",
+        AnnounceError::Unavailable(_) => "the storage is unavailable",
+        AnnounceError::Database(_) => "the database is unavailable or rejected them",
         _ => "they could not be recorded yet",
     }
 }
 
-fn away(error: DatabaseError) -> Refusal {
-    tracing::warn!(error = &error as &dyn std::error::Error, "nobody can be let in: the database does not answer");
-    Refusal::Unavailable("surehook's database is away; nothing was pushed, try again in a moment".into())
+fn database_unavailable(error: DatabaseError) -> Refusal {
+    tracing::warn!(
+        error = &error as &dyn std::error::Error,
+        "cannot authorize Git requests: the database is unavailable"
+    );
+    Refusal::Unavailable("surehook's database is unavailable; nothing was pushed, try again in a moment".into())
 }

@@ -1,4 +1,4 @@
-//! The table `repository_refs`, and the one transaction in which an announce takes effect.
+//! The table `repository_refs`, which holds the cursors, and the locking of a capture's transaction.
 
 use std::collections::BTreeMap;
 
@@ -18,42 +18,42 @@ use crate::payload::facts::Limits;
 use crate::payload::native::{EVENT_TYPE, Numbers, Push, event_id, render_with_urls};
 use crate::routing::{EventRouter, warnings};
 
-/// The longest name of a ref that is told: the index of the cursors takes no much longer one.
+/// The longest ref name that is captured. The index on the cursors cannot hold much longer keys.
 pub const REF_NAME_BYTES_MAX: usize = 1_000;
 
 /// A row of `repository_refs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefRow {
-    /// What was announced.
+    /// The last captured state.
     pub cursor: Cursor,
-    /// Why the ref could not be announced, if it could not.
+    /// The reason why the ref's events were rejected, if they were.
     pub set_aside: Option<String>,
 }
 
-/// A step to announce.
+/// A ref update to record.
 #[derive(Clone, Copy, Debug)]
 pub struct Step<'a> {
-    /// What is told.
+    /// The content of the event.
     pub push: Push<'a>,
-    /// The number of the step in its ref: one more than that of the step before.
+    /// The number of the update within its ref.
     pub seq: i64,
-    /// Where the cursor stands afterwards.
+    /// The cursor's position after the update.
     pub place: Place,
 }
 
-/// What [`accept_push`] did.
+/// The outcome of [`accept_push`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Accepted {
     /// Everything is written; it takes effect with the caller's commit.
     Written {
-        /// The newest number given, and its epoch.
+        /// The last sequence number assigned.
         high_water: HighWater,
         /// The ids of the events, in the order of the steps.
         event_ids: Vec<Uuid>,
     },
-    /// Another announce came first; nothing was written.
+    /// Another capture moved a cursor first.
     Raced,
-    /// The repository is in a state in which nothing is announced; nothing was written.
+    /// The repository is not captured in this state.
     Refused(RepositoryState),
 }
 
@@ -83,18 +83,17 @@ pub async fn read_refs(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMa
     Ok(refs)
 }
 
-/// Bounds how long a statement of this transaction waits for a lock that somebody else holds; then it fails with SQLSTATE
-/// 55P03, and nothing was changed.
+/// Limits lock waits in this transaction. A statement that exceeds the limit fails with SQLSTATE 55P03.
 pub async fn bound_lock_waits(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
     transaction.batch_execute("SET LOCAL lock_timeout = '10s'").await
 }
 
-/// Whether the statement failed because of what others did at the same time: the same call may succeed later.
+/// Whether the statement failed because of a concurrent transaction, so that a retry may succeed.
 pub fn is_contention(error: &DatabaseError) -> bool {
     error.sqlstate().is_some_and(|code| code.starts_with("40") || code == "55P03")
 }
 
-/// Locks the row of a repository until the transaction ends: from then on only this transaction numbers its events.
+/// Locks the repository's row, which serializes the numbering of its events, until the transaction ends.
 pub async fn lock(transaction: &Transaction<'_>, repository_id: Uuid) -> Result<(), DatabaseError> {
     transaction
         .execute("SELECT FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE", &[&repository_id])
@@ -246,7 +245,7 @@ fn places(places: impl Iterator<Item = Place>) -> Places {
     columns
 }
 
-/// Writes where the announced lines stand now in logs that were rewritten. A cursor that has moved meanwhile is left alone.
+/// Saves the cursor positions in rewritten reflogs. Skips cursors that have advanced meanwhile.
 pub async fn move_places(
     client: &impl Sql,
     repository_id: Uuid,
@@ -266,7 +265,7 @@ pub async fn move_places(
     Ok(())
 }
 
-/// Records that a ref could not be announced, so that the others go on without it.
+/// Marks a ref whose events were rejected, so that other refs are captured without it.
 pub async fn set_aside(
     client: &impl Sql,
     repository_id: Uuid,
@@ -284,7 +283,7 @@ pub async fn set_aside(
     Ok(())
 }
 
-/// Lets the present refs count as announced: each with its value and place. Refs that have a row keep it.
+/// Inserts initial cursors and returns their number. Existing cursors are kept.
 pub async fn insert_baseline(
     client: &impl Sql,
     repository_id: Uuid,

@@ -1,5 +1,5 @@
-//! All SQL of the product, by table. The only place of this crate that may speak to PostgreSQL.
-#![expect(clippy::disallowed_methods, reason = "this is the door for SQL")]
+//! The server's SQL, by table. The outbox's tables are accessed only through `surehook_outbox`.
+#![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
 
 pub mod alerts;
 pub mod announce;
@@ -21,7 +21,7 @@ use surehook_outbox::store::{Database, DatabaseError};
 
 pub use crate::compat::in_store::*;
 
-/// The schema of repositories, their announced refs, tokens and alerts.
+/// The migrations for repositories, ref cursors, tokens and alerts.
 pub const REPOSITORIES: &[Migration] = &[
     Migration { name: "20261202_repositories", sql: include_str!("../../migrations/20261202_repositories.sql") },
     Migration { name: "20261202_alerts", sql: include_str!("../../migrations/20261202_alerts.sql") },
@@ -36,7 +36,7 @@ pub const REPOSITORIES: &[Migration] = &[
 /// The tables of a server or worker.
 pub(crate) const COMPONENTS: &[Component<'_>] = &[("outbox", OUTBOX), ("repositories", REPOSITORIES)];
 
-/// Brings the outbox and the repositories to this program's schema. May be repeated. Err: nothing was changed.
+/// Applies pending migrations, all or none. Idempotent.
 pub async fn prepare(database: &Database) -> Result<(), DatabaseError> {
     migrate_all(database, COMPONENTS).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! The table `pushes`: what pushes under way ask for, as far as the refs will not tell it.
+//! The table `pushes`: details of in-flight pushes that cannot be recovered from the refs.
 
 use gix::ObjectId;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use crate::git::backend::NotedPush;
 
-/// Notes a push before git is given it. May be repeated. What was left of others for a day is removed.
+/// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
 pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {
     let refs: Vec<&[u8]> = push.updates.keys().map(Vec::as_slice).collect();
     let ids: Vec<&[u8]> = push.updates.values().map(ObjectId::as_slice).collect();
@@ -22,7 +22,7 @@ pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) ->
     Ok(())
 }
 
-/// Everything that this push moved was announced. The disk is not waited for: a note that is there again does no harm.
+/// Deletes the record of a captured push. The commit is asynchronous, because a record that reappears is harmless.
 pub async fn forget(database: &Database, push_id: Uuid) -> Result<(), DatabaseError> {
     let session = database.session().await?;
     session
@@ -30,8 +30,8 @@ pub async fn forget(database: &Database, push_id: Uuid) -> Result<(), DatabaseEr
         .await
 }
 
-/// The pushes that were noted of a repository within a day, but for those that are `known`; the newest first. What is older was left
-/// by somebody who is gone, and must not count as wanted for ever.
+/// The repository's push records that are not in `known`, newest first. Records older than a day are abandoned and
+/// ignored, so that they cannot justify deletions forever.
 pub async fn noted(client: &impl Sql, repository_id: Uuid, known: &[Uuid]) -> Result<Vec<NotedPush>, DatabaseError> {
     let rows = client
         .query(

@@ -1,4 +1,4 @@
-//! The tables `storages` and `repositories`: which repositories there are, where they lie, and in what state they are.
+//! The tables `storages` and `repositories`: the location and state of each repository.
 
 use jiff::Timestamp;
 use surehook_outbox::store::{Database, DatabaseError};
@@ -7,17 +7,17 @@ use uuid::Uuid;
 
 use super::alerts::{self, AlertChange, AlertKind};
 
-/// Who made a repository, and so what surehook may do with it.
+/// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// surehook created it; its path is relative to the root of the storage.
     Hosted,
-    /// It was there before; its path is absolute.
+    /// It already existed; its path is absolute.
     Imported,
 }
 
 impl Origin {
-    /// As the database says it.
+    /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Hosted => "hosted",
@@ -26,22 +26,22 @@ impl Origin {
     }
 }
 
-/// What may be done with a repository now.
+/// The lifecycle state of a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepositoryState {
-    /// Its row is there, its folder has not its name yet.
+    /// Registered, but its directory is not in place yet.
     Creating,
-    /// All is well.
+    /// Served and captured.
     Active,
-    /// Its folder is in doubt; nothing is served or announced.
+    /// Its directory failed verification. It is neither served nor captured.
     Unavailable,
-    /// So many refs are gone at once that an operator must confirm it; nothing is announced.
+    /// Many refs disappeared at once. Capture is suspended until an operator confirms.
     Held,
-    /// Its folder is being removed.
+    /// Its directory is being removed.
     Deleting,
-    /// It is gone; the row stays so that history can name it.
+    /// Deleted. The row is kept for the event history.
     Deleted,
-    /// It was imported and let go again.
+    /// Imported earlier, and no longer followed.
     Detached,
 }
 
@@ -56,17 +56,17 @@ const STATES: [(RepositoryState, &str); 7] = [
 ];
 
 impl RepositoryState {
-    /// As the database says it.
+    /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
         STATES.iter().find(|(state, _)| *state == self).map_or("", |(_, text)| text)
     }
 
-    /// From what the database says.
+    /// Parses a value stored in the database.
     pub fn parse(text: &str) -> Option<Self> {
         STATES.iter().find(|(_, known)| *known == text).map(|(state, _)| *state)
     }
 
-    /// Whether refs of it may be announced once its disk is in order.
+    /// Whether captures are attempted in this state.
     pub fn is_followed(self) -> bool {
         matches!(self, Self::Active | Self::Unavailable | Self::Held)
     }
@@ -79,13 +79,13 @@ pub struct Repository {
     pub repository_id: Uuid,
     /// Name without `.git`.
     pub name: String,
-    /// Where it lies.
+    /// The storage that it belongs to.
     pub storage_id: Uuid,
     /// Relative to the storage's root if hosted, absolute if imported; bytes.
     pub path: Vec<u8>,
-    /// Who made it.
+    /// Hosted or imported.
     pub origin: Origin,
-    /// What may be done with it.
+    /// Its lifecycle state.
     pub state: RepositoryState,
     /// Why it is in that state.
     pub state_reason: Option<String>,
@@ -93,11 +93,11 @@ pub struct Repository {
     pub object_format: String,
     /// The number of its newest event.
     pub last_sequence: i64,
-    /// What that number may be compared within.
+    /// Sequence numbers are comparable only within one epoch.
     pub sequence_epoch: Uuid,
-    /// The commit of the newest announced step that was no deletion.
+    /// The head commit of the last captured update that had one.
     pub last_commit_sha: Option<String>,
-    /// When that was announced.
+    /// When that update was captured.
     pub last_pushed_at: Option<Timestamp>,
     /// When it was registered.
     pub created_at: Timestamp,
@@ -106,7 +106,7 @@ pub struct Repository {
 }
 
 impl Repository {
-    /// Where it lies on the node that owns its storage.
+    /// Its path on the node that owns its storage.
     pub fn git_dir(&self, storage_root: &std::path::Path) -> std::path::PathBuf {
         use std::os::unix::ffi::OsStrExt;
         // Joining an absolute path gives that path.
@@ -117,35 +117,35 @@ impl Repository {
 /// A repository to register.
 #[derive(Clone, Copy, Debug)]
 pub struct NewRepository<'a> {
-    /// The id that already stands in its config on disk.
+    /// The id, which must already be in its Git config.
     pub repository_id: Uuid,
     /// Name without `.git`.
     pub name: &'a str,
-    /// Where it lies.
+    /// The storage that it belongs to.
     pub storage_id: Uuid,
     /// Relative to the storage's root if hosted, absolute if imported.
     pub path: &'a [u8],
-    /// Who made it.
+    /// Hosted or imported.
     pub origin: Origin,
     /// `sha1` or `sha256`.
     pub object_format: &'a str,
 }
 
-/// What [`insert_creating`] did.
+/// The outcome of [`insert_creating`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inserted {
-    /// The row is there, in the state `creating`.
+    /// The row was inserted in the state `creating`.
     Created,
     /// Another repository has that name; nothing was changed.
     NameTaken,
-    /// Another registration has that folder; nothing was changed.
+    /// Another registration has that directory; nothing was changed.
     PathTaken,
 }
 
 pub(super) const COLUMNS: &str = "repository_id, name, storage_id, path, origin, state, state_reason, object_format, last_sequence, \
      sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at";
 
-/// Says that this node serves this storage. May be repeated.
+/// Records that this node serves this storage. Idempotent.
 pub async fn register_storage(
     database: &Database,
     storage_id: Uuid,
@@ -184,12 +184,12 @@ pub async fn insert_creating(database: &Database, new: &NewRepository<'_>) -> Re
     }
 }
 
-/// What a change of state did.
+/// The outcome of a state change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateChange {
-    /// The state is now the wanted one.
+    /// The state was changed.
     Changed,
-    /// It was that already, or is one that does not lead there; nothing was changed.
+    /// The repository was already in that state, or the transition is not allowed.
     Unchanged,
 }
 
@@ -198,7 +198,7 @@ pub async fn mark_active(database: &Database, repository_id: Uuid) -> Result<Sta
     set_state(database, repository_id, &["creating"], RepositoryState::Active, None, None).await
 }
 
-/// Whatever is not gone becomes `deleting`.
+/// Marks a repository as `deleting`, unless it is deleted or detached.
 pub async fn mark_deleting(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
     let from = ["creating", "active", "unavailable", "held"];
     set_state(database, repository_id, &from, RepositoryState::Deleting, None, None).await
@@ -209,13 +209,13 @@ pub async fn mark_deleted(database: &Database, repository_id: Uuid) -> Result<St
     set_state(database, repository_id, &["deleting"], RepositoryState::Deleted, None, None).await
 }
 
-/// An imported repository is let go; the name is free again.
+/// Marks an imported repository as `detached`, which frees its name.
 pub async fn mark_detached(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
     let from = ["creating", "active", "unavailable", "held", "deleting"];
     set_state(database, repository_id, &from, RepositoryState::Detached, None, None).await
 }
 
-/// Takes back a registration that never came to be: the row and its cursors go. One in another state stays.
+/// Deletes an unfinished registration and its cursors. Does nothing unless the state is `creating`.
 pub async fn forget_creating(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -227,7 +227,7 @@ pub async fn forget_creating(database: &Database, repository_id: Uuid) -> Result
     transaction.commit().await
 }
 
-/// A repository that is followed becomes active, unavailable or held, with the reason in words.
+/// Sets a followed repository to active, unavailable or held.
 pub async fn set_followed_state(
     database: &Database,
     repository_id: Uuid,
@@ -249,7 +249,7 @@ pub(crate) async fn set_observed_state(
     set_state(database, repository.repository_id, &from, state, reason, Some(&repository.path)).await
 }
 
-/// What is wrong with it is said by its alerts, which open and end with its state.
+/// Changes the state, and opens or resolves the matching alerts in the same transaction.
 async fn set_state(
     database: &Database,
     repository_id: Uuid,
@@ -270,7 +270,7 @@ async fn set_state(
         .await?;
     let Some(row) = changed else { return Ok(StateChange::Unchanged) };
     let (name, subject): (&str, String) = (row.try_get(0)?, repository_id.to_string());
-    let details = format!("{name}: {}", reason.unwrap_or("no reason was noted"));
+    let details = format!("{name}: {}", reason.unwrap_or("no reason recorded"));
     let (unavailable, held) = (AlertKind::RepositoryUnavailable, AlertKind::RepositoryHeld);
     match to {
         RepositoryState::Unavailable => {
@@ -288,8 +288,8 @@ async fn set_state(
     Ok(StateChange::Changed)
 }
 
-/// All repositories of a storage that is in doubt become unavailable, and one alert says so for all of them. Those that are
-/// held stay so. May be repeated.
+/// Marks the hosted repositories of a storage as unavailable, except held ones, and opens one alert for all.
+/// Idempotent.
 pub async fn mark_storage_unavailable(
     database: &Database,
     storage_id: Uuid,
@@ -309,13 +309,13 @@ pub async fn mark_storage_unavailable(
     Ok(change)
 }
 
-/// The storage is there again: ends its alert. Its repositories become active one by one, as each is found in order.
+/// Resolves the storage's alert. Each repository becomes active at its next successful capture.
 pub async fn mark_storage_available(database: &Database, storage_id: Uuid) -> Result<AlertChange, DatabaseError> {
     let session = database.session().await?;
     alerts::resolve(&session, &[AlertKind::StorageUnavailable], &storage_id.to_string()).await
 }
 
-/// The storage of this node that lay at this root when it was last served and still has repositories.
+/// The storage that this node last served from `root`, if it still has hosted repositories.
 pub async fn storage_at(database: &Database, node: &str, root: &[u8]) -> Result<Option<Uuid>, DatabaseError> {
     let session = database.session().await?;
     let row = session
@@ -343,21 +343,21 @@ pub async fn find_by_name(database: &Database, name: &str) -> Result<Option<Repo
     session.query_opt(&sql, &[&name]).await?.as_ref().map(from_row).transpose()
 }
 
-/// The repository with this id, in whatever state.
+/// Finds a repository in any state.
 pub async fn find_by_id(database: &Database, repository_id: Uuid) -> Result<Option<Repository>, DatabaseError> {
     let session = database.session().await?;
     let sql = format!("SELECT {COLUMNS} FROM repositories WHERE repository_id = $1");
     session.query_opt(&sql, &[&repository_id]).await?.as_ref().map(from_row).transpose()
 }
 
-/// All repositories that are not gone, by name.
+/// Lists repositories by name, except deleted and detached ones.
 pub async fn list(database: &Database) -> Result<Vec<Repository>, DatabaseError> {
     let session = database.session().await?;
     let sql = format!("SELECT {COLUMNS} FROM repositories WHERE state NOT IN ('deleted', 'detached') ORDER BY name");
     session.query(&sql, &[]).await?.iter().map(from_row).collect()
 }
 
-/// The repositories of a storage that are not gone, by name.
+/// Like [`list`], for one storage.
 pub async fn list_of_storage(database: &Database, storage_id: Uuid) -> Result<Vec<Repository>, DatabaseError> {
     let session = database.session().await?;
     let sql = format!(
@@ -376,7 +376,7 @@ pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
         path: row.try_get("path")?,
         origin: if origin == "imported" { Origin::Imported } else { Origin::Hosted },
         state: RepositoryState::parse(state)
-            .ok_or_else(|| DatabaseError::Unsuitable(format!("unknown state of a repository: {state}")))?,
+            .ok_or_else(|| DatabaseError::Unsuitable(format!("unknown repository state: {state}")))?,
         state_reason: row.try_get("state_reason")?,
         object_format: row.try_get("object_format")?,
         last_sequence: row.try_get("last_sequence")?,

@@ -171,7 +171,7 @@ async fn a_mass_disappearance_is_held_until_it_is_confirmed() {
     let row = world.row(&repo).await;
     assert_eq!(
         (row.state, row.state_reason.as_deref()),
-        (RepositoryState::Held, Some("20 of 21 refs are gone at once"))
+        (RepositoryState::Held, Some("20 of 21 refs disappeared at once"))
     );
     assert_eq!(world.events(&repo).await.len(), 21);
     // They come back: nothing has happened.

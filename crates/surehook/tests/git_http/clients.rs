@@ -129,8 +129,8 @@ async fn who_may_do_what() {
     work.commit("file", "text").await;
     for (url, says) in [
         (server.url_for("ada", "wrong", "x"), "Authentication failed"),
-        (server.url_for("reader", super::server::PASSWORD, "x"), "remote: this token does not allow that"),
-        (server.url("nothing/here"), "remote: there is no such repository"),
+        (server.url_for("reader", super::server::PASSWORD, "x"), "remote: does not have the required access"),
+        (server.url("nothing/here"), "remote: repository not found"),
         (server.open_url("x"), "could not read Username"),
     ] {
         let output = work.run(["push", &url, "main"]).await;
@@ -141,7 +141,7 @@ async fn who_may_do_what() {
     assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("www-authenticate: Basic realm=\"surehook\""));
     let wrong = "Authorization: Basic YWRhOndyb25n\r\n";
     let answer = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", wrong).await;
-    assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("a valid token is needed"));
+    assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("authentication required"));
 
     server.backend.go_away(Some("the database is away; push again later"));
     let output = work.run(["push", &server.url("x"), "main"]).await;
@@ -176,13 +176,13 @@ async fn headers_and_what_is_not_served() {
         ("GET", "/x.git/git-upload-pack", "405", "allow: POST"),
         ("POST", "/x.git/info/refs?service=git-upload-pack", "405", "allow: GET"),
         ("POST", "/x.git/git-upload-pack", "415", "application/x-git-upload-pack-request"),
-        ("GET", "/../x.git/info/refs?service=git-upload-pack", "404", "no such repository"),
-        ("GET", "/a/..%2f..%2fx/info/refs?service=git-upload-pack", "404", "no such repository"),
-        ("GET", "/%2e%2e/x.git/info/refs?service=git-upload-pack", "404", "no such repository"),
-        ("GET", "/.new/x.git/info/refs?service=git-upload-pack", "404", "no such repository"),
-        ("GET", "/x.git/../x/info/refs?service=git-upload-pack", "404", "no such repository"),
-        ("GET", "/-x/info/refs?service=git-upload-pack", "404", "no such repository"),
-        ("GET", "/nonsense", "404", "no such repository"),
+        ("GET", "/../x.git/info/refs?service=git-upload-pack", "404", "repository not found"),
+        ("GET", "/a/..%2f..%2fx/info/refs?service=git-upload-pack", "404", "repository not found"),
+        ("GET", "/%2e%2e/x.git/info/refs?service=git-upload-pack", "404", "repository not found"),
+        ("GET", "/.new/x.git/info/refs?service=git-upload-pack", "404", "repository not found"),
+        ("GET", "/x.git/../x/info/refs?service=git-upload-pack", "404", "repository not found"),
+        ("GET", "/-x/info/refs?service=git-upload-pack", "404", "repository not found"),
+        ("GET", "/nonsense", "404", "repository not found"),
     ] {
         let answer = plain(&server, method, path, "Content-Length: 0\r\n").await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.contains(says), "{path}: {answer}");

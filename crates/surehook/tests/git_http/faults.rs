@@ -108,7 +108,7 @@ async fn git_dies_in_the_middle() {
     // A client with side-bands gets a last word.
     let output = tokio::time::timeout(PATIENCE, work.run(["push", &server.url("x"), "main"])).await.unwrap();
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && text.contains("git ended before it could report"), "{text}");
+    assert!(!output.status.success() && text.contains("git exited before reporting"), "{text}");
     // The ref moved nevertheless, and the backend was told.
     assert_eq!(sandbox.at(&path).ok(["rev-parse", "main"]).await, commit);
     server.backend.pushed_times(1).await;

@@ -43,7 +43,7 @@ async fn a_ref_that_was_not_there_is_not_deleted() {
     let output = work.run(["push", &server.url("x"), "main", ":refs/heads/gone"]).await;
     let text = messages(&output);
     assert!(!output.status.success(), "{text}");
-    assert!(text.contains("was not there when git looked"), "{text}");
+    assert!(text.contains("does not exist on the server"), "{text}");
     assert!(!sandbox.at(&path).run(["rev-parse", "--verify", "main"]).await.status.success(), "all or nothing");
 
     // As a client does that looked before the ref was made.
@@ -57,7 +57,7 @@ async fn a_ref_that_was_not_there_is_not_deleted() {
         let mut stream = begin(&server, "x/git-receive-pack", &[&length]).await;
         stream.write_all(body.as_bytes()).await.unwrap();
         let answer = read_all(&mut stream).await;
-        assert!(answer.contains("was not there when git looked"), "{answer}");
+        assert!(answer.contains("does not exist on the server"), "{answer}");
         sandbox.at(&path).ok(["rev-parse", "--verify", "main"]).await;
     }
 }

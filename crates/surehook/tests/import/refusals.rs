@@ -30,12 +30,12 @@ async fn what_is_no_bare_repository_of_files() {
     std::fs::create_dir(there.path("empty")).unwrap();
     for (path, words) in [
         (there.path("none"), "No such file"),
-        (there.path("empty"), "is no bare repository: it has no HEAD"),
-        (with_tree.clone(), "is no bare repository: it has a work tree"),
-        (with_tree.join(".git"), "is no bare repository: it has a work tree"),
-        (linked, "is no bare repository: it has a work tree"),
-        (bare.path().join("worktrees/linked"), "the private folder of a linked worktree"),
-        (bare.path().join("config"), "is no bare repository"),
+        (there.path("empty"), "is not a bare repository: it has no HEAD"),
+        (with_tree.clone(), "is not a bare repository: it has a work tree"),
+        (with_tree.join(".git"), "is not a bare repository: it has a work tree"),
+        (linked, "is not a bare repository: it has a work tree"),
+        (bare.path().join("worktrees/linked"), "directory of a linked worktree"),
+        (bare.path().join("config"), "is not a bare repository"),
         (table.path().to_owned(), "refs migrate --ref-format=files"),
     ] {
         let said = there.refused(&path, &[]).await;

@@ -220,7 +220,7 @@ async fn while_the_database_is_away_pushes_are_refused_and_all_goes_on_afterward
     work.commit("file", "3").await;
     let output = work.run(["push", "origin", "HEAD:main"]).await;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("database is away"), "{said}");
+    assert!(!output.status.success() && said.contains("database is unavailable"), "{said}");
     let bare = world.git.at(world.data().join("repositories/app.git"));
     assert_eq!(bare.ok(["rev-parse", "main"]).await.trim(), pushed, "the ref did not move");
     assert_eq!(server.get("/readyz").await.0, 503);

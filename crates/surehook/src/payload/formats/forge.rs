@@ -1,4 +1,4 @@
-//! What the GitHub, Gitea and GitLab formats share: their events, and the values derived from a push.
+//! The parts that the GitHub, Gitea and GitLab formats share: their events, and the values derived from a push.
 
 use jiff::Timestamp;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The body of a request as a bounded stream of pieces, decompressed where it was compressed, and its way into git.
+//! Reads a request body as a bounded, decompressed stream, and feeds it to Git.
 
 use async_compression::tokio::bufread::GzipDecoder;
 use axum::body::Body;
@@ -18,32 +18,30 @@ use super::reply::Refused;
 
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// What is wrong with a request body.
+/// Why a request body was not passed to Git in full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BodyFault {
-    #[error("the client left")]
+    #[error("the client disconnected")]
     Gone,
     #[error("the compressed request is damaged or incomplete")]
     Gzip,
     #[error("the request is too large")]
     TooLarge,
-    #[error("the client sent nothing for too long")]
+    #[error("timed out waiting for the request body")]
     Idle,
     #[error("the server is stopping; try again in a moment")]
     Stopping,
     #[error(
-        "what must be recorded first could not be (is the database there?); nothing was pushed, try again in a moment"
+        "cannot record the push or earlier updates (is the database available?); nothing was pushed, try again in a moment"
     )]
     Unrecorded,
     #[error("another push is deleting or updating one of these refs; nothing was pushed, try again in a moment")]
     RefBusy,
     #[error("the repository was renamed, deleted or detached; nothing was pushed")]
     RepositoryGone,
-    #[error(
-        "a ref that this push deletes was not there when git looked; nothing was pushed: fetch, and push what is left to do"
-    )]
+    #[error("a ref that this push deletes does not exist on the server; nothing was pushed: fetch, then push again")]
     BlindDeletion,
-    #[error("the request is not what git sends: {0}")]
+    #[error("invalid Git request: {0}")]
     Refused(&'static str),
     #[error("{0}")]
     OverLimit(&'static str),
@@ -77,14 +75,14 @@ pub(super) struct RequestBody {
 /// The beginning of a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Opening {
-    /// It goes on, or may go on, after these bytes.
+    /// More bytes may follow.
     More(Bytes),
-    /// That was all.
+    /// The complete body.
     All(Bytes),
 }
 
 impl RequestBody {
-    /// At most `bytes_max` bytes come out, counted after decompression.
+    /// `bytes_max` applies after decompression.
     pub(super) fn new(headers: &HeaderMap, body: Body, bytes_max: u64, idle_max: Duration) -> Result<Self, Refused> {
         let encoding = headers.get(CONTENT_ENCODING).map_or(Ok("identity"), |value| value.to_str());
         let plain = body.into_data_stream();
@@ -96,12 +94,17 @@ impl RequestBody {
                 decoder.multiple_members(true);
                 ReaderStream::with_capacity(decoder, PIECE_BYTES).map_err(|error| gzip_fault(&error)).boxed()
             }
-            _ => return Err(Refused::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "only gzip is understood as encoding")),
+            _ => {
+                return Err(Refused::new(
+                    StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                    "unsupported Content-Encoding; use gzip or none",
+                ));
+            }
         };
         Ok(Self { pieces, bytes_left: bytes_max, idle_max })
     }
 
-    /// The next piece, never empty; `None` after a proper end. After an error the body is done with.
+    /// The next non-empty chunk, or `None` at the end. Do not call it again after an error.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, BodyFault>> {
         loop {
             let Ok(piece) = tokio::time::timeout(self.idle_max, self.pieces.next()).await else {
@@ -122,7 +125,7 @@ impl RequestBody {
         }
     }
 
-    /// Reads until more than `bytes` bytes are there, or the end is.
+    /// Reads more than `bytes` bytes, or the whole body if it is shorter.
     pub(super) async fn opening(&mut self, bytes: usize) -> Result<Opening, BodyFault> {
         let mut opening = BytesMut::new();
         while opening.len() <= bytes {
@@ -134,7 +137,7 @@ impl RequestBody {
         Ok(Opening::More(opening.freeze()))
     }
 
-    /// Without the limit on bytes: nothing is kept of them, and the caller limits the time.
+    /// Discards the rest. The size limit does not apply, and the caller limits the time.
     async fn drain(&mut self) {
         while let Some(Ok(_)) = self.pieces.next().await {}
     }
@@ -147,41 +150,41 @@ fn gzip_fault(error: &io::Error) -> BodyFault {
     }
 }
 
-/// How the feeding of git ended.
+/// How much of the body Git read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fed {
     /// All of it.
     Whole,
-    /// git stopped reading before the end: it has made up its mind.
+    /// Git closed its input early.
     Enough,
 }
 
-/// Whether git may see a piece.
+/// When a chunk may be passed to Git.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Passage {
-    /// Yes.
+    /// Immediately.
     Free,
-    /// Only after [`Feed::tell`] has succeeded, once.
-    WhenTold,
+    /// After [`Feed::record`] has succeeded.
+    AfterRecording,
 }
 
-/// Everything that the feeding of one request needs to know.
+/// Copies one request body to Git's standard input.
 pub(super) struct Feed<'a, F> {
     pub(super) body: RequestBody,
     pub(super) first: Bytes,
     pub(super) stdin: ChildStdin,
-    /// Looks at each piece before git sees it.
+    /// Inspects each chunk before Git receives it.
     pub(super) inspect: F,
-    /// What must have happened before some of them.
-    pub(super) tell: Option<BoxFuture<'a, Result<(), BodyFault>>>,
-    /// When it is cancelled, no more is read.
+    /// Records the push. It runs at most once.
+    pub(super) record: Option<BoxFuture<'a, Result<(), BodyFault>>>,
+    /// Stops the feed when cancelled.
     pub(super) ending: &'a CancellationToken,
     pub(super) drain_max: Duration,
 }
 
 impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
-    /// Feeds git. The last piece is given only when the body has properly ended, so that git cannot act on a request
-    /// that was cut off or damaged at its very end. `on_fault` hears of a fault before git can notice it.
+    /// Feeds Git. The last chunk is withheld until the body ends normally, so that Git cannot act on a truncated or
+    /// corrupt request. `on_fault` runs before Git's input is closed.
     pub(super) async fn run(mut self, on_fault: impl FnOnce(BodyFault)) -> Result<Fed, BodyFault> {
         let ending = self.ending.clone();
         let fed = tokio::select! {
@@ -196,7 +199,7 @@ impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
         }
         drop(self.stdin);
         if fed == Ok(Fed::Enough) {
-            // A client that is still sending does not read: it gets the answer only if it may finish.
+            // The client reads the response only after it has finished sending.
             tokio::select! {
                 _ = tokio::time::timeout(self.drain_max, self.body.drain()) => {}
                 () = ending.cancelled() => {}
@@ -206,10 +209,10 @@ impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
     }
 
     async fn admit(&mut self, piece: &[u8]) -> Result<(), BodyFault> {
-        if (self.inspect)(piece)? == Passage::WhenTold
-            && let Some(tell) = self.tell.take()
+        if (self.inspect)(piece)? == Passage::AfterRecording
+            && let Some(record) = self.record.take()
         {
-            tell.await?;
+            record.await?;
         }
         Ok(())
     }
@@ -225,9 +228,9 @@ impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
             }
             held = piece;
         }
-        // Whoever must be asked first was not: git would find more in it than was understood here.
-        if self.tell.is_some() {
-            return Err(BodyFault::Refused("it ends before its commands do"));
+        // The push was never recorded, and Git might find commands that the parser did not.
+        if self.record.is_some() {
+            return Err(BodyFault::Refused("the command list is incomplete"));
         }
         if self.stdin.write_all(&held).await.is_err() { Ok(Fed::Enough) } else { Ok(Fed::Whole) }
     }

@@ -1,5 +1,5 @@
-//! The client's end of an answer that a git process gives: a status that waits for the first byte, then a stream that
-//! ends properly only if somebody says so.
+//! Streams a Git process's output to the client. The status is sent with the first byte, and the response is aborted
+//! unless the writer ends it explicitly.
 
 use axum::body::Body;
 use axum::http::Response;
@@ -14,7 +14,7 @@ use super::reply::{self, Refused};
 
 const PIECES_AHEAD: usize = 4;
 
-/// Where a task writes its answer.
+/// The writing end of a response.
 pub(super) struct Client {
     head: Option<oneshot::Sender<Result<(), Refused>>>,
     pieces: mpsc::Sender<Bytes>,
@@ -25,25 +25,25 @@ pub(super) struct Client {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
-    Here,
-    /// It left, or reads no more.
+    Connected,
+    /// The client disconnected or stopped reading.
     Gone,
 }
 
-/// Where the request's handler takes the answer from.
-pub(super) struct Answer {
+/// The request handler's end of a response.
+pub(super) struct PendingResponse {
     head: oneshot::Receiver<Result<(), Refused>>,
     pieces: mpsc::Receiver<Bytes>,
     is_whole: Arc<AtomicBool>,
 }
 
-/// The reason why a connection is dropped in the middle of an answer.
+/// The error that aborts the connection during a response.
 #[derive(Debug, thiserror::Error)]
-#[error("the answer could not be finished")]
-struct BrokenOff;
+#[error("the response was aborted")]
+struct Aborted;
 
-/// The two ends of one answer.
-pub(super) fn pair(stall_max: Duration) -> (Client, Answer) {
+/// Creates the two ends of a response.
+pub(super) fn pair(stall_max: Duration) -> (Client, PendingResponse) {
     let (head_sender, head) = oneshot::channel();
     let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
     let is_whole = Arc::new(AtomicBool::new(false));
@@ -52,13 +52,13 @@ pub(super) fn pair(stall_max: Duration) -> (Client, Answer) {
         pieces: sender,
         is_whole: Arc::clone(&is_whole),
         stall_max,
-        presence: Presence::Here,
+        presence: Presence::Connected,
     };
-    (client, Answer { head, pieces, is_whole })
+    (client, PendingResponse { head, pieces, is_whole })
 }
 
 impl Client {
-    /// Sends bytes, with a 200 before the first. A client that has gone is no error: it is not sent anything more.
+    /// Sends bytes, preceded by status 200 the first time. Does nothing if the client is gone.
     pub(super) async fn send(&mut self, bytes: Bytes) -> Presence {
         if self.presence == Presence::Gone || bytes.is_empty() {
             return self.presence;
@@ -71,27 +71,27 @@ impl Client {
         self.presence
     }
 
-    /// Whether a status can still be chosen.
+    /// Whether the status has been sent.
     pub(super) fn has_begun(&self) -> bool {
         self.head.is_none()
     }
 
-    /// Ends the answer properly.
+    /// Ends the response normally.
     pub(super) fn end(mut self) {
         self.begin();
-        if self.presence == Presence::Here {
+        if self.presence == Presence::Connected {
             self.is_whole.store(true, Ordering::Release);
         }
     }
 
-    /// Ends it with a status, or, if that went out already, by dropping the connection.
+    /// Sends an error status, or aborts the connection if a status was already sent.
     pub(super) fn refuse(mut self, refused: Refused) {
         if let Some(head) = self.head.take() {
             let _ = head.send(Err(refused));
         }
     }
 
-    /// Resolves when nobody reads the answer any more.
+    /// Resolves when the client disconnects.
     pub(super) async fn gone(&self) {
         self.pieces.closed().await;
     }
@@ -103,9 +103,9 @@ impl Client {
     }
 }
 
-impl Answer {
-    /// Waits for the first byte or the refusal. The body ends with an error unless the writer ended it properly, be it
-    /// that it chose to, or that its task died: that drops the connection, which is what a client can understand.
+impl PendingResponse {
+    /// Waits for the first byte or a rejection. If the writer stops or panics without calling [`Client::end`], the
+    /// connection is aborted, which Git clients report as a failure.
     pub(super) async fn response(self, content_type: &str) -> Result<Response<Body>, Refused> {
         match self.head.await {
             Ok(Ok(())) => {}
@@ -120,7 +120,7 @@ impl Answer {
             match pieces.recv().await {
                 Some(piece) => Some((Ok(piece), (pieces, is_whole, false))),
                 None if is_whole.load(Ordering::Acquire) => None,
-                None => Some((Err(BrokenOff), (pieces, is_whole, true))),
+                None => Some((Err(Aborted), (pieces, is_whole, true))),
             }
         });
         Ok(reply::from_git(content_type, Body::from_stream(body)))

@@ -1,6 +1,6 @@
-//! Answers that read: the list of refs for either half of the protocol, clones and fetches.
+//! Serves read-only requests: ref advertisements, clones and fetches.
 //!
-//! Nothing is lost when such a process is killed, so it is as soon as nobody reads its answer.
+//! Killing these processes loses nothing, so they are killed as soon as the client disconnects.
 
 use axum::extract::Request;
 use axum::response::Response;
@@ -13,30 +13,30 @@ use super::body::{BodyFault, Feed, Opening, Passage, RequestBody};
 use super::client::{self, Client, Presence};
 use super::reply::{self, Refused};
 use super::request::{Caller, Version};
-use super::{GitService, Service, Turn};
+use super::{GitService, Phase, Service};
 use crate::git::backend::Granted;
 use crate::git::pktline::{self, Decoder, FLUSH};
 use crate::git::process::GitProcess;
 
 const PIECE_BYTES: usize = 64 * 1024;
-/// A failed answer that is no longer than this is looked through: it may be git's own, complete, word of refusal.
+/// A failed response up to this size is checked for being a complete error message from Git.
 const REFUSAL_BYTES_MAX: usize = 64 * 1024;
 
-/// `info/refs`: what there is, and what the server can do.
+/// `info/refs`: lists refs and capabilities.
 pub(super) async fn advertise(
     service: &GitService,
-    half: Service,
+    requested: Service,
     granted: Granted,
     caller: &Caller,
 ) -> Result<Response, Refused> {
-    let slot = service.slot(half).await?;
-    let process = service.start(half, Turn::Advertise, &granted, caller, None).await?;
-    let prefix = if half == Service::UploadPack && caller.version() == Version::Two {
+    let slot = service.slot(requested).await?;
+    let process = service.start(requested, Phase::Advertise, &granted, caller, None).await?;
+    let prefix = if requested == Service::UploadPack && caller.version() == Version::Two {
         Bytes::new()
     } else {
-        [&pktline::packet(format!("# service={}\n", half.as_str()).as_bytes())[..], FLUSH].concat().into()
+        [&pktline::packet(format!("# service={}\n", requested.as_str()).as_bytes())[..], FLUSH].concat().into()
     };
-    answer(service, Reading { granted, process, slot, prefix }, None, &reply::advertisement_type(half)).await
+    respond(service, Reading { granted, process, slot, prefix }, None, &reply::advertisement_type(requested)).await
 }
 
 /// `git-upload-pack`: one step of a clone or fetch.
@@ -54,12 +54,12 @@ pub(super) async fn upload_pack(
         Opening::All(_) => return Err(BodyFault::Refused("it is empty").into()),
     };
     let slot = service.slot(Service::UploadPack).await?;
-    let process = service.start(Service::UploadPack, Turn::Answer, &granted, caller, None).await?;
+    let process = service.start(Service::UploadPack, Phase::Request, &granted, caller, None).await?;
     let reading = Reading { granted, process, slot, prefix: Bytes::new() };
-    answer(service, reading, Some((body, first)), &reply::result_type(Service::UploadPack)).await
+    respond(service, reading, Some((body, first)), &reply::result_type(Service::UploadPack)).await
 }
 
-/// A git process that only reads, and what goes before its answer.
+/// A read-only Git process, and the bytes that precede its output.
 struct Reading {
     granted: Granted,
     process: GitProcess,
@@ -67,16 +67,16 @@ struct Reading {
     prefix: Bytes,
 }
 
-async fn answer(
+async fn respond(
     service: &GitService,
     reading: Reading,
     body: Option<(RequestBody, Bytes)>,
     content_type: &str,
 ) -> Result<Response, Refused> {
-    let (client, answer) = client::pair(service.inner.settings.client_stall_max);
+    let (client, pending) = client::pair(service.inner.settings.client_stall_max);
     let task = run(service.clone(), reading, body, client);
     service.inner.tasks.spawn(task);
-    answer.response(content_type).await
+    pending.response(content_type).await
 }
 
 async fn run(service: GitService, reading: Reading, body: Option<(RequestBody, Bytes)>, mut client: Client) {
@@ -91,11 +91,11 @@ async fn run(service: GitService, reading: Reading, body: Option<(RequestBody, B
             first,
             stdin,
             inspect: |_: &[u8]| Ok(Passage::Free),
-            tell: None,
+            record: None,
             ending: &service.inner.ending,
             drain_max,
         };
-        // A fetch that was cut or damaged must not get half an answer.
+        // A truncated or corrupt request must not get a partial response.
         feed.run(|_| group.signal(Signal::KILL)).await.map(drop)
     };
     let stdout = process.stdout.take();
@@ -135,8 +135,8 @@ async fn run(service: GitService, reading: Reading, body: Option<(RequestBody, B
         }
         None => String::new(),
     };
-    if sent.presence == Presence::Here {
-        tracing::warn!(repository = %granted.repository.name, ?status, stderr, "git could not answer a fetch");
+    if sent.presence == Presence::Connected {
+        tracing::warn!(repository = %granted.repository.name, ?status, stderr, "git failed to serve a fetch");
     }
     if client.has_begun() && sent.is_whole_refusal() {
         client.end();
@@ -145,7 +145,7 @@ async fn run(service: GitService, reading: Reading, body: Option<(RequestBody, B
     }
 }
 
-/// What went to the client.
+/// The output sent to the client.
 struct Sent {
     presence: Presence,
     /// All of it, or nothing if it was more than [`REFUSAL_BYTES_MAX`].
@@ -163,7 +163,7 @@ impl Sent {
 }
 
 async fn pass(stdout: Option<tokio::process::ChildStdout>, prefix: Bytes, client: &mut Client) -> Sent {
-    let mut sent = Sent { presence: Presence::Here, copy: Some(BytesMut::new()) };
+    let mut sent = Sent { presence: Presence::Connected, copy: Some(BytesMut::new()) };
     let Some(mut stdout) = stdout else { return sent };
     let mut prefix = Some(prefix);
     loop {

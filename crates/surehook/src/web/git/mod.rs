@@ -1,8 +1,8 @@
-//! The Git server: clone, fetch and push over smart HTTP.
+//! The Git server: a router for clone, fetch and push over smart HTTP.
 //!
-//! A request is taken apart (`route`), allowed or refused by the backend, given a slot for a git process (`slots`),
-//! and answered by it (`fetch`, `push`). A git process runs in a task of its own, so that a client that leaves
-//! cannot stop a push between the refs and their announcement. This module opens no socket: it gives a router.
+//! A request is parsed (`route`), authorized by the backend, given a process slot (`slots`) and served by Git (`fetch`,
+//! `push`). Each process has its own task, so that a disconnect cannot interrupt a push between the ref update and its
+//! capture.
 
 mod body;
 mod client;
@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::git::backend::{Access, GitBackend, Granted, Origin};
-use crate::git::command::{Git, Service, ServiceCall, Turn};
+use crate::git::command::{Git, Phase, Service, ServiceCall};
 use crate::git::gate::Gate;
 use crate::git::lock::{self, Locked};
 use crate::git::process::GitProcess;
@@ -51,25 +51,25 @@ struct Inner {
     tasks: TaskTracker,
     /// No new pushes.
     closing: CancellationToken,
-    /// The grace time is nearly over: git processes are asked to end.
+    /// The grace period is nearly over: Git processes get SIGTERM.
     ending: CancellationToken,
-    /// They must.
+    /// Remaining processes get SIGKILL.
     killing: CancellationToken,
 }
 
-/// How a stop went.
+/// The outcome of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stopped {
-    /// All ended by themselves.
+    /// All requests finished.
     Gracefully,
-    /// git processes had to be ended; what they moved was announced.
+    /// Git processes were terminated, and their updates were captured.
     AfterTerm,
-    /// Something did not end even then and was left behind; the next start-up announces it.
+    /// Some tasks did not finish. Their updates are captured at the next start.
     WithRest,
 }
 
 impl GitService {
-    /// A server that starts nothing until it is asked.
+    /// Creates the service. It starts no background task.
     #[must_use]
     pub fn new(git: Git, backend: Arc<dyn GitBackend>, settings: GitHttpSettings) -> Self {
         let slots = Slots::new(&settings);
@@ -91,14 +91,14 @@ impl GitService {
         Router::new().route("/{*path}", any(serve)).with_state(self.clone())
     }
 
-    /// How many git processes for fetches and for pushes are running or being announced.
+    /// The number of running requests and their tasks, including captures.
     #[must_use]
     pub fn running(&self) -> usize {
         self.inner.tasks.len()
     }
 
-    /// Takes no more pushes and lets running requests end; when most of `grace` is over, ends their git processes, and in the
-    /// rest of it what moved is announced and the tasks are joined. Stopping twice is fine.
+    /// Rejects new pushes and waits for running requests. Near the end of `grace` it terminates their Git processes,
+    /// and uses the remaining time to capture their updates. Idempotent.
     pub async fn stop(&self, grace: Duration) -> Stopped {
         let inner = &self.inner;
         inner.closing.cancel();
@@ -118,12 +118,12 @@ impl GitService {
         }
     }
 
-    /// Starts a service process in the repository; a push under its lock. A fetch needs none: it takes no lock of git's,
-    /// and upkeep leaves what it may be reading. Clones one after another would keep upkeep away for ever.
+    /// Starts a service process. Only a push takes the repository lock: a fetch is safe during maintenance, and
+    /// continuous clones would otherwise starve it.
     async fn start(
         &self,
         service: Service,
-        turn: Turn,
+        phase: Phase,
         granted: &Granted,
         caller: &Caller,
         ref_lock: Option<&RefLock>,
@@ -139,22 +139,22 @@ impl GitService {
             (Origin::Hosted, Service::ReceivePack) => match lock::shared(path, settings.lock_wait_max).await {
                 Ok(Locked::Held(lock)) => Some(lock),
                 Ok(Locked::Busy) => return Err(Refused::busy("the repository is being maintained; try again")),
-                Err(error) => return Err(self.disk_trouble(granted, &error)),
+                Err(error) => return Err(self.storage_error(granted, &error)),
             },
         };
         let config = self.git_config(service, granted);
         let protocol = caller.protocol_for(service);
         let pusher = granted.pusher.as_deref();
-        let ref_lock = ref_lock.map(RefLock::share).transpose().map_err(|error| self.disk_trouble(granted, &error))?;
+        let ref_lock = ref_lock.map(RefLock::share).transpose().map_err(|error| self.storage_error(granted, &error))?;
         let locks = lock.into_iter().chain(ref_lock).collect();
         let call = ServiceCall { repository: path, protocol, pusher, config, locks };
-        self.inner.git.serve(service, turn, call).map_err(|error| self.disk_trouble(granted, &error))
+        self.inner.git.serve(service, phase, call).map_err(|error| self.storage_error(granted, &error))
     }
 
     async fn enter_gate(&self, granted: &Granted) -> Result<Gate, Refused> {
         match Gate::enter(&granted.repository.path, Duration::ZERO).await {
             Ok(Some(gate)) => Ok(gate),
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.disk_trouble(granted, &error)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.storage_error(granted, &error)),
             Ok(None) | Err(_) => {
                 Err(Refused::busy("the repository is being renamed, deleted or detached; nothing was pushed"))
             }
@@ -177,10 +177,10 @@ impl GitService {
         }
     }
 
-    fn disk_trouble(&self, granted: &Granted, error: &(dyn std::error::Error + 'static)) -> Refused {
+    fn storage_error(&self, granted: &Granted, error: &(dyn std::error::Error + 'static)) -> Refused {
         let (repository, path) = (&granted.repository.name, &granted.repository.path);
-        tracing::error!(%repository, ?path, error, "a repository cannot be served");
-        Refused::internal("the repository cannot be served just now")
+        tracing::error!(%repository, ?path, error, "cannot serve the repository");
+        Refused::internal("cannot serve the repository; see the server's log")
     }
 
     async fn slot(&self, service: Service) -> Result<OwnedSemaphorePermit, Refused> {
@@ -189,13 +189,13 @@ impl GitService {
 }
 
 async fn serve(State(service): State<GitService>, request: Request) -> Response {
-    match answer(&service, request).await {
+    match respond(&service, request).await {
         Ok(response) => response,
         Err(refused) => refused.into_response(),
     }
 }
 
-async fn answer(service: &GitService, request: Request) -> Result<Response, Refused> {
+async fn respond(service: &GitService, request: Request) -> Result<Response, Refused> {
     let Route { name, kind } = route::parse(request.uri().path(), request.uri().query());
     let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
     match kind {
@@ -203,25 +203,25 @@ async fn answer(service: &GitService, request: Request) -> Result<Response, Refu
         Kind::Dumb => return Err(Refused::dumb()),
         Kind::Nothing => return Err(Refused::not_found()),
         Kind::Advertise(_) if request.method() != Method::GET => return Err(Refused::method("GET")),
-        Kind::Answer(_) if is_get || request.method() != Method::POST => return Err(Refused::method("POST")),
-        Kind::Advertise(_) | Kind::Answer(_) => {}
+        Kind::Request(_) if is_get || request.method() != Method::POST => return Err(Refused::method("POST")),
+        Kind::Advertise(_) | Kind::Request(_) => {}
     }
     let name = name.ok_or_else(Refused::not_found)?;
-    // Counted from before the check whether the server is stopping, so that a stop waits for what passed it.
+    // Counted before the shutdown check, so that a shutdown waits for every request that passed it.
     let _counted = service.inner.tasks.token();
     let caller = Caller::of(&request);
     match kind {
-        Kind::Advertise(half) => {
-            let granted = allow(service, half, &name, &caller).await?;
-            if half == Service::ReceivePack {
+        Kind::Advertise(requested) => {
+            let granted = allow(service, requested, &name, &caller).await?;
+            if requested == Service::ReceivePack {
                 service.inner.backend.prepare_push(&granted).await?;
             }
-            fetch::advertise(service, half, granted, &caller).await
+            fetch::advertise(service, requested, granted, &caller).await
         }
-        Kind::Answer(half) => {
-            request::check_content_type(request.headers(), half)?;
-            let granted = allow(service, half, &name, &caller).await;
-            match half {
+        Kind::Request(requested) => {
+            request::check_content_type(request.headers(), requested)?;
+            let granted = allow(service, requested, &name, &caller).await;
+            match requested {
                 Service::UploadPack => fetch::upload_pack(service, granted?, &caller, request).await,
                 Service::ReceivePack => push::receive_pack(service, granted, &caller, request).await,
             }
@@ -232,11 +232,11 @@ async fn answer(service: &GitService, request: Request) -> Result<Response, Refu
 
 async fn allow(
     service: &GitService,
-    half: Service,
+    requested: Service,
     name: &crate::git::name::RepoName,
     caller: &Caller,
 ) -> Result<Granted, Refused> {
-    let access = match half {
+    let access = match requested {
         Service::UploadPack => Access::Read,
         Service::ReceivePack => Access::Push,
     };

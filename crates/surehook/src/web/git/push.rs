@@ -1,7 +1,7 @@
-//! Pushes: the body goes to git, git's verdict waits for the announcement, and both outlive the client.
+//! Serves pushes: feeds the body to Git, and holds back Git's report until the updates are captured.
 //!
-//! Once git was given a command, `pushed` is called whatever happens: neither git's exit code nor the client's presence
-//! says whether refs moved. git is not killed because its client left; it ends by itself when its input does.
+//! Once Git has started, `pushed` is always called, because neither the exit code nor a disconnect shows whether refs
+//! changed. A disconnect does not kill Git, which exits when its input ends.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -24,7 +24,7 @@ use super::body::{BodyFault, Feed, Opening, Passage, RequestBody};
 use super::client::{self, Client};
 use super::reply::{self, Refused};
 use super::request::Caller;
-use super::{GitService, Service, Turn};
+use super::{GitService, Phase, Service};
 use crate::git::backend::{Granted, NotedPush, Origin, PushOutcome, Refusal};
 use crate::git::head::{self, Creating};
 use crate::git::pktline::{self, EMPTY_PROGRESS, FLUSH};
@@ -34,15 +34,15 @@ use crate::git::push_request::{Framing, HeadError, HeadLimits, HeadParser, Progr
 use crate::git::ref_lock::RefLock;
 
 const PIECE_BYTES: usize = 32 * 1024;
-/// The verdict of a push with all refs that the default limit allows, with long names.
+/// Enough for the report on the largest default push, with long ref names.
 const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// What may stand before the packfile: a command for each ref, with the longest usual names.
+/// The allowance for each command before the packfile.
 const HEAD_BYTES_PER_REF: u64 = 512;
-/// git asks with this, before it sends a large body, whether it may.
+/// Git sends this body to check its authorization before a large upload.
 const PROBE: &[u8] = FLUSH;
 
 const LATE: &str = "surehook: the push is stored; its webhooks will follow";
-const BROKEN: &str = "surehook: git ended before it could report; fetch to see what was stored";
+const BROKEN: &str = "surehook: git exited before reporting a result; fetch to see what was stored";
 
 /// `git-receive-pack`.
 pub(super) async fn receive_pack(
@@ -52,7 +52,7 @@ pub(super) async fn receive_pack(
     request: Request,
 ) -> Result<Response, Refused> {
     let granted = match granted {
-        Err(refused) if refused.for_now().is_none() => return Err(refused),
+        Err(refused) if refused.temporary_message().is_none() => return Err(refused),
         granted => granted,
     };
     let inner = &service.inner;
@@ -78,8 +78,8 @@ pub(super) async fn receive_pack(
         let slot = service.slot(Service::ReceivePack).await?;
         inner.backend.prepare_push(&granted).await?;
         let ref_lock = inner.backend.ref_lock_file().map(|path| RefLock::open(&path)).transpose();
-        let ref_lock = ref_lock.map_err(|error| service.disk_trouble(&granted, &error))?;
-        let process = service.start(Service::ReceivePack, Turn::Answer, &granted, caller, ref_lock.as_ref()).await?;
+        let ref_lock = ref_lock.map_err(|error| service.storage_error(&granted, &error))?;
+        let process = service.start(Service::ReceivePack, Phase::Request, &granted, caller, ref_lock.as_ref()).await?;
         Ok((granted, slot, process, ref_lock))
     };
     let (granted, slot, process, ref_lock) = match ready.await {
@@ -89,7 +89,7 @@ pub(super) async fn receive_pack(
             return refuse(refused, framing.unwrap_or_default());
         }
     };
-    let (client, answer) = client::pair(settings.client_stall_max);
+    let (client, pending) = client::pair(settings.client_stall_max);
     let head = HeadParser::new(limits).allow_blind_deletions(ref_lock.is_some());
     let push = Push {
         id: Uuid::new_v4(),
@@ -102,10 +102,10 @@ pub(super) async fn receive_pack(
     };
     point("push.git_started");
     inner.tasks.spawn(push.run(process, slot, body, first, client));
-    answer.response(&content_type).await
+    pending.response(&content_type).await
 }
 
-/// Reads the whole body, so that the client comes to read the answer, and finds out how it may be framed.
+/// Determines the framing of the response. Reads the whole body, because the client reads nothing until it is sent.
 async fn framing_of(first: Bytes, mut body: RequestBody, mut head: HeadParser) -> Framing {
     let mut piece = Some(Ok(first));
     let mut is_head = true;
@@ -116,23 +116,23 @@ async fn framing_of(first: Bytes, mut body: RequestBody, mut head: HeadParser) -
     head.head().framing
 }
 
-/// Once git has begun to push it shows the number of a status and no word of the answer. What is refused for the moment is
-/// therefore said beside the answer that it expects, where that has room for it.
+/// For a failed POST, Git prints only the status code. A temporary failure is therefore sent as a side-band error if
+/// possible.
 fn refuse(refused: Refused, framing: Framing) -> Result<Response, Refused> {
-    match refused.for_now() {
-        Some(words) if framing == Framing::SideBand => {
-            Ok(reply::from_git(&reply::result_type(Service::ReceivePack), Body::from(last_words(words))))
+    match refused.temporary_message() {
+        Some(message) if framing == Framing::SideBand => {
+            Ok(reply::from_git(&reply::result_type(Service::ReceivePack), Body::from(fatal_response(message))))
         }
         _ => Err(refused),
     }
 }
 
-/// A whole answer that makes git print the words and fail.
-fn last_words(words: &str) -> Bytes {
-    [&pktline::fatal(words)[..], FLUSH].concat().into()
+/// A complete response that makes Git print the message and fail.
+fn fatal_response(message: &str) -> Bytes {
+    [&pktline::fatal(message)[..], FLUSH].concat().into()
 }
 
-/// One push, from its first command to its announcement.
+/// One push, from its first command to its capture.
 struct Push {
     id: Uuid,
     service: GitService,
@@ -141,7 +141,7 @@ struct Push {
     ref_lock: Mutex<Option<Arc<RefLock>>>,
     head: Mutex<HeadParser>,
     creating_head: Mutex<Option<Creating>>,
-    /// Set before git can notice it, so that what git says about it is not taken for its answer.
+    /// Set before Git's input is closed, so that Git's resulting error is not forwarded.
     fault: Mutex<Option<BodyFault>>,
 }
 
@@ -162,11 +162,11 @@ impl Push {
         let feed = async {
             let Some(stdin) = stdin else { return };
             let inspect = |piece: &[u8]| self.inspect(piece);
-            let tell = Some(self.note().boxed());
-            let feed = Feed { body, first, stdin, inspect, tell, ending, drain_max: settings.drain_max };
+            let record = Some(self.note().boxed());
+            let feed = Feed { body, first, stdin, inspect, record, ending, drain_max: settings.drain_max };
             let _ = feed.run(|fault| *lock(&self.fault) = Some(fault)).await;
         };
-        let work = async { tokio::join!(feed, self.see_through(&mut process, stdout, slot, &mut client)).1 };
+        let work = async { tokio::join!(feed, self.finish(&mut process, stdout, slot, &mut client)).1 };
         let drain = async {
             match &mut stderr {
                 Some(stderr) => stderr.drain().await,
@@ -190,23 +190,21 @@ impl Push {
         let mut head = lock(&self.head);
         match head.push(piece) {
             // git does nothing before it has the last command.
-            Ok(Progress::Complete) => Ok(Passage::WhenTold),
+            Ok(Progress::Complete) => Ok(Passage::AfterRecording),
             Ok(Progress::Reading) => Ok(Passage::Free),
             Err(HeadError::BlindDeletion) => Err(BodyFault::BlindDeletion),
-            Err(HeadError::NotAPush) => {
-                Err(BodyFault::Refused("it does not begin with commands, each for another ref"))
-            }
+            Err(HeadError::NotAPush) => Err(BodyFault::Refused("it does not start with commands for distinct refs")),
             Err(HeadError::Signed) => Err(BodyFault::Refused("it is signed; push without --signed")),
-            Err(HeadError::TooLong) => Err(BodyFault::OverLimit("what stands before the packfile is too long")),
+            Err(HeadError::TooLong) => Err(BodyFault::OverLimit("the command list is too long")),
             Err(HeadError::TooManyRefs) => Err(BodyFault::OverLimit("too many refs in one push")),
-            Err(HeadError::NameTooLong) => Err(BodyFault::OverLimit("the name of a ref is too long")),
+            Err(HeadError::NameTooLong) => Err(BodyFault::OverLimit("a ref name is too long")),
             Err(HeadError::OptionsTooLong) => Err(BodyFault::OverLimit("the push options are too long")),
         }
     }
 
     async fn note(&self) -> Result<(), BodyFault> {
         let head = self.head();
-        self.compares(head.deleted).await?;
+        self.check_deleted_values(head.deleted).await?;
         let push = NotedPush {
             push_id: self.id,
             pusher: self.granted.pusher.clone(),
@@ -248,17 +246,17 @@ impl Push {
         })
     }
 
-    /// git deletes a ref whatever it is by then, if the value that it is said to have is no object here.
-    async fn compares(&self, deleted: Vec<ObjectId>) -> Result<(), BodyFault> {
+    /// Git deletes a ref unconditionally if the old value in the command is not an object in the repository.
+    async fn check_deleted_values(&self, deleted: Vec<ObjectId>) -> Result<(), BodyFault> {
         if deleted.is_empty() {
             return Ok(());
         }
         let path = self.granted.repository.path.clone();
-        let are_there = tokio::task::spawn_blocking(move || {
+        let all_exist = tokio::task::spawn_blocking(move || {
             let opened = crate::git::open_options().open(path);
             opened.map(|repository| deleted.iter().all(|id| repository.has_object(id)))
         });
-        match are_there.await {
+        match all_exist.await {
             Ok(Ok(true)) => Ok(()),
             Ok(Ok(false)) => Err(BodyFault::BlindDeletion),
             Ok(Err(_)) | Err(_) => Err(BodyFault::Unrecorded),
@@ -273,8 +271,8 @@ impl Push {
         lock(&self.head).head().framing
     }
 
-    /// Passes on what may pass, waits for git's end, and has announced what moved.
-    async fn see_through(
+    /// Forwards progress, waits for Git to exit, and captures the updates.
+    async fn finish(
         &self,
         process: &mut GitProcess,
         stdout: Option<ChildStdout>,
@@ -302,7 +300,7 @@ impl Push {
         let mut filter = None;
         let mut piece = BytesMut::with_capacity(PIECE_BYTES);
         while let Ok(1..) = stdout.read_buf(&mut piece).await {
-            // git answers only after it has read the commands, and so has the parser.
+            // Git responds only after reading the commands, so the framing is known.
             let filter = filter.get_or_insert_with(|| AnswerFilter::new(self.framing(), HELD_BYTES_MAX));
             point("push.git_answers");
             let passed = filter.push(&piece);
@@ -314,7 +312,7 @@ impl Push {
         filter
     }
 
-    /// Tells the backend, in a task of its own: it goes on when the client is let go, and its panic is not ours.
+    /// Captures in a separate task, which continues after the client is released and isolates a panic.
     async fn announce(&self, client: &mut Client, ref_lock: Option<Arc<RefLock>>) {
         let inner = &self.service.inner;
         let (repository, commands) = (self.granted.repository.name.clone(), lock(&self.head).head().commands);
@@ -323,32 +321,32 @@ impl Push {
             let _ref_lock = ref_lock;
             backend.pushed(&granted, id).await
         });
-        let give_up = Instant::now() + inner.settings.hold_max;
+        let deadline = Instant::now() + inner.settings.hold_max;
         let outcome = loop {
             tokio::select! {
                 outcome = &mut pushed => break Some(outcome),
-                () = sleep_until(give_up) => break None,
-                () = sleep(inner.settings.keepalive_every) => self.say(client, Bytes::from_static(EMPTY_PROGRESS)).await,
+                () = sleep_until(deadline) => break None,
+                () = sleep(inner.settings.keepalive_every) => self.send_side_band(client, Bytes::from_static(EMPTY_PROGRESS)).await,
             }
         };
         let line = match outcome {
             Some(Ok(PushOutcome::Announced(events))) => {
-                tracing::debug!(%repository, commands, events, "a push was announced");
+                tracing::debug!(%repository, commands, events, "push captured");
                 return;
             }
             Some(Ok(PushOutcome::Later(why))) => format!("{LATE}: {why}"),
             Some(Err(error)) => {
-                tracing::error!(%repository, %error, "the announcement of a push died");
+                tracing::error!(%repository, %error, "the capture of a push panicked");
                 LATE.to_owned()
             }
             None => LATE.to_owned(),
         };
-        tracing::warn!(%repository, commands, line, "a push was accepted before it was announced");
-        self.say(client, pktline::progress(&line)).await;
+        tracing::warn!(%repository, commands, line, "push acknowledged before it was captured");
+        self.send_side_band(client, pktline::progress(&line)).await;
     }
 
-    /// Says something beside the answer, where the framing has room for it and the answer is still wanted.
-    async fn say(&self, client: &mut Client, packet: Bytes) {
+    /// Sends a side-band packet, if the framing allows it and the request has not failed.
+    async fn send_side_band(&self, client: &mut Client, packet: Bytes) {
         if self.framing() == Framing::SideBand && lock(&self.fault).is_none() {
             client.send(packet).await;
         }
@@ -359,9 +357,9 @@ impl Push {
         match (ending, fault) {
             (_, Some(fault)) => {
                 let refused = Refused::from(fault);
-                match refused.for_now() {
-                    Some(words) if !client.has_begun() && self.framing() == Framing::SideBand => {
-                        client.send(last_words(words)).await;
+                match refused.temporary_message() {
+                    Some(message) if !client.has_begun() && self.framing() == Framing::SideBand => {
+                        client.send(fatal_response(message)).await;
                         client.end();
                     }
                     _ => client.refuse(refused),
@@ -372,15 +370,15 @@ impl Push {
                 client.end();
             }
             (Ending::Broken, None) if self.framing() == Framing::SideBand => {
-                client.send(last_words(BROKEN)).await;
+                client.send(fatal_response(BROKEN)).await;
                 client.end();
             }
             (Ending::Broken, None) => client.refuse(Refused::internal(BROKEN)),
         }
     }
 
-    /// Near the end of the grace time git is asked to end, which takes its locks away (not its quarantine, since git 2.37);
-    /// then it must.
+    /// Sends SIGTERM near the end of the grace period, then SIGKILL. On SIGTERM Git removes its locks, but since
+    /// version 2.37 not its quarantine directory.
     async fn end_on_stop(&self, group: ProcessGroup) -> Infallible {
         self.service.inner.ending.cancelled().await;
         group.signal(Signal::TERM);

@@ -1,4 +1,4 @@
-//! Answers that no git process gives: refusals in words that git shows, and the headers of those that one does.
+//! Error responses, and the headers of successful ones.
 
 use axum::body::Body;
 use axum::http::header::{
@@ -11,7 +11,7 @@ use crate::git::command::Service;
 
 const RETRY_AFTER_S: &str = "5";
 
-/// A request that gets a status and a sentence. git prints plain text after `remote: `.
+/// A rejected request. Git prints the plain-text message after `remote: `.
 #[derive(Debug)]
 pub(super) struct Refused {
     status: StatusCode,
@@ -34,7 +34,7 @@ impl Refused {
     }
 
     pub(super) fn not_found() -> Self {
-        Self::new(StatusCode::NOT_FOUND, "there is no such repository, or you may not see it")
+        Self::new(StatusCode::NOT_FOUND, "repository not found, or this token cannot access it")
     }
 
     pub(super) fn dumb() -> Self {
@@ -50,8 +50,8 @@ impl Refused {
         Self::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("the content type must be {expected}"))
     }
 
-    /// The sentence, if trying again later may help.
-    pub(super) fn for_now(&self) -> Option<&str> {
+    /// The message, if the failure is temporary.
+    pub(super) fn temporary_message(&self) -> Option<&str> {
         (self.status == StatusCode::SERVICE_UNAVAILABLE).then_some(&self.text)
     }
 
@@ -77,17 +77,19 @@ impl From<Refusal> for Refused {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Unauthenticated => {
-                Self::new(StatusCode::UNAUTHORIZED, "a valid token is needed; give it as the password")
+                Self::new(StatusCode::UNAUTHORIZED, "authentication required; use a valid token as the password")
                     .with(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"surehook\""))
             }
-            Refusal::Forbidden => Self::new(StatusCode::FORBIDDEN, "this token does not allow that"),
+            Refusal::Forbidden => {
+                Self::new(StatusCode::FORBIDDEN, "this token does not have the required access to this repository")
+            }
             Refusal::NotFound => Self::not_found(),
             Refusal::Unavailable(text) => Self::busy(text),
         }
     }
 }
 
-/// 501 is what git-lfs takes for "not offered": it prints the message, and pushes without locks.
+/// git-lfs treats 501 as "not supported": it prints the message, and pushes without locks.
 pub(super) fn no_lfs() -> Response<Body> {
     let text =
         r#"{"message":"Git LFS is not served here: keep large files elsewhere or use another LFS server (lfs.url)"}"#;

@@ -1,4 +1,4 @@
-//! What the headers of a request say. Pure, but for the types of the HTTP library.
+//! Parses the credentials, protocol version and content type of a request.
 
 use axum::extract::Request;
 use axum::http::HeaderMap;
@@ -13,13 +13,13 @@ use crate::git::command::Service;
 
 const PROTOCOL_BYTES_MAX: usize = 256;
 
-/// Who asks, and how.
+/// The credentials and protocol of a request.
 pub(super) struct Caller {
     pub(super) credentials: Option<Credentials>,
     protocol: Option<String>,
 }
 
-/// The protocol version that git will speak.
+/// The protocol version that Git will use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     Old,
@@ -34,7 +34,7 @@ impl Caller {
         }
     }
 
-    /// The `Git-Protocol` to pass on. Version 2 has no push, so a push that asks for it speaks the old one.
+    /// The `Git-Protocol` to pass on. Version 2 does not support push, so a push falls back to version 0.
     pub(super) fn protocol_for(&self, service: Service) -> Option<&str> {
         match (service, self.version()) {
             (Service::ReceivePack, Version::Two) => None,
@@ -49,7 +49,7 @@ impl Caller {
     }
 }
 
-/// The protocol's own content types keep HTML forms of strangers' pages out, which could send a user's password along.
+/// Prevents cross-site requests: an HTML form can carry a user's credentials, but not this content type.
 pub(super) fn check_content_type(headers: &HeaderMap, service: Service) -> Result<(), Refused> {
     let expected = format!("application/x-{}-request", service.as_str());
     let given = headers.get(CONTENT_TYPE).map(axum::http::HeaderValue::as_bytes);

@@ -1,9 +1,9 @@
-//! Which repository and which part of the protocol a URL means. Pure.
+//! Maps a URL to a repository and a protocol operation. Pure.
 
 use crate::git::command::Service;
 use crate::git::name::RepoName;
 
-/// What a path and its query ask for.
+/// A parsed path and query.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Route {
     /// The repository, if the path names one that could exist.
@@ -16,16 +16,16 @@ pub(super) enum Kind {
     /// `info/refs?service=…`.
     Advertise(Service),
     /// `git-upload-pack` or `git-receive-pack`.
-    Answer(Service),
+    Request(Service),
     /// The file-by-file protocol of very old clients.
     Dumb,
     /// Git LFS.
     Lfs,
-    /// Nothing that belongs to Git.
+    /// Not a Git URL.
     Nothing,
 }
 
-/// The path is taken as it stands in the URL: no character of a name needs an escape, so an escape is never right.
+/// The path is not percent-decoded, because no valid name needs escaping.
 pub(super) fn parse(path: &str, query: Option<&str>) -> Route {
     let path = path.strip_prefix('/').unwrap_or(path);
     if path.contains("/info/lfs/") || path.ends_with("/info/lfs") || path.ends_with("/objects/batch") {
@@ -37,7 +37,7 @@ pub(super) fn parse(path: &str, query: Option<&str>) -> Route {
     }
     for service in [Service::UploadPack, Service::ReceivePack] {
         if let Some(name) = path.strip_suffix(service.as_str()).and_then(|rest| rest.strip_suffix('/')) {
-            return routed(name, Kind::Answer(service));
+            return routed(name, Kind::Request(service));
         }
     }
     if is_dumb(path) {
@@ -54,7 +54,7 @@ fn service_asked_for(query: Option<&str>) -> Option<Service> {
 fn is_dumb(path: &str) -> bool {
     let Some((_, file)) = path.split_once(".git/") else { return false };
     matches!(file, "HEAD" | "config" | "packed-refs" | "description")
-        || ["objects/", "info/", "refs/"].iter().any(|folder| file.starts_with(folder))
+        || ["objects/", "info/", "refs/"].iter().any(|directory| file.starts_with(directory))
 }
 
 #[cfg(test)]
@@ -74,8 +74,8 @@ mod tests {
             ("/a.git/info/refs", upload, Some("a"), Kind::Advertise(UploadPack)),
             ("/a/info/refs", upload, Some("a"), Kind::Advertise(UploadPack)),
             ("/g/a/info/refs", Some("x=1&service=git-receive-pack"), Some("g/a"), Kind::Advertise(ReceivePack)),
-            ("/g/a.git/git-receive-pack", None, Some("g/a"), Kind::Answer(ReceivePack)),
-            ("/a/git-upload-pack", None, Some("a"), Kind::Answer(UploadPack)),
+            ("/g/a.git/git-receive-pack", None, Some("g/a"), Kind::Request(ReceivePack)),
+            ("/a/git-upload-pack", None, Some("a"), Kind::Request(UploadPack)),
             ("/a.git/info/refs", None, Some("a"), Kind::Dumb),
             ("/a.git/info/refs", Some("service=git-upload-archive"), Some("a"), Kind::Dumb),
             ("/a.git/HEAD", None, None, Kind::Dumb),

@@ -5,13 +5,13 @@ use std::time::Duration;
 /// Every limit of the Git server, with defaults for a machine that serves a team.
 #[derive(Clone, Debug)]
 pub struct GitHttpSettings {
-    /// git processes for clones and fetches at once.
+    /// Most concurrent Git processes for clones and fetches.
     pub fetches_max: usize,
-    /// git processes for pushes at once; apart, so that clones cannot keep pushes out.
+    /// Most concurrent Git processes for pushes. The limit is separate so that clones cannot starve pushes.
     pub pushes_max: usize,
-    /// How long a request waits for its turn before it is told to come back.
+    /// How long a request waits for a process slot before it gets a 503.
     pub slot_wait_max: Duration,
-    /// How long a request waits for upkeep that has the repository to itself.
+    /// How long a push waits for maintenance or a conflicting push.
     pub lock_wait_max: Duration,
     /// Largest packfile of one push; git refuses a larger one and the client sees why.
     pub pack_bytes_max: u64,
@@ -25,15 +25,15 @@ pub struct GitHttpSettings {
     pub push_option_bytes_max: usize,
     /// How long a client may send nothing in the middle of a request.
     pub body_idle_max: Duration,
-    /// How long a client may read nothing in the middle of an answer.
+    /// How long a client may stop reading a response.
     pub client_stall_max: Duration,
-    /// How long the rest of a request is read after git has stopped listening, so that the client can read the answer.
+    /// How long to keep reading a request after Git has closed its input, so that the client gets the response.
     pub drain_max: Duration,
-    /// How often a waiting push client is sent a sign of life.
+    /// The interval between keepalive packets while a push is being captured.
     pub keepalive_every: Duration,
-    /// How long a push's success is held back for its announcement.
+    /// How long the report of a push is held back for its capture.
     pub hold_max: Duration,
-    /// How long at most a git process may take to end after it was asked to; a quarter of the grace time if that is less.
+    /// How long a Git process may take to exit after SIGTERM, capped at a quarter of the grace period.
     pub terminate_wait: Duration,
 }
 

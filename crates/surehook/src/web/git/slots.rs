@@ -1,4 +1,4 @@
-//! The bulkhead: how many git processes run at once, fetches and pushes apart.
+//! Limits concurrent Git processes, separately for fetches and pushes.
 
 use std::sync::Arc;
 use std::time::Duration;
