@@ -34,7 +34,7 @@ fn the_steps_of_announce_are_functions() {
         (Action::ReadLoose(0), "surehook/src/capture/refs.rs"),
         (Action::LogStamp(0), "surehook/src/capture/snapshot.rs"),
         (Action::Confirm(0), "surehook/src/capture/snapshot.rs"),
-        (Action::AcceptPush(0), "surehook/src/store/announce.rs"),
+        (Action::AcceptPush(0), "surehook/src/capture/accept.rs"),
         (Action::WriteHighWater(0), "surehook/src/capture/folder.rs"),
         (Action::Trim, "surehook/src/capture/trim.rs"),
     ];

@@ -13,6 +13,10 @@ pub(crate) mod in_git {
     pub use crate::web::git as http;
 }
 
+pub(crate) mod in_store_announce {
+    pub use crate::capture::accept::{Accepted, Step, accept_push};
+}
+
 pub(crate) mod in_store {
     pub use crate::alerting::monitor as watch;
     pub use crate::receiver::store::{self as inbox, INBOX};

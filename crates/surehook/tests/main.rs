@@ -12,6 +12,7 @@ mod embedded;
 mod git_http;
 mod import;
 mod kills;
+mod layers;
 mod receive;
 mod receive_kills;
 mod receiver_world;

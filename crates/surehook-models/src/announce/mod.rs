@@ -129,7 +129,7 @@ pub enum Action {
     GiveUpUnsettled(usize),
     /// `snapshot::confirm`: a second read where no log explains the step.
     Confirm(usize),
-    /// `store::announce::accept_push`, and its commit.
+    /// `capture::accept::accept_push`, and its commit.
     AcceptPush(usize),
     /// The same, but the answer to the commit is lost.
     AcceptPushUnheard(usize),

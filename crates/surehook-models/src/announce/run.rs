@@ -1,4 +1,4 @@
-//! One announce of one repository: `capture::run::Run::round`, `capture::snapshot::look`, `store::announce::accept_push`. Each
+//! One announce of one repository: `capture::run::Run::round`, `capture::snapshot::look`, `capture::accept::accept_push`. Each
 //! variant is a moment between two steps at which the process can die. Touches the model's state alone.
 
 use super::disk::{HighWater, LogFile, Place, Reservation, Value};

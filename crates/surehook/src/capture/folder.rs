@@ -9,20 +9,12 @@ use uuid::Uuid;
 
 use super::refs::{open_file, ref_path};
 use super::snapshot::log_path;
+pub use crate::model::cursor::HighWater;
 
 /// The file that holds the last committed sequence number, which reveals a restored database.
 pub const HIGH_WATER_FILE: &str = "surehook-highwater";
 /// Above this number of files, one `syncfs` is cheaper than an `fsync` for each.
 const SYNC_EACH_MAX: usize = 64;
-
-/// The last sequence number assigned in a repository.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HighWater {
-    /// The number.
-    pub sequence: i64,
-    /// The epoch that it belongs to.
-    pub epoch: Uuid,
-}
 
 /// Commits, trees and tags are far smaller. Reading a larger object could exhaust the server's memory.
 const OBJECT_BYTES_MAX: &str = "gitoxide.objects.allocLimit=512m";

@@ -7,9 +7,11 @@
 //! commits, and [`accept`] writes the events. [`announce`] is the entry point. [`trim`] shortens reflogs, and
 //! [`unchanged`] lets a scan skip idle repositories.
 
+pub mod accept;
 pub mod announce;
 pub mod folder;
 mod marks;
+mod numbering;
 pub mod prepare;
 pub mod reflog;
 pub mod refs;

@@ -8,24 +8,10 @@ use std::io;
 use gix::ObjectId;
 use sha2::{Digest, Sha256};
 
+pub use crate::model::cursor::Place;
+
 /// How many bytes are read at once.
 const BLOCK_BYTES: usize = 256 * 1024;
-
-/// A position in a reflog: the end of the last captured line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
-    /// The offset after the line's newline; 0 before the first line.
-    pub offset: u64,
-    /// SHA-256 of the line without its newline; `None` before the first line.
-    pub line_hash: Option<[u8; 32]>,
-    /// SHA-256 of the first line. It distinguishes a pruned reflog from that of a recreated ref.
-    pub birth_hash: Option<[u8; 32]>,
-}
-
-impl Place {
-    /// The position in an empty or missing reflog. Every line comes after it.
-    pub const START: Self = Self { offset: 0, line_hash: None, birth_hash: None };
-}
 
 /// The person named in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]

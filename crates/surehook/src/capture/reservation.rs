@@ -44,6 +44,11 @@ impl Reservation {
         write_durably(git_dir, RESERVATION_FILE, &serde_json::to_vec(self)?)
     }
 
+    /// The last number that was committed when the reservation was made.
+    pub(super) fn committed_before(&self) -> i64 {
+        self.after
+    }
+
     /// The highest reserved number.
     pub(super) fn last(&self) -> HighWater {
         HighWater { sequence: self.after.saturating_add(self.events.len() as i64), epoch: self.epoch }

@@ -10,8 +10,10 @@ use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
 use surehook_outbox::store::{Sql, Transaction};
 use uuid::Uuid;
 
+use super::accept::{Accepted, Step, accept_locked};
 use super::announce::{AnnounceError, Announced, Announcer};
 use super::folder;
+use super::numbering::Numbering;
 use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedStep, Question, prepare};
 use super::reflog::Place;
 use super::reservation::Reservation;
@@ -19,9 +21,9 @@ use super::transitions::{Cursor, Evidence, RefTransition};
 use crate::git::backend::NotedPush;
 use crate::git::owner::Owner;
 use crate::payload::facts::Person;
-use crate::payload::native::{Push, event_id};
+use crate::payload::native::Push;
 use crate::payload::text::{Encoding, text};
-use crate::store::announce::{self as store, Accepted, RefRow, Step};
+use crate::store::announce::{self as store, RefRow};
 use crate::store::repositories::{self, Origin, Repository, RepositoryState, StateChange};
 use crate::store::{pushes, sequence};
 
@@ -312,19 +314,19 @@ impl Run<'_> {
             .zip(pushes.iter().zip(&pushers))
             .map(|(step, (push, pusher))| self.step(step, *push, pusher.as_ref(), prepared.default_branch.as_deref()))
             .collect();
-        let committed = sequence::lock(&transaction, id).await?;
-        let id_of = |step: &Step<'_>| event_id(id, step.push.name, step.seq, step.push.before, step.push.after);
-        let high_water = match self.read_reservation().await? {
-            Some(reserved) if !reserved.arrange(committed, &mut steps, id_of) => {
-                if !locked_first {
+        let repository = sequence::lock(&transaction, id).await?;
+        let numbering = match self.read_reservation().await? {
+            Some(reservation) => {
+                let is_honoured = reservation.arrange(repository.committed, &mut steps, |step| step.event_id(id));
+                if !is_honoured && !locked_first {
                     // Another process may have reserved updates that happened after this one read the refs.
                     return Ok(Round::Raced);
                 }
-                Some(reserved.last())
+                Numbering::from_reservation(repository.committed, prepared.high_water, &reservation, is_honoured)
             }
-            _ => prepared.high_water,
+            None => Numbering::from_mark(repository.committed, prepared.high_water),
         };
-        let accepted = store::accept_push(&transaction, id, &steps, high_water, &self.announcer.limits).await?;
+        let accepted = accept_locked(&transaction, &repository, &steps, numbering, &self.announcer.limits).await?;
         match accepted {
             Accepted::Raced => Ok(Round::Raced),
             Accepted::Refused(state) => Err(AnnounceError::NotFollowed(state)),

@@ -10,24 +10,7 @@ use std::collections::BTreeMap;
 use gix::ObjectId;
 
 use super::reflog::{Begins, Identity, Log, Place};
-
-/// The last captured state of a ref.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cursor {
-    /// The value; zeros if the ref does not exist.
-    pub value: ObjectId,
-    /// The position in its reflog, if known.
-    pub place: Option<Place>,
-    /// The number of captured updates.
-    pub seq: i64,
-}
-
-impl Cursor {
-    /// The cursor of a ref that was never captured.
-    pub fn new(kind: gix::hash::Kind) -> Self {
-        Self { value: kind.null(), place: Some(Place::START), seq: 0 }
-    }
-}
+pub use crate::model::cursor::Cursor;
 
 /// How well a transition is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,12 @@
 //! The interface through which the Git server authorizes requests and reports pushes.
 
 use futures_util::future::BoxFuture;
-use gix::ObjectId;
 use secrecy::SecretString;
-use std::collections::HashMap;
 use std::path::PathBuf;
 use uuid::Uuid;
 
 use super::name::RepoName;
+pub use crate::model::push::NotedPush;
 
 /// Authorization and capture for the Git server.
 pub trait GitBackend: Send + Sync + 'static {
@@ -120,19 +119,6 @@ pub enum Refusal {
     NotFound,
     /// A temporary failure: 503. The client prints the message.
     Unavailable(String),
-}
-
-/// The details of a push that cannot be recovered from the refs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NotedPush {
-    /// Identifies the push.
-    pub push_id: Uuid,
-    /// The pusher's name.
-    pub pusher: Option<String>,
-    /// `git push -o …`, in order, as bytes.
-    pub push_options: Vec<Vec<u8>>,
-    /// The requested value of each ref; zeros for a deletion.
-    pub updates: HashMap<Vec<u8>, ObjectId>,
 }
 
 /// The outcome of [`GitBackend::pushed`].

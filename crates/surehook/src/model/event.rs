@@ -6,6 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+/// The event type of a ref update.
+pub const EVENT_TYPE: &str = "RepositoryPushed";
 /// The entry of `incomplete` that says nothing about commits or files.
 pub(crate) const OPTIONS_SHORTENED: &str = "push_options are shortened";
 const OBJECT_ID: &str = "^([0-9a-f]{40}|[0-9a-f]{64})$";
@@ -15,7 +17,7 @@ const OBJECT_ID: &str = "^([0-9a-f]{40}|[0-9a-f]{64})$";
 #[schemars(title = "RepositoryPushed")]
 pub(crate) struct PushEvent {
     /// The type of the event.
-    #[schemars(extend("const" = crate::payload::native::EVENT_TYPE))]
+    #[schemars(extend("const" = EVENT_TYPE))]
     pub(crate) event_type: String,
     /// Identifies the event. It is the same for every endpoint.
     pub(crate) event_id: Uuid,

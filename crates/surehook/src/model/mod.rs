@@ -1,7 +1,9 @@
 //! Types and rules that several layers share. Nothing here performs I/O.
 
 pub(crate) mod alert;
+pub(crate) mod cursor;
 pub(crate) mod event;
 pub(crate) mod filter;
 pub(crate) mod maintenance;
+pub(crate) mod push;
 pub mod runbook;

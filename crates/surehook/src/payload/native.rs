@@ -9,11 +9,10 @@ use uuid::Uuid;
 
 use super::facts::{Commit, Facts, Limits, Person};
 use super::text::{shortened, text};
+pub use crate::model::event::EVENT_TYPE;
 use crate::model::event::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use crate::store::identity::RepositoryIdentity;
 
-/// The event type of a ref update.
-pub const EVENT_TYPE: &str = "RepositoryPushed";
 /// The most push options in a payload.
 const OPTIONS_MAX: usize = 100;
 const OPTION_BYTES_MAX: usize = 1024;

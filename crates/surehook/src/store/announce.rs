@@ -3,20 +3,11 @@
 use std::collections::BTreeMap;
 
 use gix::ObjectId;
-use surehook_outbox::crash::point;
-use surehook_outbox::store::enqueue::NewEvent;
-use surehook_outbox::store::repeats::note_restored;
-use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 
-use super::repositories::RepositoryState;
-use crate::capture::folder::HighWater;
-use crate::capture::reflog::Place;
-use crate::capture::transitions::Cursor;
-use crate::payload::facts::Limits;
-use crate::payload::native::{EVENT_TYPE, Numbers, Push, event_id, render_with_urls};
-use crate::routing::{EventRouter, warnings};
+pub use crate::compat::in_store_announce::*;
+use crate::model::cursor::{Cursor, Place};
 
 /// The longest ref name that is captured. The index on the cursors cannot hold much longer keys.
 pub const REF_NAME_BYTES_MAX: usize = 1_000;
@@ -30,31 +21,14 @@ pub struct RefRow {
     pub set_aside: Option<String>,
 }
 
-/// A ref update to record.
-#[derive(Clone, Copy, Debug)]
-pub struct Step<'a> {
-    /// The content of the event.
-    pub push: Push<'a>,
+/// The change that one ref update makes to its cursor.
+pub(crate) struct Advance<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) before: ObjectId,
+    pub(crate) after: ObjectId,
     /// The number of the update within its ref.
-    pub seq: i64,
-    /// The cursor's position after the update.
-    pub place: Place,
-}
-
-/// The outcome of [`accept_push`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Accepted {
-    /// Everything is written; it takes effect with the caller's commit.
-    Written {
-        /// The last sequence number assigned.
-        high_water: HighWater,
-        /// The ids of the events, in the order of the steps.
-        event_ids: Vec<Uuid>,
-    },
-    /// Another capture moved a cursor first.
-    Raced,
-    /// The repository is not captured in this state.
-    Refused(RepositoryState),
+    pub(crate) seq: i64,
+    pub(crate) place: Place,
 }
 
 /// The cursors of a repository.
@@ -101,102 +75,30 @@ pub async fn lock(transaction: &Transaction<'_>, repository_id: Uuid) -> Result<
     Ok(())
 }
 
-/// Announces steps of one repository in the caller's transaction: numbers, ids and bytes of the events, the outbox, the
-/// cursors of the refs, and the repository's row. Steps of one ref must follow each other.
-///
-/// Ok(Written): all of it takes effect with the commit, or nothing. Any other result and Err: roll back.
-pub async fn accept_push(
-    transaction: &Transaction<'_>,
-    repository_id: Uuid,
-    steps: &[Step<'_>],
-    high_water: Option<HighWater>,
-    limits: &Limits,
-) -> Result<Accepted, DatabaseError> {
-    let row = transaction
-        .query_one(
-            "SELECT name, state, last_sequence, sequence_epoch FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE",
-            &[&repository_id],
-        )
-        .await?;
-    point("accept_push.locked");
-    let state: &str = row.try_get(1)?;
-    match RepositoryState::parse(state) {
-        Some(state) if !state.is_followed() => return Ok(Accepted::Refused(state)),
-        _ => {}
-    }
-    let (name, last_sequence, mut epoch): (&str, i64, Uuid) = (row.try_get(0)?, row.try_get(2)?, row.try_get(3)?);
-    if let Some(mark) = high_water.filter(|mark| mark.epoch != epoch || mark.sequence > last_sequence) {
-        // The disk knows of numbers that the database does not: it was restored, and would give them a second time.
-        epoch = Uuid::new_v4();
-        note_restored(transaction, &repository_id.to_string(), mark.sequence - last_sequence).await?;
-    }
-    let identity = super::identity::resolve(transaction, repository_id).await?;
-    let mut sequence = last_sequence;
-    let mut ids = Vec::with_capacity(steps.len());
-    let mut payloads = Vec::with_capacity(steps.len());
-    for step in steps {
-        let push = &step.push;
-        sequence += 1;
-        let id = event_id(repository_id, push.name, step.seq, push.before, push.after);
-        let numbers = Numbers { event_id: id, sequence, sequence_epoch: epoch, repository_name: name };
-        payloads.push(render_with_urls(push, &numbers, identity.as_ref(), limits));
-        ids.push(id);
-    }
-    if advance_refs(transaction, repository_id, steps).await? == Advanced::Raced {
-        return Ok(Accepted::Raced);
-    }
-    point("accept_push.cursors_moved");
-    let aggregate_id = repository_id.to_string();
-    let events: Vec<NewEvent<'_>> = ids
-        .iter()
-        .zip(&payloads)
-        .map(|(id, payload)| NewEvent {
-            event_type: EVENT_TYPE,
-            aggregate_id: &aggregate_id,
-            payload,
-            event_id: Some(*id),
-            aggregate_name: Some(name),
-            ..NewEvent::default()
-        })
-        .collect();
-    let refs: Vec<&[u8]> = steps.iter().map(|step| step.push.name).collect();
-    warnings::log_review_refs(transaction, repository_id, &refs).await?;
-    enqueue_routed(transaction, &EventRouter, &events, &[]).await?;
-    let newest = |step: &&Step<'_>| !step.push.after.is_null() && step.push.facts.head_id.is_some();
-    let commit = steps.iter().rfind(newest).and_then(|step| step.push.facts.head_id).map(|id| id.to_string());
-    transaction
-        .execute(
-            "UPDATE repositories SET last_sequence = $2, sequence_epoch = $3, last_commit_sha = coalesce($4, last_commit_sha),
-                    last_pushed_at = CASE WHEN $4::text IS NULL THEN last_pushed_at ELSE now() END, updated_at = now()
-             WHERE repository_id = $1",
-            &[&repository_id, &sequence, &epoch, &commit],
-        )
-        .await?;
-    Ok(Accepted::Written { high_water: HighWater { sequence, epoch }, event_ids: ids })
-}
-
+/// The outcome of [`advance_refs`].
 #[derive(PartialEq, Eq)]
-enum Advanced {
+pub(crate) enum Advanced {
     All,
+    /// A cursor has moved since it was read. The caller must roll back.
     Raced,
 }
 
-/// Moves the cursors of the refs of these steps, each only if it still stands where the steps begin.
-async fn advance_refs(
+/// Advances each cursor, provided that it is still at the start of its ref's first update.
+pub(crate) async fn advance_refs(
     transaction: &Transaction<'_>,
     repository_id: Uuid,
-    steps: &[Step<'_>],
+    steps: &[Advance<'_>],
 ) -> Result<Advanced, DatabaseError> {
-    let mut first: BTreeMap<&[u8], &Step<'_>> = BTreeMap::new();
-    let mut last: BTreeMap<&[u8], &Step<'_>> = BTreeMap::new();
+    let mut first: BTreeMap<&[u8], &Advance<'_>> = BTreeMap::new();
+    let mut last: BTreeMap<&[u8], &Advance<'_>> = BTreeMap::new();
     for step in steps {
-        first.entry(step.push.name).or_insert(step);
-        last.insert(step.push.name, step);
+        first.entry(step.name).or_insert(step);
+        last.insert(step.name, step);
     }
     let names: Vec<&[u8]> = last.keys().copied().collect();
     let read: Vec<i64> = first.values().map(|step| step.seq - 1).collect();
-    let before: Vec<&[u8]> = first.values().map(|step| step.push.before.as_slice()).collect();
-    let values: Vec<&[u8]> = last.values().map(|step| step.push.after.as_slice()).collect();
+    let before: Vec<&[u8]> = first.values().map(|step| step.before.as_slice()).collect();
+    let values: Vec<&[u8]> = last.values().map(|step| step.after.as_slice()).collect();
     let seqs: Vec<i64> = last.values().map(|step| step.seq).collect();
     let Places { offsets, hashes, births } = places(last.values().map(|step| step.place));
     // A ref without a row counts as one at zeros with the number 0.

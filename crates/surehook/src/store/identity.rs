@@ -3,10 +3,20 @@
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 /// The address of `serve` without options. Applies until a server records its own.
-const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
+pub(super) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
+
+/// Reads the identity, state and numbering of the repository `$1`. `$2` is [`DEFAULT_PUBLIC_URL`].
+pub(super) const SELECT: &str = "
+    SELECT r.name, r.ssh_url, r.created_at, coalesce(r.forge_id, r.number) AS forge_id,
+           coalesce(r.web_url, coalesce(s.public_url, $2) || '/' || r.name) AS web_url,
+           coalesce(r.clone_url, coalesce(s.public_url, $2) || '/' || r.name || '.git') AS clone_url,
+           r.state, r.last_sequence, r.sequence_epoch
+      FROM repositories AS r, LATERAL (SELECT (SELECT public_url FROM storages WHERE storage_id = r.storage_id)) AS s
+     WHERE r.repository_id = $1";
 
 /// A repository's identity, with defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -35,24 +45,18 @@ pub(crate) async fn resolve(
     client: &impl Sql,
     repository_id: Uuid,
 ) -> Result<Option<RepositoryIdentity>, DatabaseError> {
-    let row = client
-        .query_opt(
-            "SELECT r.name, r.ssh_url, r.created_at, coalesce(r.forge_id, r.number) AS forge_id,
-                    coalesce(r.web_url, coalesce(s.public_url, $2) || '/' || r.name) AS web_url,
-                    coalesce(r.clone_url, coalesce(s.public_url, $2) || '/' || r.name || '.git') AS clone_url
-               FROM repositories AS r JOIN storages AS s USING (storage_id) WHERE r.repository_id = $1",
-            &[&repository_id, &DEFAULT_PUBLIC_URL],
-        )
-        .await?;
-    let Some(row) = row else { return Ok(None) };
-    Ok(Some(RepositoryIdentity {
+    client.query_opt(SELECT, &[&repository_id, &DEFAULT_PUBLIC_URL]).await?.as_ref().map(from_row).transpose()
+}
+
+pub(super) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
+    Ok(RepositoryIdentity {
         name: row.try_get("name")?,
         web_url: row.try_get("web_url")?,
         clone_url: row.try_get("clone_url")?,
         ssh_url: row.try_get("ssh_url")?,
         forge_id: row.try_get("forge_id")?,
         created_at: row.try_get("created_at")?,
-    }))
+    })
 }
 
 /// Saves overrides. They apply to payloads rendered afterwards.

@@ -10,7 +10,7 @@ use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use super::repositories::{COLUMNS, Repository, from_row};
-use crate::capture::reflog::Place;
+use crate::model::cursor::Place;
 
 /// A deleted repository that has not been purged.
 #[derive(Clone, Debug, Serialize)]

@@ -4,7 +4,7 @@ use gix::ObjectId;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
-use crate::git::backend::NotedPush;
+use crate::model::push::NotedPush;
 
 /// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
 pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {

@@ -4,8 +4,8 @@ use surehook_outbox::store::audience;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 
+use crate::model::event::EVENT_TYPE;
 use crate::model::filter::REVIEW_PREFIXES;
-use crate::payload::native::EVENT_TYPE;
 
 /// Whether an endpoint with this `aggregate_id` can receive the events of a repository.
 pub(crate) async fn is_repository_scope(client: &impl Sql, aggregate_id: Option<&str>) -> Result<bool, DatabaseError> {

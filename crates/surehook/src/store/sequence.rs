@@ -1,13 +1,48 @@
-//! Reads a repository's event numbering under its row lock.
+//! Reads and advances a repository's event numbering under its row lock.
 
+use gix::ObjectId;
 use surehook_outbox::store::{DatabaseError, Transaction};
 use uuid::Uuid;
 
-use crate::capture::folder::HighWater;
+use super::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity};
+use super::repositories::RepositoryState;
+use crate::model::cursor::HighWater;
 
-/// Locks the repository's row until the transaction ends, and returns its last committed sequence number.
-pub(crate) async fn lock(transaction: &Transaction<'_>, repository_id: Uuid) -> Result<HighWater, DatabaseError> {
-    let sql = "SELECT last_sequence, sequence_epoch FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE";
-    let row = transaction.query_one(sql, &[&repository_id]).await?;
-    Ok(HighWater { sequence: row.try_get(0)?, epoch: row.try_get(1)? })
+/// A repository whose row is locked.
+pub(crate) struct LockedRepository {
+    pub(crate) id: Uuid,
+    /// `None` for a state that this version does not know.
+    pub(crate) state: Option<RepositoryState>,
+    pub(crate) identity: RepositoryIdentity,
+    pub(crate) committed: HighWater,
+}
+
+/// Locks the repository's row until the transaction ends.
+pub(crate) async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepository, DatabaseError> {
+    let sql = format!("{} FOR NO KEY UPDATE OF r", identity::SELECT);
+    let row = transaction.query_one(&sql, &[&id, &DEFAULT_PUBLIC_URL]).await?;
+    Ok(LockedRepository {
+        id,
+        state: RepositoryState::parse(row.try_get("state")?),
+        identity: identity::from_row(&row)?,
+        committed: HighWater { sequence: row.try_get("last_sequence")?, epoch: row.try_get("sequence_epoch")? },
+    })
+}
+
+/// Saves the last assigned number and, if there is one, the last pushed commit.
+pub(crate) async fn advance(
+    transaction: &Transaction<'_>,
+    id: Uuid,
+    last: HighWater,
+    commit: Option<ObjectId>,
+) -> Result<(), DatabaseError> {
+    transaction
+        .execute(
+            "UPDATE repositories SET last_sequence = $2, sequence_epoch = $3, last_commit_sha = coalesce($4, last_commit_sha),
+                    last_pushed_at = CASE WHEN $4::text IS NULL THEN last_pushed_at ELSE now() END, updated_at = now()
+             WHERE repository_id = $1",
+            &[&id, &last.sequence, &last.epoch, &commit.map(|commit| commit.to_string())],
+        )
+        .await?;
+    Ok(())
 }

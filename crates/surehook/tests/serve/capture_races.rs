@@ -146,10 +146,7 @@ async fn a_restore_after_a_commit_without_its_mark_reuses_no_number() {
 async fn a_failed_commit_is_repeated_with_its_numbers_in_the_same_epoch() {
     let world = World::new().await;
     let (_server, work) = setup(&world).await;
-    let fail = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE query_canceled; END $$;
-                CREATE CONSTRAINT TRIGGER fail AFTER UPDATE OF last_sequence ON repositories
-                DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()";
-    world.sql.batch_execute(fail).await.unwrap();
+    fail_commits(&world).await;
     work.ok(["push", "origin", ":topic"]).await;
     // A deletion has no time in a reflog, so without the reservation it would be numbered after this creation.
     world.git.at(git_dir(&world)).ok(["branch", "later", "main"]).await;
@@ -159,4 +156,27 @@ async fn a_failed_commit_is_repeated_with_its_numbers_in_the_same_epoch() {
     let refs: Vec<&Value> = events[2..].iter().map(|event| &event["ref"]).collect();
     assert_eq!(refs, ["refs/heads/topic", "refs/heads/later", "refs/heads/last"]);
     assert!(events.iter().all(|event| event["sequence_epoch"] == events[0]["sequence_epoch"]));
+}
+
+#[tokio::test]
+async fn a_failed_commit_that_cannot_be_repeated_is_not_a_restore() {
+    let world = World::new().await;
+    let (_server, work) = setup(&world).await;
+    fail_commits(&world).await;
+    work.ok(["push", "origin", "main:lost"]).await;
+    world.git.at(git_dir(&world)).ok(["update-ref", "-d", "refs/heads/lost"]).await;
+    world.sql.batch_execute("DROP TRIGGER fail ON repositories").await.unwrap();
+    work.ok(["push", "origin", "main:next"]).await;
+    let events = events(&world).await;
+    assert_ne!(events[2]["sequence_epoch"], events[0]["sequence_epoch"]);
+    let restored = world.sql.query("SELECT FROM outbox_restored_aggregates", &[]).await.unwrap();
+    assert!(restored.is_empty(), "a 409 response to the new event would count as delivered");
+}
+
+/// Makes every capture fail at its commit, after it has written its reservation.
+async fn fail_commits(world: &World) {
+    let fail = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE query_canceled; END $$;
+                CREATE CONSTRAINT TRIGGER fail AFTER UPDATE OF last_sequence ON repositories
+                DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()";
+    world.sql.batch_execute(fail).await.unwrap();
 }

@@ -1,0 +1,182 @@
+//! Enforces the layers in ARCHITECTURE.md: imports point down, and only the outbox queries its own tables.
+
+mod source;
+
+use std::collections::BTreeSet;
+
+use source::{Reference, Source, crate_directory, files, is_word};
+
+/// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
+type Layers = &'static [&'static [&'static str]];
+
+const PRODUCT: Layers = &[
+    &["cli"],
+    &["server"],
+    &["web"],
+    &["app"],
+    &["repository"],
+    &["capture", "alerting", "receiver"],
+    &["routing"],
+    &["payload"],
+    &["store", "git", "postgres", "listener"],
+    &["model", "config", "telemetry"],
+];
+
+const OUTBOX: Layers = &[
+    &["client"],
+    &["admin", "worker", "maintenance"],
+    &["supervision"],
+    &["http", "store"],
+    &["model", "tls", "error", "crash"],
+];
+
+/// Imports that the rows alone would allow. User interfaces reach the database only through `app`.
+const FORBIDDEN: &[(&str, &str)] = &[
+    ("surehook::cli", "surehook::store"),
+    ("surehook::web::api", "surehook::store"),
+    ("surehook::web::api", "surehook_outbox::store"),
+    ("surehook::web::dashboard", "surehook::store"),
+    ("surehook::web::dashboard", "surehook_outbox::store"),
+    ("surehook_outbox::http", "surehook_outbox::store"),
+    ("surehook_outbox::store", "surehook_outbox::http"),
+];
+
+#[test]
+fn imports_point_down() {
+    let (product, outbox) = (Source::read("surehook"), Source::read("surehook_outbox"));
+    let compat = [compat_paths(&product), compat_paths(&outbox)].concat();
+    assert!(compat.iter().any(|path| path == "surehook::git::http"), "{compat:?}");
+    assert_none(&violations(&product, PRODUCT, &compat) | &violations(&outbox, OUTBOX, &compat));
+}
+
+#[test]
+fn the_product_queries_no_outbox_table() {
+    let migrations = files(&crate_directory("surehook_outbox").join("migrations"), "sql");
+    let schema: String = migrations.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
+    let words: Vec<&str> = schema.split(|character| !is_word(character)).collect();
+    let is_name = |word: &&str| word.starts_with(char::is_lowercase);
+    let tables: BTreeSet<&str> =
+        words.windows(2).filter(|pair| pair[0] == "TABLE").map(|pair| pair[1]).filter(is_name).collect();
+    assert!(tables.contains("endpoints") && tables.contains("outbox_events"), "{tables:?}");
+    let mut found = BTreeSet::new();
+    for (module, text) in Source::read("surehook").strings {
+        let words: BTreeSet<&str> = text.split(|character| !is_word(character)).collect();
+        if ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE"].iter().any(|keyword| words.contains(keyword)) {
+            found.extend(words.intersection(&tables).map(|table| format!("{module} queries {table}")));
+        }
+    }
+    assert_none(found);
+}
+
+#[test]
+fn each_kind_of_violation_is_detected() {
+    for (module, text, expected) in [
+        ("store", "use crate::{git::{self, Git}, cli::Args};", Some("higher layer")),
+        ("store::refs", "fn f() { super::super::cli::run::<u8>() }", Some("higher layer")),
+        ("store", "mod tests { use super::super::cli; }", Some("higher layer")),
+        ("store", "use crate::Args;", Some("higher layer")),
+        ("store", "use crate::*;", Some("in no layer")),
+        ("git", "use crate::store::Row;", Some("cycle")),
+        ("cli", "use crate::store as database;", Some("forbidden")),
+        ("cli", "use crate::git::old::Item;", Some("compat path")),
+        ("cli", "use crate::compat::in_git::old;", Some("compat path")),
+        (
+            "store",
+            "mod tests { use super::cli; } // crate::cli\nconst A: (char, &str) = ('\"', r#\"\"crate::cli\"#);",
+            None,
+        ),
+    ] {
+        let mut source = Source::default();
+        source.add("surehook", "mod cli; mod git; mod store; pub use cli::Args;");
+        source.add("surehook::compat", "mod in_git { pub use crate::cli as old; }");
+        source.add("surehook::git", "pub use crate::compat::in_git::*;");
+        source.add("surehook::store", "use crate::git::Git;");
+        source.add(&format!("surehook::{module}"), text);
+        let found = violations(&source, &[&["cli"], &["git", "store"]], &compat_paths(&source));
+        let is_expected = expected.map_or(found.is_empty(), |reason| found.iter().any(|line| line.contains(reason)));
+        assert!(is_expected, "{text}: {found:?}");
+    }
+}
+
+fn assert_none(violations: BTreeSet<String>) {
+    assert!(violations.is_empty(), "\n{}", Vec::from_iter(violations).join("\n"));
+}
+
+fn violations(source: &Source, layers: Layers, compat: &[String]) -> BTreeSet<String> {
+    let row = |name: &str| layers.iter().position(|row| row.contains(&name));
+    let placed: BTreeSet<&str> = layers.concat().into_iter().collect();
+    let declared = source.top_level_modules.iter().map(String::as_str).filter(|name| *name != "compat").collect();
+    let mut found: BTreeSet<String> = placed
+        .symmetric_difference(&declared)
+        .map(|name| format!("{name} must be both a module and in a layer"))
+        .collect();
+    let mut edges = BTreeSet::new();
+    for reference in source.references.iter().filter(|reference| mounted_module(reference).is_none()) {
+        let Some(from) = reference.module.get(1).filter(|from| *from != "compat") else { continue };
+        let target = through_root(source, &reference.target);
+        let to = target.get(1).filter(|_| target[0] == reference.module[0]).unwrap_or(from);
+        let (module, path) = (reference.module.join("::"), target.join("::"));
+        let reason = if to == "compat" || compat.iter().any(|old| is_within(&path, old)) {
+            "a compat path"
+        } else if FORBIDDEN.iter().any(|(user, used)| is_within(&module, user) && is_within(&path, used)) {
+            "forbidden"
+        } else if to == from {
+            continue;
+        } else if row(to).is_none() {
+            "in no layer"
+        } else if row(to) < row(from) {
+            "in a higher layer"
+        } else {
+            edges.insert((from.clone(), to.clone()));
+            continue;
+        };
+        found.insert(format!("{module} uses {path}, which is {reason}"));
+    }
+    found.extend(cycles(edges).iter().map(|(from, to)| format!("{from} imports {to} in a cycle")));
+    found
+}
+
+/// Removes edges that start at a source or end at a sink, until only cycles remain.
+fn cycles(edges: BTreeSet<(String, String)>) -> BTreeSet<(String, String)> {
+    let mut inner = edges.clone();
+    inner.retain(|(from, to)| edges.iter().any(|edge| edge.1 == *from) && edges.iter().any(|edge| edge.0 == *to));
+    if inner == edges { edges } else { cycles(inner) }
+}
+
+fn is_within(path: &str, parent: &str) -> bool {
+    path.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+/// Follows a re-export in `lib.rs` to the module that defines the item.
+fn through_root(source: &Source, target: &[String]) -> Vec<String> {
+    let [root, name, ..] = target else { return target.to_vec() };
+    let is_export = |export: &&Reference| export.module == target[..1] && export.name == *name;
+    match source.references.iter().find(is_export).filter(|_| !source.top_level_modules.contains(name)) {
+        Some(export) if source.top_level_modules.contains(&export.target[0]) => {
+            std::iter::once(root).chain(&export.target).cloned().collect()
+        }
+        Some(export) => export.target.clone(),
+        None => target.to_vec(),
+    }
+}
+
+/// The module `crate::compat::in_NAME`, if this reference re-exports all of it.
+fn mounted_module(reference: &Reference) -> Option<&[String]> {
+    matches!(&reference.target[..], [_, compat, _, all] if compat == "compat" && all == "*")
+        .then(|| &reference.target[..3])
+}
+
+/// The released paths that exist only through `compat.rs`.
+fn compat_paths(source: &Source) -> Vec<String> {
+    let exports = source.references.iter().filter(|export| export.module.get(1).is_some_and(|name| name == "compat"));
+    let path = |export: &Reference| {
+        let is_mount =
+            |mount: &&Reference| mounted_module(mount).is_some_and(|module| export.module.starts_with(module));
+        let (parent, inner) = match source.references.iter().find(is_mount) {
+            Some(mount) => (&mount.module[..], &export.module[3..]),
+            None => (&export.module[..1], &export.module[2..]),
+        };
+        format!("{}::{}", parent.join("::"), inner.first().unwrap_or(&export.name))
+    };
+    exports.map(path).collect()
+}
