@@ -1323,27 +1323,27 @@ END $function$;
 --   3. crates/surehook/migrations/20261222_alerts_muted.sql
 --   4. crates/surehook/migrations/20261222_pushes.sql
 --   5. crates/surehook/migrations/20261225_repository_settings.sql
+--   6. crates/surehook/migrations/20261226_repository_comments.sql
 
--- What an operator must know of or act on, from its beginning to its end. Rows of what has ended stay as history.
+-- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
-    -- Names this occurrence.
+    -- The id of this occurrence.
     alert_id uuid NOT NULL DEFAULT gen_random_uuid(),
-    -- What is wrong. At most one alert of a kind is open for a subject.
+    -- The type of problem. A subject has at most one open alert of each kind.
     kind text NOT NULL,
     -- The id of the storage, repository, endpoint or worker that it is about.
     subject text NOT NULL,
-    -- The subject by its name, and what is wrong, in words; the newest wording.
+    -- The latest description of the problem.
     details text NOT NULL,
-    -- When it was noticed.
+    -- When the problem was first detected.
     opened_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- When it was noticed that it had ended. NULL: it is open.
+    -- When the alert was resolved. NULL while it is open.
     resolved_at timestamp with time zone,
-    -- What the endpoints for alerts were told of it last, by an event in the same transaction; muted: nothing, and they
-    -- never will be. NULL: nothing yet.
+    -- The last state enqueued for alert endpoints, in the same transaction. muted: never sent. NULL: not sent yet.
     told text,
-    -- How people and commands call the subject; empty where it has no name.
+    -- The subject's name, or empty if it has none.
     name text NOT NULL DEFAULT ''::text,
-    -- When it was last noticed by whoever opens alerts of its kind.
+    -- When the problem was last detected.
     seen_at timestamp with time zone NOT NULL DEFAULT now(),
     CONSTRAINT alerts_pkey PRIMARY KEY (alert_id),
     CONSTRAINT alerts_check CHECK (resolved_at >= opened_at),
@@ -1357,22 +1357,22 @@ CREATE TABLE alerts (
 CREATE INDEX alerts_untold ON alerts (opened_at) WHERE told IS NULL OR told = 'open'::text AND resolved_at IS NOT NULL;
 CREATE UNIQUE INDEX alerts_open_key ON alerts (kind, subject) WHERE resolved_at IS NULL;
 
--- Pushes through surehook from before git has them until they are announced. What a killed server left stays for a day
--- at least.
+-- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
+-- for at least a day.
 CREATE TABLE pushes (
     -- Random.
     push_id uuid NOT NULL,
     -- The repository.
     repository_id uuid NOT NULL,
-    -- Who pushes, as shown to people.
+    -- The pusher's display name.
     pusher text,
     -- The options of git push -o, in order, as bytes.
     push_options bytea[] NOT NULL,
     -- The full names of the refs that it asks to change.
     refs bytea[] NOT NULL,
-    -- The object id that each of them shall have; zeros: it shall be gone.
+    -- The requested object id of each ref, or zeros for a deletion.
     ids bytea[] NOT NULL,
-    -- When it was noted.
+    -- When the push was recorded.
     noted_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     CONSTRAINT pushes_pkey PRIMARY KEY (push_id),
     CONSTRAINT pushes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
@@ -1380,32 +1380,32 @@ CREATE TABLE pushes (
 );
 CREATE INDEX pushes_by_repository ON pushes (repository_id, noted_at);
 
--- One row per repository, kept after deletion so that history can name it.
+-- Git repositories. Deleted ones are kept, because history refers to them.
 CREATE TABLE repositories (
     -- Random; also written in the config of the repository on disk. The aggregate_id of its events.
     repository_id uuid NOT NULL,
-    -- How people and URLs call it, without .git; groups are separated by slashes.
+    -- The name in commands and URLs, without .git. Slashes separate groups.
     name text NOT NULL,
-    -- Where it lies, and so which node may touch it.
+    -- The storage that contains it, which determines the node that may access it.
     storage_id uuid NOT NULL,
-    -- hosted: relative to the root of the storage; imported: absolute. Bytes, as paths are.
+    -- The path as bytes: relative to the storage root if hosted, absolute if imported.
     path bytea NOT NULL,
-    -- hosted: surehook created it; imported: somebody else writes there, surehook follows.
+    -- hosted: created by surehook. imported: managed by another server and watched by surehook.
     origin text NOT NULL,
-    -- creating, active, unavailable (its storage is in doubt), held (a mass disappearance of refs waits for an
-    -- operator), deleting, deleted, detached.
+    -- creating, active, unavailable (its storage cannot be verified), held (a mass deletion of refs awaits an
+    -- operator), deleting, deleted or detached.
     state text NOT NULL,
-    -- Why it is in that state, in words.
+    -- The reason for the state.
     state_reason text,
-    -- The hash of its object ids.
+    -- The hash algorithm of its object ids.
     object_format text NOT NULL DEFAULT 'sha1'::text,
     -- The number of its newest event; gap-free within an epoch.
     last_sequence bigint NOT NULL DEFAULT 0,
-    -- New after a restore that put the number back; receivers compare sequences within an epoch only.
+    -- Changes when a restore rewinds last_sequence. Sequences are comparable only within an epoch.
     sequence_epoch uuid NOT NULL DEFAULT gen_random_uuid(),
-    -- The peeled commit of the newest announced transition that was no deletion.
+    -- The peeled commit of the latest captured ref update, excluding deletions.
     last_commit_sha text,
-    -- When that was announced.
+    -- When that update was captured.
     last_pushed_at timestamp with time zone,
     -- When it was registered.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
@@ -1442,27 +1442,25 @@ CREATE UNIQUE INDEX repositories_name_key ON repositories (name) WHERE state <> 
 CREATE UNIQUE INDEX repositories_path_key ON repositories (storage_id, path) WHERE state <> ALL (ARRAY['deleted'::text,
     'detached'::text]);
 
--- The cursor: per ref the last value that was announced. Rows stay when a ref is deleted, so that its numbering goes
--- on.
+-- The capture cursor of each ref. Rows of deleted refs are kept, so that their numbering continues.
 CREATE TABLE repository_refs (
     -- The repository.
     repository_id uuid NOT NULL,
     -- Full ref name, as bytes: git accepts names that are not UTF-8.
     ref bytea NOT NULL,
-    -- The object id that was last announced; zeros for a ref that is gone.
+    -- The last captured object id, or zeros for a deleted ref.
     value bytea NOT NULL,
-    -- How many transitions of this ref have been announced; part of the event id.
+    -- The number of captured updates of this ref. Part of the event id.
     seq bigint NOT NULL DEFAULT 0,
-    -- Place in the reflog: where the line ends that produced value. NULL: no place is known.
+    -- The offset of the end of the reflog line that produced value. NULL: unknown.
     log_offset bigint,
-    -- SHA-256 of that line without its end. NULL with offset 0: the log was empty or absent.
+    -- SHA-256 of that line without its newline. NULL with offset 0: the reflog was empty or missing.
     log_line_hash bytea,
-    -- SHA-256 of the line that the reflog began with: it tells a log that gc thinned out from that of a ref that was
-    -- deleted and made again.
+    -- SHA-256 of the reflog's original first line. Distinguishes a log that gc pruned from that of a recreated ref.
     log_birth_hash bytea,
-    -- Why this ref could not be announced, when the rest of the repository could.
+    -- Why capture skipped this ref while it succeeded for the rest of the repository.
     set_aside text,
-    -- When it last moved.
+    -- When the cursor last advanced.
     updated_at timestamp with time zone NOT NULL DEFAULT now(),
     CONSTRAINT repository_refs_pkey PRIMARY KEY (repository_id, ref),
     CONSTRAINT repository_refs_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
@@ -1475,12 +1473,11 @@ CREATE TABLE repository_refs (
     CONSTRAINT repository_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[20, 32]))
 );
 
--- Folders that hold repositories; each belongs to one node, and only that node serves, scans and announces what lies
--- there.
+-- Directories that hold repositories. Each is served, scanned and captured by exactly one node.
 CREATE TABLE storages (
-    -- Written in the folder too, so that a swapped volume is noticed.
+    -- Also stored in the directory, to detect a swapped volume.
     storage_id uuid NOT NULL,
-    -- Host name of the node that serves it, for people.
+    -- The host name of the node that serves it, for display.
     node text NOT NULL,
     -- Absolute path on that node, as bytes.
     root bytea NOT NULL,
@@ -1494,7 +1491,7 @@ CREATE TABLE storages (
     CONSTRAINT storages_public_url_check CHECK (public_url <> ''::text)
 );
 
--- What a token that is not admin may do.
+-- The permissions of non-admin tokens.
 CREATE TABLE token_grants (
     -- The token.
     token_id uuid NOT NULL,
@@ -1508,21 +1505,21 @@ CREATE TABLE token_grants (
     CONSTRAINT token_grants_repository_check CHECK (repository <> ''::text)
 );
 
--- Passwords of machines and people: 256 random bits, of which only the hash is kept.
+-- Access tokens. Each has 256 random bits, and only its hash is stored.
 CREATE TABLE tokens (
-    -- Names the token in lists and logs.
+    -- Identifies the token in lists and logs.
     token_id uuid NOT NULL DEFAULT gen_random_uuid(),
     -- SHA-256 of the token.
     token_hash bytea NOT NULL,
-    -- What it is for, in words; shown as the pusher.
+    -- A description, also shown as the pusher.
     note text,
-    -- May do everything.
+    -- Whether the token has all permissions.
     is_admin boolean NOT NULL DEFAULT false,
-    -- When it was made.
+    -- When the token was created.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- When it last opened a door; written at most once a minute.
+    -- When the token was last used. Updated at most once a minute.
     last_used_at timestamp with time zone,
-    -- Set: it opens nothing any more.
+    -- When the token was revoked. NULL if it was not.
     revoked_at timestamp with time zone,
     CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
     CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),

@@ -31,6 +31,10 @@ pub const REPOSITORIES: &[Migration] = &[
         name: "20261225_repository_settings",
         sql: include_str!("../../migrations/20261225_repository_settings.sql"),
     },
+    Migration {
+        name: "20261226_repository_comments",
+        sql: include_str!("../../migrations/20261226_repository_comments.sql"),
+    },
 ];
 
 /// The tables of a server or worker.
