@@ -12,3 +12,21 @@ pub use crate::{http as send, worker as deliver};
 pub(crate) mod in_jobs {
     pub use crate::model::pace;
 }
+
+pub(crate) mod in_claim {
+    pub use crate::model::delivery::{Delivery, parse_headers};
+}
+
+pub(crate) mod in_http {
+    pub use crate::model::target::PAGERDUTY;
+}
+
+pub(crate) mod in_subscriber {
+    pub use crate::model::endpoint::SUBSCRIBER_SCHEME as SCHEME;
+}
+
+/// The former path of the routing types.
+pub mod routing {
+    pub use crate::model::routing::{Decision, Event, Subscription, Webhook};
+    pub use crate::store::routing::{Decisions, Router};
+}

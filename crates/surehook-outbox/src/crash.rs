@@ -26,24 +26,24 @@ mod armed {
     use std::sync::OnceLock;
     use std::time::Duration;
 
-    static FOLDER: OnceLock<PathBuf> = OnceLock::new();
+    static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
     /// Enables the crash points that are armed in `directory`.
-    pub fn watch(folder: PathBuf) {
+    pub fn watch(directory: PathBuf) {
         // Only the first call, at startup, takes effect.
-        let _ = FOLDER.set(folder);
+        let _ = DIRECTORY.set(directory);
     }
 
     /// Whether crash points are enabled. Callers then split combined statements into separate steps.
     pub fn is_watched() -> bool {
-        FOLDER.get().is_some()
+        DIRECTORY.get().is_some()
     }
 
     /// Marks the step `name`. Returns immediately unless a test has armed it.
     pub fn point(name: &'static str) {
-        let Some(folder) = FOLDER.get() else { return };
-        let reached = folder.join(format!("{name}.reached"));
-        if std::fs::rename(folder.join(name), &reached).is_err() {
+        let Some(directory) = DIRECTORY.get() else { return };
+        let reached = directory.join(format!("{name}.reached"));
+        if std::fs::rename(directory.join(name), &reached).is_err() {
             return;
         }
         match std::fs::read_to_string(&reached).as_deref() {
@@ -52,7 +52,7 @@ mod armed {
                 panic!("panic requested at crash point {name}");
             }
             Ok("panic always") => {
-                let _ = std::fs::rename(&reached, folder.join(name));
+                let _ = std::fs::rename(&reached, directory.join(name));
                 panic!("panic requested at crash point {name}");
             }
             _ => {}

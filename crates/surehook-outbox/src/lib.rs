@@ -14,7 +14,6 @@ mod error;
 pub mod http;
 pub mod maintenance;
 pub mod model;
-pub mod routing;
 pub mod store;
 pub mod supervision;
 mod tls;

@@ -105,7 +105,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(end_entity)?;
         if self.extra.iter().chain(system_certificates()).any(|trusted| trusted == end_entity) {
-            check_validity(end_entity, now)?;
+            check_validity(&Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?, now)?;
         } else {
             let roots = self.roots.get_or_init(|| {
                 let mut roots = RootCertStore::empty();
@@ -141,9 +141,9 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-fn check_validity(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let validity =
-        Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?.tbs_certificate.validity;
+/// Checks that `now` is within the certificate's validity period.
+pub(crate) fn check_validity(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
+    let validity = &certificate.tbs_certificate.validity;
     if now.as_secs() < validity.not_before.to_unix_duration().as_secs() {
         Err(CertificateError::NotValidYet)
     } else if now.as_secs() > validity.not_after.to_unix_duration().as_secs() {

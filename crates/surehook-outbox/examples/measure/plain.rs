@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use surehook_outbox::http::Sender;
+use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::{Answer, Conflict, Policy};
 use surehook_outbox::model::target::Target;
-use surehook_outbox::store::claim::Delivery;
 use surehook_testkit::postgres::{self, Client};
 use surehook_webhook::secret::Secret;
 use uuid::Uuid;

@@ -9,9 +9,10 @@ use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
 use super::{Sender, Sent};
+use crate::model::credentials;
+use crate::model::delivery::Delivery;
 use crate::model::retry::{Answer, Conflict, Policy};
 use crate::model::target::Target;
-use crate::store::claim::Delivery;
 
 /// The destination of a direct message.
 #[derive(Clone)]
@@ -30,7 +31,7 @@ pub struct Direct {
 
 impl std::fmt::Debug for Direct {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let url = super::credentials::redact(&self.url);
+        let url = credentials::redact(&self.url);
         f.debug_struct("Direct").field("url", &url).field("format", &self.format).finish_non_exhaustive()
     }
 }

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 
-use super::{Sender, Sent, with_routing_key};
+use super::{Sender, Sent};
+use crate::model::delivery::Delivery;
 use crate::model::retry::{self, Head, Next};
-use crate::model::target::Target;
-use crate::store::claim::Delivery;
+use crate::model::target::route::with_routing_key;
+use crate::model::target::{PAGERDUTY, Target};
 
 const REDACTED: &str = "[redacted]";
 /// Headers whose names contain one of these words are redacted.
@@ -64,7 +65,7 @@ fn describe(target: &Target, delivery: &Delivery, body: Bytes, now_s: i64) -> Re
     Ok(SentRequest {
         url: format!("{}{}", route.origin.uri.to_string().trim_end_matches('/'), request.uri()),
         headers: displayed(request.headers()),
-        body: if target.format == super::PAGERDUTY { with_routing_key(&body, REDACTED)? } else { body },
+        body: if target.format == PAGERDUTY { with_routing_key(&body, REDACTED)? } else { body },
     })
 }
 

@@ -4,12 +4,10 @@
 //! bytes of a response.
 
 mod connect;
-pub(crate) mod credentials;
 pub mod direct;
-mod event_headers;
 mod inspect;
 mod pool;
-mod route;
+mod redirect;
 mod traffic;
 
 use std::sync::Arc;
@@ -22,22 +20,20 @@ use hyper::body::{Body, Incoming};
 use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 
 use self::pool::{Connection, ExchangeError, Pool};
+use crate::error::error_chain;
+use crate::model::delivery::Delivery;
 use crate::model::retry::{Answer, parse_retry_after};
 use crate::model::target::Target;
-use crate::store::claim::Delivery;
 
+pub use crate::compat::in_http::*;
 pub use connect::{ConnectError, Connector};
 pub use inspect::{Exchange, SentRequest};
-pub(crate) use route::{Route, rendering_error};
 
 /// The maximum number of response body bytes that are read and stored.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
 /// How long to wait for the response body once the status is known.
 const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// The format of PagerDuty endpoints.
-pub const PAGERDUTY: &str = "pagerduty";
 
 /// Sends deliveries. Cloning shares its connections.
 #[derive(Clone, Debug)]
@@ -74,7 +70,7 @@ impl Sent {
         }
     }
 
-    fn answered(status: StatusCode, retry_after: Option<Duration>, body: Vec<u8>, started: Instant) -> Self {
+    fn from_response(status: StatusCode, retry_after: Option<Duration>, body: Vec<u8>, started: Instant) -> Self {
         let (code, reason) = (status.as_u16(), status.canonical_reason().unwrap_or_default());
         Self {
             answer: Answer::Status(code, retry_after),
@@ -151,16 +147,20 @@ impl Sender {
             self.pool.give_back(&route.origin, connection).await;
         }
         let is_duplicate = head.status == StatusCode::CONFLICT && is_marked_duplicate(&head.headers, &body);
+        let mut sent = Sent::from_response(head.status, retry_after, body, started);
+        if let Some(location) = redirect::location(head.status, &head.headers) {
+            sent.error = sent.error.map(|error| format!("{error} (Location: {location})"));
+        }
         let details = Details { is_duplicate, headers: head.headers, is_truncated: !is_whole, ..details };
-        (Sent::answered(head.status, retry_after, body, started), details)
+        (sent, details)
     }
 }
 
 fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &mut Details) -> Sent {
     let (sent, message) = match error {
-        ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(explain(&*error))),
+        ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(error_chain(&*error))),
         ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
-        ExchangeError::Broken(error) => (true, explain(&*error)),
+        ExchangeError::Broken(error) => (true, error_chain(&*error)),
         ExchangeError::Timeout { is_written: false } => (true, format!("the request was not read within {timeout:?}")),
         ExchangeError::Timeout { is_written: true } => {
             details.timed_out_waiting = true;
@@ -168,7 +168,7 @@ fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &
         }
         ExchangeError::Malformed(status) => {
             details.is_truncated = true;
-            return Sent::answered(status, None, Vec::new(), started);
+            return Sent::from_response(status, None, Vec::new(), started);
         }
     };
     Sent::failed(Answer::Silence { sent }, message, started)
@@ -186,14 +186,6 @@ fn with_tls_advice(message: String) -> String {
 fn is_marked_duplicate(headers: &HeaderMap, body: &[u8]) -> bool {
     headers.get(X_WEBHOOK_DUPLICATE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
         || serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|body| body["status"] == "seen")
-}
-
-/// Inserts PagerDuty's routing key. The key is a secret, so it is not stored with the body.
-fn with_routing_key(body: &Bytes, key: &str) -> Result<Bytes, String> {
-    let mut fields: serde_json::Map<String, serde_json::Value> =
-        serde_json::from_slice(body).map_err(|error| format!("the body is not a JSON object: {error}"))?;
-    fields.insert("routing_key".into(), key.into());
-    serde_json::to_vec(&fields).map(Bytes::from).map_err(|error| format!("cannot serialize the body: {error}"))
 }
 
 /// Reads the body up to the size and time limits, and returns whether it is complete. After an incomplete body the
@@ -219,19 +211,4 @@ async fn read_capped(mut body: Incoming, connection: &mut Connection, wait: Dura
     // A timeout is not an error here: the partial body is kept.
     let is_whole = tokio::time::timeout(wait, connection.drive(reading)).await.unwrap_or(false);
     (kept, is_whole)
-}
-
-/// The innermost causes say most: "connection refused", "certificate expired".
-fn explain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut words: Vec<String> = Vec::new();
-    let mut cause: Option<&dyn std::error::Error> = Some(error);
-    while let Some(current) = cause {
-        let text = current.to_string();
-        if !words.iter().any(|word| word.contains(&text)) {
-            words.retain(|word| !text.contains(word.as_str()));
-            words.push(text);
-        }
-        cause = current.source();
-    }
-    words.join(": ")
 }

@@ -22,8 +22,8 @@ use tokio::time::timeout_at;
 use tower::Service;
 
 use super::connect::Connector;
-use super::route::Origin;
 use super::traffic::{Observed, Traffic};
+use crate::model::target::route::Origin;
 use crate::tls;
 
 /// A connection that has been idle for this long is closed.

@@ -48,7 +48,7 @@ pub struct Turn {
 }
 
 /// The delay after a run that failed or was blocked by a lock.
-const AGAIN: Duration = Duration::from_secs(60);
+const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// Attempts to get a lock within one run.
 const TRIES: usize = 3;
 const BETWEEN_TRIES: Duration = Duration::from_secs(1);
@@ -73,11 +73,11 @@ pub async fn run(
         let wait = match turn(&database, settings, &stop, &progress).await {
             Ok(turn) => {
                 report(&turn);
-                if turn.busy.is_empty() { settings.every } else { settings.every.min(AGAIN) }
+                if turn.busy.is_empty() { settings.every } else { settings.every.min(RETRY_AFTER) }
             }
             Err(error) => {
                 tracing::warn!(error = %error_chain(&error), "retention failed; retrying");
-                settings.every.min(AGAIN)
+                settings.every.min(RETRY_AFTER)
             }
         };
         pause(wait, &stop, &progress).await;
@@ -118,20 +118,20 @@ pub async fn turn(
     if retention::hold(&session, id).await? == Taken::HeldByOther {
         return Ok(Turn { held_by_other: true, ..Turn::default() });
     }
-    let mut working = Working { id, stop, progress, renewed: Instant::now(), settings, turn: Turn::default() };
-    let result = working.work(&mut session).await;
-    let finished = matches!(result, Ok(GoOn::Yes)) && working.turn.busy.is_empty();
-    let words = result.as_ref().err().map(|error| error_chain(error));
+    let mut run = Run { id, stop, progress, renewed: Instant::now(), settings, turn: Turn::default() };
+    let result = run.work(&mut session).await;
+    let finished = matches!(result, Ok(Proceed::Yes)) && run.turn.busy.is_empty();
+    let message = result.as_ref().err().map(|error| error_chain(error));
     // This also fails if the connection broke, so the first error takes precedence.
-    let released = retention::release(&session, id, settings.published_days, finished, words.as_deref()).await;
+    let released = retention::release(&session, id, settings.published_days, finished, message.as_deref()).await;
     result?;
     released?;
-    Ok(working.turn)
+    Ok(run.turn)
 }
 
 /// Whether a run continues. It ends when it is stopped or loses its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum GoOn {
+enum Proceed {
     Yes,
     No,
 }
@@ -146,7 +146,7 @@ enum Removed {
     Stopped,
 }
 
-struct Working<'a, Progress> {
+struct Run<'a, Progress> {
     id: Uuid,
     stop: &'a CancellationToken,
     progress: &'a Progress,
@@ -156,16 +156,16 @@ struct Working<'a, Progress> {
 }
 
 /// Returns from the function if the run was interrupted.
-macro_rules! unless_over {
-    ($working:expr, $session:expr) => {
-        if $working.goes_on($session).await? == GoOn::No {
-            return Ok(GoOn::No);
+macro_rules! return_if_interrupted {
+    ($run:expr, $session:expr) => {
+        if $run.checkpoint($session).await? == Proceed::No {
+            return Ok(Proceed::No);
         }
     };
 }
 
-impl<Progress: Fn() + Sync> Working<'_, Progress> {
-    async fn work(&mut self, session: &mut Session) -> Result<GoOn, DatabaseError> {
+impl<Progress: Fn() + Sync> Run<'_, Progress> {
+    async fn work(&mut self, session: &mut Session) -> Result<Proceed, DatabaseError> {
         let horizons =
             retention::horizons(session, self.settings.published_days, self.settings.attempt_bodies_days).await?;
         let half_gone = removal::half_gone(session).await?;
@@ -175,13 +175,15 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         let mut busy = Vec::new();
         for (partition, parent) in half_gone {
             match self.remove(session, &partition).await? {
-                Removed::Stopped => return Ok(GoOn::No),
+                Removed::Stopped => return Ok(Proceed::No),
                 Removed::Gone => {}
                 Removed::Busy => busy.extend(parent),
             }
         }
-        if self.weeks(session, horizons, busy).await? == GoOn::No || self.lanes(session, horizons).await? == GoOn::No {
-            return Ok(GoOn::No);
+        if self.weeks(session, horizons, busy).await? == Proceed::No
+            || self.lanes(session, horizons).await? == Proceed::No
+        {
+            return Ok(Proceed::No);
         }
         self.rows(session, horizons).await
     }
@@ -192,11 +194,11 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         session: &mut Session,
         horizons: Horizons,
         mut busy: Vec<String>,
-    ) -> Result<GoOn, DatabaseError> {
+    ) -> Result<Proceed, DatabaseError> {
         let partitions = retention::partitions(session, horizons.weeks).await?;
         let mut weeks: Vec<Week> = partitions.iter().map(|partition| partition.week).collect();
         weeks.dedup();
-        let Some(found) = self.pins(session, &weeks, horizons.published).await? else { return Ok(GoOn::No) };
+        let Some(found) = self.pins(session, &weeks, horizons.published).await? else { return Ok(Proceed::No) };
         pins::note(session, &found).await?;
         self.turn.pinned = weeks.iter().filter(|week| found.hold_attempts(**week)).count();
         let stays = |p: &Partition| {
@@ -208,7 +210,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         removal::forget_gone(session, horizons.weeks).await?;
         for week in weeks {
             let mut of_week: Vec<&Partition> = leaving.iter().copied().filter(|p| p.week == week).collect();
-            of_week.sort_by_key(|partition| place_in_removal(&partition.parent));
+            of_week.sort_by_key(|partition| removal_order(&partition.parent));
             for partition in of_week {
                 // The week's remaining partitions must stay too, because this one depends on them.
                 if busy.contains(&partition.parent) {
@@ -219,7 +221,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
                     rows::lanes_are_due(session).await?;
                 }
                 match self.remove(session, &partition.name).await? {
-                    Removed::Stopped => return Ok(GoOn::No),
+                    Removed::Stopped => return Ok(Proceed::No),
                     Removed::Gone => {}
                     Removed::Busy => {
                         busy.push(partition.parent.clone());
@@ -228,7 +230,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
                 }
             }
         }
-        Ok(GoOn::Yes)
+        Ok(Proceed::Yes)
     }
 
     /// Finds the rows that pin these weeks. Returns `None` if the run was interrupted.
@@ -246,7 +248,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         while let Some(until) = pins::lanes_page(session, after, LANES_PAGE).await? {
             found.add(pins::by_lanes(session, (after, until), weeks, ended_since).await?);
             after = until;
-            if self.goes_on(session).await? == GoOn::No {
+            if self.checkpoint(session).await? == Proceed::No {
                 return Ok(None);
             }
         }
@@ -254,7 +256,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         while let Some(until) = pins::letters_page(session, after, LETTERS_PAGE).await? {
             found.add(pins::by_letters(session, (after, until), weeks).await?);
             after = until;
-            if self.goes_on(session).await? == GoOn::No {
+            if self.checkpoint(session).await? == Proceed::No {
                 return Ok(None);
             }
         }
@@ -268,7 +270,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
         {
             found.add(pins::by_older_weeks(session, (after, until), &leaving, &staying).await?);
             after = until;
-            if self.goes_on(session).await? == GoOn::No {
+            if self.checkpoint(session).await? == Proceed::No {
                 return Ok(None);
             }
         }
@@ -279,7 +281,7 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
     async fn remove(&mut self, session: &mut Session, partition: &str) -> Result<Removed, DatabaseError> {
         let mut tries = 0;
         loop {
-            if self.goes_on(session).await? == GoOn::No {
+            if self.checkpoint(session).await? == Proceed::No {
                 return Ok(Removed::Stopped);
             }
             match removal::step(session, partition).await? {
@@ -301,20 +303,20 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
     }
 
     /// Removes idle lanes without deliveries, if a partition of deliveries was dropped.
-    async fn lanes(&mut self, session: &Session, horizons: Horizons) -> Result<GoOn, DatabaseError> {
-        let Some(mut after) = rows::lanes_after(session).await? else { return Ok(GoOn::Yes) };
+    async fn lanes(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
+        let Some(mut after) = rows::lanes_after(session).await? else { return Ok(Proceed::Yes) };
         while let Some(until) = pins::lanes_page(session, after, LANES_PAGE).await? {
             self.turn.rows += rows::remove_empty_lanes(session, (after, until), horizons.published).await?;
             rows::lanes_walked(session, Some(until)).await?;
             after = until;
-            unless_over!(self, session);
+            return_if_interrupted!(self, session);
         }
         rows::lanes_walked(session, None).await?;
-        Ok(GoOn::Yes)
+        Ok(Proceed::Yes)
     }
 
     /// Removes expired response bodies and rows of unpartitioned tables.
-    async fn rows(&mut self, session: &Session, horizons: Horizons) -> Result<GoOn, DatabaseError> {
+    async fn rows(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
         loop {
             let keys = rows::remove_keys(session, horizons.published).await?;
             let letters = rows::remove_settled_letters(session, horizons.published).await?;
@@ -322,39 +324,39 @@ impl<Progress: Fn() + Sync> Working<'_, Progress> {
             if matches!((keys, letters), (Page::Last(_), Page::Last(_))) {
                 break;
             }
-            unless_over!(self, session);
+            return_if_interrupted!(self, session);
         }
         self.turn.rows += rows::remove_workers(session).await?;
         for (partition, ends_at, blocks) in rows::with_answers(session, horizons.answers).await? {
             let mut block = 0;
             while block < blocks {
                 block = rows::remove_answers(session, &partition, block).await?;
-                unless_over!(self, session);
+                return_if_interrupted!(self, session);
             }
             rows::answers_removed(session, &partition, ends_at).await?;
         }
-        Ok(GoOn::Yes)
+        Ok(Proceed::Yes)
     }
 
     /// Pauses briefly, renews the lease, and returns whether to continue.
-    async fn goes_on(&mut self, session: &Session) -> Result<GoOn, DatabaseError> {
+    async fn checkpoint(&mut self, session: &Session) -> Result<Proceed, DatabaseError> {
         (self.progress)();
         if self.stop.is_cancelled() {
-            return Ok(GoOn::No);
+            return Ok(Proceed::No);
         }
         tokio::time::sleep(BETWEEN_PAGES).await;
         if self.renewed.elapsed() >= RENEW_EVERY {
             if retention::hold(session, self.id).await? == Taken::HeldByOther {
-                return Ok(GoOn::No);
+                return Ok(Proceed::No);
             }
             self.renewed = Instant::now();
         }
-        Ok(GoOn::Yes)
+        Ok(Proceed::Yes)
     }
 }
 
 /// Deliveries are dropped before the rows they refer to. Attempts go last, so that a delivery never loses its outcome.
-fn place_in_removal(parent: &str) -> usize {
+fn removal_order(parent: &str) -> usize {
     ["outbox_deliveries", "outbox_bodies", "outbox_events", "outbox_attempts"]
         .iter()
         .position(|known| *known == parent)

@@ -30,17 +30,17 @@ pub async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
 /// Sweeps once.
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     let session = database.session().await?;
-    let made = upkeep::ensure_partitions(&session).await?;
-    if made > 0 {
-        tracing::info!(partitions = made, "created upcoming partitions");
+    let created = upkeep::ensure_partitions(&session).await?;
+    if created > 0 {
+        tracing::info!(partitions = created, "created upcoming partitions");
     }
     repeats::detect_restore(&session).await?;
     windows::sweep(&session).await?;
     upkeep::forget_lost_workers(&session).await?;
-    let mended = upkeep::mend_times(&session).await?;
-    if mended > 0 {
+    let rescheduled = upkeep::mend_times(&session).await?;
+    if rescheduled > 0 {
         tracing::warn!(
-            lanes = mended,
+            lanes = rescheduled,
             "rescheduled lanes that were due too far in the future; the database clock may have been set back"
         );
     }

@@ -8,13 +8,13 @@ use jiff::Timestamp;
 /// An estimate of the database's clock. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct DatabaseClock {
-    last_look: Arc<RwLock<Option<(Timestamp, Instant)>>>,
+    last_reading: Arc<RwLock<Option<(Timestamp, Instant)>>>,
 }
 
 impl DatabaseClock {
     /// Records a fresh reading of the database's clock.
     pub fn set(&self, database_time: Timestamp) {
-        *self.last_look.write().unwrap_or_else(std::sync::PoisonError::into_inner) =
+        *self.last_reading.write().unwrap_or_else(std::sync::PoisonError::into_inner) =
             Some((database_time, Instant::now()));
     }
 
@@ -25,7 +25,7 @@ impl DatabaseClock {
 
     /// Database time at an instant of this process.
     pub fn at(&self, instant: Instant) -> Timestamp {
-        match *self.last_look.read().unwrap_or_else(std::sync::PoisonError::into_inner) {
+        match *self.last_reading.read().unwrap_or_else(std::sync::PoisonError::into_inner) {
             Some((time, seen)) => {
                 let shift = match instant.checked_duration_since(seen) {
                     Some(ahead) => time.checked_add(ahead),

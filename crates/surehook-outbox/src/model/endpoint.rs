@@ -4,50 +4,65 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use secrecy::{ExposeSecret, SecretString};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use surehook_webhook::envelope::check_custom_header_for;
 use surehook_webhook::secret::Secret;
 use url::{Host, Url};
 use uuid::Uuid;
 
-use crate::http::credentials;
 use crate::model::address::is_public;
+use crate::model::credentials;
+use crate::model::sql_enum::impl_sql_enum;
 use crate::model::target::NATIVE;
-use crate::model::text_enum::text_enum;
-use crate::worker::subscriber;
 
-text_enum! {
-    /// Whether an endpoint receives deliveries.
-    EndpointState {
-        /// Deliveries are sent.
-        Active = "active",
-        /// Deliveries are queued but not sent.
-        Paused = "paused",
-        /// Nothing is sent. The row remains for the delivery history.
-        Removed = "removed",
-    }
-}
+/// The URL prefix of an in-process subscriber's endpoint. Its name follows.
+pub const SUBSCRIBER_SCHEME: &str = "subscriber:";
 
-text_enum! {
-    /// The effect of a dead letter on its lane.
-    OnDead {
-        /// The lane continues with the next delivery.
-        Skip = "skip",
-        /// The lane stops until an operator acts.
-        Block = "block",
-    }
+/// Whether an endpoint receives deliveries.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum EndpointState {
+    /// Deliveries are sent.
+    Active,
+    /// Deliveries are queued but not sent.
+    Paused,
+    /// Nothing is sent. The row remains for the delivery history.
+    Removed,
 }
+impl_sql_enum!(EndpointState);
 
-text_enum! {
-    /// The meaning of a 409 response.
-    Conflict {
-        /// Success if the receiver marks it as a duplicate or the delivery may have arrived before.
-        Auto = "auto",
-        /// The receiver has seen this id.
-        Success = "success",
-        /// A rejected attempt.
-        Strike = "strike",
-    }
+/// The effect of a dead letter on its lane.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum OnDead {
+    /// The lane continues with the next delivery.
+    Skip,
+    /// The lane stops until an operator acts.
+    Block,
 }
+impl_sql_enum!(OnDead);
+
+/// The meaning of a 409 response.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Conflict {
+    /// Success if the receiver marks it as a duplicate or the delivery may have arrived before.
+    Auto,
+    /// The receiver has seen this id.
+    Success,
+    /// A rejected attempt.
+    Strike,
+}
+impl_sql_enum!(Conflict);
 
 /// The events that an endpoint receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +108,13 @@ pub struct Endpoint {
     pub last_success_at: Option<Timestamp>,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
+}
+
+impl Endpoint {
+    /// The signing secret, which the receiver needs to verify webhooks.
+    pub fn expose_secret(&self) -> &str {
+        self.secret.expose_secret()
+    }
 }
 
 /// Settings for adding or updating an endpoint. `None` keeps the stored value, or the default for a new endpoint. The
@@ -176,7 +198,7 @@ pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> Inva
 pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
     check_name(&endpoint.name)?;
     endpoint.url = check_url(&endpoint.url, endpoint.allow_private)?.into();
-    if subscriber::name_in(&endpoint.url).is_some() && endpoint.format != NATIVE {
+    if subscriber_name(&endpoint.url).is_some() && endpoint.format != NATIVE {
         return Err(invalid("format", "in-process subscribers support only the native format"));
     }
     check_secret("secret", &endpoint.secret)?;
@@ -239,7 +261,7 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
         return Err(fault("it contains white space or control characters".into()));
     }
     let parsed = Url::parse(url).map_err(|error| fault(format!("{shown:?} is not a valid URL: {error}")))?;
-    if let Some(name) = subscriber::name_in(url) {
+    if let Some(name) = subscriber_name(url) {
         check_name(name).map_err(|error| fault(format!("subscriber {}", error.problem)))?;
         return Ok(parsed);
     }
@@ -277,4 +299,9 @@ fn check_secret(setting: &'static str, secret: &SecretString) -> Result<(), Inva
         Ok(_) => Ok(()),
         Err(error) => Err(invalid(setting, error.to_string())),
     }
+}
+
+/// The subscriber's name in a URL, or `None` for an HTTP endpoint.
+pub(crate) fn subscriber_name(url: &str) -> Option<&str> {
+    url.strip_prefix(SUBSCRIBER_SCHEME)
 }

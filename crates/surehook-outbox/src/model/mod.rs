@@ -2,8 +2,12 @@
 
 pub mod address;
 pub mod clock;
+pub(crate) mod credentials;
+pub mod delivery;
 pub mod endpoint;
 pub mod pace;
 pub mod retry;
+pub mod routing;
+pub(crate) mod sql_enum;
 pub mod target;
 pub(crate) mod text_enum;

@@ -7,17 +7,16 @@
 
 use std::time::Duration;
 
-use crate::http::PAGERDUTY;
-use crate::model::target::Target;
+use crate::model::target::{PAGERDUTY, Target};
 
 /// The longest wait that a `Retry-After` can ask for.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// Delays after successive rejections. Together they outlast a receiver's restart.
-const STRIKE_DELAYS_S: [u64; 4] = [5, 30, 120, 300];
+const REJECTION_DELAYS_S: [u64; 4] = [5, 30, 120, 300];
 
 /// Delays after transient failures grow from one second to this.
-const SILENCE_DELAY_MAX_S: u64 = 60;
+const TRANSIENT_DELAY_MAX_S: u64 = 60;
 
 /// The minimum range of the jitter, if `retry_max_delay` allows it.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
@@ -88,7 +87,8 @@ pub enum Answer {
 }
 
 /// The classification of an attempt, stored in `outbox_attempts.outcome`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Outcome {
     /// 2xx.
     Success,
@@ -109,20 +109,13 @@ pub enum Outcome {
 impl Outcome {
     /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Success => "success",
-            Self::Conflict => "conflict",
-            Self::Strike => "strike",
-            Self::Unanswered => "unanswered",
-            Self::Busy => "busy",
-            Self::Gone => "gone",
-            Self::NotSent => "not_sent",
-        }
+        self.into()
     }
 }
 
 /// Why a delivery was dead-lettered, stored in `outbox_dlq.reason`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum DeathReason {
     /// Too many rejections.
     MaxAttempts,
@@ -139,13 +132,7 @@ pub enum DeathReason {
 impl DeathReason {
     /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::MaxAttempts => "max_attempts",
-            Self::MaxUnanswered => "max_unanswered",
-            Self::MaxAge => "max_age",
-            Self::RowMissing => "row_missing",
-            Self::CrashedWorker => "crashed_worker",
-        }
+        self.into()
     }
 }
 
@@ -222,8 +209,10 @@ fn judge_as(outcome: Outcome, policy: &Policy, head: Head, answer: Answer, jitte
     match outcome {
         Outcome::Success | Outcome::Conflict => Verdict { outcome, head, next: Next::Published },
         Outcome::Gone => Verdict { outcome, head, next: Next::PauseEndpoint },
-        Outcome::Strike => judge_strike(policy, head, answer, jitter),
-        Outcome::Unanswered | Outcome::Busy | Outcome::NotSent => judge_silence(policy, head, answer, outcome, jitter),
+        Outcome::Strike => judge_rejection(policy, head, answer, jitter),
+        Outcome::Unanswered | Outcome::Busy | Outcome::NotSent => {
+            judge_transient(policy, head, answer, outcome, jitter)
+        }
     }
 }
 
@@ -242,20 +231,20 @@ fn classify(policy: &Policy, head: &Head, answer: Answer) -> Outcome {
     }
 }
 
-fn judge_strike(policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
+fn judge_rejection(policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
     let head = Head { strikes: head.strikes + 1, ..head };
     let next = if head.strikes >= policy.max_attempts {
         Next::Dead(DeathReason::MaxAttempts)
     } else if too_old(policy, &head) {
         Next::Dead(DeathReason::MaxAge)
     } else {
-        let index = usize::try_from(head.strikes - 1).unwrap_or(usize::MAX).min(STRIKE_DELAYS_S.len() - 1);
-        Next::Retry(delay(policy, Duration::from_secs(STRIKE_DELAYS_S[index]), answer, jitter()))
+        let index = usize::try_from(head.strikes - 1).unwrap_or(usize::MAX).min(REJECTION_DELAYS_S.len() - 1);
+        Next::Retry(delay(policy, Duration::from_secs(REJECTION_DELAYS_S[index]), answer, jitter()))
     };
     Verdict { outcome: Outcome::Strike, head, next }
 }
 
-fn judge_silence(
+fn judge_transient(
     policy: &Policy,
     head: Head,
     answer: Answer,
@@ -279,8 +268,8 @@ fn judge_silence(
     } else if too_old(policy, &head) {
         Next::Dead(DeathReason::MaxAge)
     } else {
-        let silences = head.attempts.saturating_sub(head.strikes).saturating_sub(1);
-        let seconds = 1u64.checked_shl(silences).unwrap_or(SILENCE_DELAY_MAX_S).min(SILENCE_DELAY_MAX_S);
+        let failures = head.attempts.saturating_sub(head.strikes).saturating_sub(1);
+        let seconds = 1u64.checked_shl(failures).unwrap_or(TRANSIENT_DELAY_MAX_S).min(TRANSIENT_DELAY_MAX_S);
         Next::Retry(delay(policy, Duration::from_secs(seconds), answer, jitter()))
     };
     Verdict { outcome, head, next }

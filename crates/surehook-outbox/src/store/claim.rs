@@ -11,7 +11,9 @@ use uuid::Uuid;
 
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ_NATIVE, SCENE};
 use super::{DatabaseError, Session, Sql, column};
+pub use crate::compat::in_claim::*;
 use crate::model::clock::milliseconds;
+use crate::model::delivery;
 use crate::model::retry::{Conflict, Head, Policy};
 use crate::model::target::{NATIVE, Options, Prepared, Target};
 
@@ -46,34 +48,7 @@ pub struct ClaimedLane {
     /// The lease duration, counted from the claim.
     pub lease: Duration,
     /// The first pending deliveries that were visible to the claim, in order.
-    pub deliveries: Vec<Delivery>,
-}
-
-/// A webhook to send.
-#[derive(Clone, Debug)]
-pub struct Delivery {
-    /// The position in the lane.
-    pub seq: i64,
-    /// The idempotency key.
-    pub delivery_id: Uuid,
-    /// The event.
-    pub event_id: Uuid,
-    /// Its type.
-    pub event_type: String,
-    /// Its aggregate.
-    pub aggregate_id: String,
-    /// The aggregate's name.
-    pub aggregate_name: String,
-    /// Which webhook of the event.
-    pub webhook_name: String,
-    /// Whether it is a replay or a redelivery.
-    pub replay: bool,
-    /// When the event was created.
-    pub event_created_at: Timestamp,
-    /// Headers of the format, a JSON object.
-    pub headers: String,
-    /// The exact bytes, or `None` if they are no longer stored.
-    pub body: Option<Bytes>,
+    pub deliveries: Vec<delivery::Delivery>,
 }
 
 /// The result of polling for work.
@@ -220,7 +195,7 @@ pub(crate) async fn claim_of(
 }
 
 /// Row order depends on the query plan. Sorting here is cheaper than sorting rows with bodies in PostgreSQL.
-fn in_order(deliveries: &mut [Delivery]) {
+fn in_order(deliveries: &mut [delivery::Delivery]) {
     deliveries.sort_by_key(|delivery| delivery.seq);
 }
 
@@ -266,13 +241,16 @@ pub async fn read(
     session: &Session,
     ranges: &[Range],
     not_before: Timestamp,
-) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     let statement = if ranges.iter().all(|range| range.format == NATIVE) { READ_NATIVE } else { READ };
     read_by(statement, session, ranges, not_before).await
 }
 
 /// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
-pub async fn read_anywhere(session: &Session, ranges: &[Range]) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
+pub async fn read_anywhere(
+    session: &Session,
+    ranges: &[Range],
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     read_by(READ_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH).await
 }
 
@@ -281,7 +259,7 @@ async fn read_by(
     session: &Session,
     ranges: &[Range],
     not_before: Timestamp,
-) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     let rows = session
         .query(
             statement,
@@ -295,7 +273,7 @@ async fn read_by(
             ],
         )
         .await?;
-    let mut lanes: HashMap<i64, Vec<Delivery>> = HashMap::new();
+    let mut lanes: HashMap<i64, Vec<delivery::Delivery>> = HashMap::new();
     for row in &rows {
         lanes.entry(row.get(0)).or_default().extend(delivery(row));
     }
@@ -305,8 +283,8 @@ async fn read_by(
 
 /// Reads columns 1 to 11 of `deliveries!` by index, because a lookup by name costs more than decoding. Returns `None`
 /// if no delivery was visible to the claim.
-fn delivery(row: &Row) -> Option<Delivery> {
-    Some(Delivery {
+fn delivery(row: &Row) -> Option<delivery::Delivery> {
+    Some(delivery::Delivery {
         seq: row.get::<_, Option<i64>>(1)?,
         delivery_id: row.get(2),
         event_id: row.get(3),
@@ -336,7 +314,7 @@ fn target(row: &Row) -> Target {
         name: row.get("name"),
         url: row.get("url"),
         secrets: secrets.map(|text| Secret::parse(&text).map_err(|error| error.to_string())).collect(),
-        headers: parse_headers(row.get("headers")),
+        headers: delivery::parse_headers(row.get("headers")),
         format,
         allow_private: row.get("allow_private"),
         timeout: milliseconds("timeout_ms"),
@@ -359,10 +337,4 @@ fn target(row: &Row) -> Target {
             adaptive_timeout: row.get("adaptive_timeout"),
         }),
     }
-}
-
-/// Parses a JSON object of header names and values. Skips non-string values, which validation already rejects.
-pub fn parse_headers(json: &str) -> Vec<(String, String)> {
-    let map: std::collections::BTreeMap<String, serde_json::Value> = serde_json::from_str(json).unwrap_or_default();
-    map.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()
 }

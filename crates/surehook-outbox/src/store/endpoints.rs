@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::upkeep::{self, Cancelled};
 use super::{Database, DatabaseError, Sql};
-use crate::http::credentials;
+use crate::model::credentials;
 use crate::model::endpoint::{Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check};
 use crate::model::target::NATIVE;
 
@@ -134,7 +134,7 @@ pub async fn subscribe(
     scope: Scope,
     settings: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    let url = format!("{}{name}", crate::worker::subscriber::SCHEME);
+    let url = format!("{}{name}", crate::model::endpoint::SUBSCRIBER_SCHEME);
     match add(database, NewEndpoint { settings, ..NewEndpoint::new(name, &*url, scope) }).await {
         Err(EndpointError::NameTaken(taken)) => {
             let found = find(database, name).await?;

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::claim::{ClaimedLane, Delivery, lease};
+use super::claim::{ClaimedLane, lease};
 use super::session::Params;
 use super::{DatabaseError, Sql, column};
 use crate::model::clock::milliseconds;
+use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::model::target::Target;
 
@@ -69,7 +70,7 @@ impl Enqueued {
 pub const FORMAT_NOT_RENDERED: &str = "SH001";
 
 /// Records one event in the caller's transaction. It is delivered if and only if the transaction commits. An error
-/// aborts the transaction. [Routed](crate::routing) endpoints get it through the job service; other endpoints get it
+/// aborts the transaction. [Routed](crate::model::routing) endpoints get it through the job service; other endpoints get it
 /// only if their format is native.
 ///
 /// Other producers of the same ordering key block until the transaction ends, so call this late in it. Transactions

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::{DatabaseError, Session, Sql, Transaction, column};
 use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
+use crate::model::delivery::Delivery;
 use crate::model::retry::{DeathReason, Head, Outcome};
 
 /// When a released lane becomes due.
@@ -72,7 +73,8 @@ pub struct Attempt {
 }
 
 /// How a delivery ended, as stored in `outbox_attempts.ends`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Ends {
     /// It was delivered.
     Published,
@@ -85,11 +87,7 @@ pub enum Ends {
 impl Ends {
     /// The stored value.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Published => "published",
-            Self::Failed => "failed",
-            Self::Skipped => "skipped",
-        }
+        self.into()
     }
 }
 
@@ -101,7 +99,7 @@ pub struct DeadLetter {
     /// The position in the lane.
     pub seq: i64,
     /// The webhook.
-    pub delivery: super::claim::Delivery,
+    pub delivery: Delivery,
     /// Which limit ended it.
     pub reason: DeathReason,
     /// Requests made.

@@ -2,8 +2,8 @@
 //!
 //! Workers check only when a receiver responds with 409 and nothing else explains it.
 
-use super::claim::Delivery;
 use super::{Database, DatabaseError, Session, Sql};
+use crate::model::delivery::Delivery;
 
 /// Records that a restore lost about `events` events of an aggregate and that the caller is about to enqueue them again
 /// under their old ids. A 409 response to those deliveries then counts as a duplicate.

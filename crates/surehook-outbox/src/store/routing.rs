@@ -1,6 +1,7 @@
 //! Routing settings of endpoints, and recording events together with a router's decisions.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 
 use serde_json::{Map, Value, json};
 use tokio_postgres::Row;
@@ -8,8 +9,25 @@ use uuid::Uuid;
 
 use super::enqueue::{Enqueued, NewEvent, Rendering, fan_out};
 use super::{DatabaseError, Sql, Transaction};
+use crate::model::routing::{Decision, Event, Subscription, storable};
 use crate::model::target::NATIVE;
-use crate::routing::{Decision, Event, Router, Subscription, storable};
+
+/// Decides which webhooks each event becomes for each routed endpoint.
+pub trait Router: Send + Sync {
+    /// Returns, for each event, one decision per subscription. Scope and event type are known to match.
+    ///
+    /// An error aborts the caller's transaction, so report a failed rendering with
+    /// [`Webhook::failed`](crate::model::routing::Webhook::failed) instead.
+    fn route<'a>(
+        &'a self,
+        transaction: &'a Transaction<'_>,
+        events: &'a [Event<'a>],
+        subscriptions: &'a [Subscription],
+    ) -> Decisions<'a>;
+}
+
+/// The future that [`Router::route`] returns.
+pub type Decisions<'a> = Pin<Box<dyn Future<Output = Result<Vec<Vec<Decision>>, DatabaseError>> + Send + 'a>>;
 
 /// Replaces an endpoint's routing settings, a JSON object. `None` makes it an ordinary endpoint. May be repeated.
 pub async fn set(client: &impl Sql, endpoint_id: Uuid, routing: Option<&str>) -> Result<(), DatabaseError> {

@@ -16,33 +16,33 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// How often a loop is checked.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How long an aborted loop may take to end.
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
 /// The first and the longest delay before a restart.
-const AGAIN_FIRST: Duration = Duration::from_millis(500);
-const AGAIN_LONGEST: Duration = Duration::from_secs(30);
+const RESTART_DELAY_MIN: Duration = Duration::from_millis(500);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The backoff resets after a loop has run for this long.
-const IS_WELL_AFTER: Duration = Duration::from_secs(60);
+const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// Tracks the current iteration of a loop. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Pulse {
-    born: Instant,
+    created: Instant,
     /// One more than the iteration's start in milliseconds since `created`; 0 while idle.
     began: Arc<AtomicU64>,
 }
 
 impl Default for Pulse {
     fn default() -> Self {
-        Self { born: Instant::now(), began: Arc::default() }
+        Self { created: Instant::now(), began: Arc::default() }
     }
 }
 
 impl Pulse {
     /// Marks the start of an iteration.
     pub fn works(&self) {
-        let now = u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX - 1);
+        let now = u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX - 1);
         self.began.store(now + 1, Ordering::Relaxed);
     }
 
@@ -55,7 +55,7 @@ impl Pulse {
     pub fn busy_for(&self) -> Duration {
         match self.began.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
-            began => self.born.elapsed().saturating_sub(Duration::from_millis(began - 1)),
+            began => self.created.elapsed().saturating_sub(Duration::from_millis(began - 1)),
         }
     }
 }
@@ -74,9 +74,9 @@ pub enum Fault {
 impl std::fmt::Display for Fault {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Panicked(words) => write!(f, "it panicked: {words}"),
+            Self::Panicked(message) => write!(f, "it panicked: {message}"),
             Self::Ended => write!(f, "it ended"),
-            Self::StandsStill(for_how_long) => write!(f, "it has been stalled for {} s", for_how_long.as_secs()),
+            Self::StandsStill(duration) => write!(f, "it has been stalled for {} s", duration.as_secs()),
         }
     }
 }
@@ -110,7 +110,7 @@ impl Loops {
     }
 
     /// Reports a loop that failed and will be restarted.
-    pub(crate) fn died(&self, name: &'static str, fault: &Fault) {
+    pub(crate) fn report_failure(&self, name: &'static str, fault: &Fault) {
         tracing::error!(loop_name = name, %fault, "background loop failed; restarting it (this is a bug; please report it)");
         self.lock().insert(name, fault.to_string());
         if let Some(observer) = &self.observer {
@@ -119,12 +119,12 @@ impl Loops {
     }
 
     /// Marks a loop as down.
-    pub(crate) fn shows_down(&self, name: &'static str, why: String) {
+    pub(crate) fn mark_down(&self, name: &'static str, why: String) {
         self.lock().insert(name, why);
     }
 
     /// Marks a loop as running.
-    pub(crate) fn runs(&self, name: &'static str) {
+    pub(crate) fn mark_running(&self, name: &'static str) {
         self.lock().remove(name);
     }
 
@@ -140,17 +140,17 @@ impl Loops {
     ) where
         Run: Future<Output = ()> + Send + 'static,
     {
-        let mut again = Again::default();
+        let mut backoff = Backoff::default();
         while !stop.is_cancelled() {
             let pulse = Pulse::default();
             let mut task = JoinSet::new();
             task.spawn(caught(begin(pulse.clone())));
-            again.begins();
-            self.runs(name);
+            backoff.mark_started();
+            self.mark_running(name);
             let fault = loop {
                 tokio::select! {
                     ended = task.join_next() => break ended.and_then(Result::ok).unwrap_or(Fault::Ended),
-                    () = tokio::time::sleep(LOOK_EVERY) => {
+                    () = tokio::time::sleep(CHECK_EVERY) => {
                         let busy_for = pulse.busy_for();
                         if still_after.is_some_and(|limit| busy_for > limit) && !stop.is_cancelled() {
                             break Fault::StandsStill(busy_for);
@@ -161,13 +161,13 @@ impl Loops {
             if stop.is_cancelled() && !matches!(fault, Fault::Panicked(_)) {
                 return;
             }
-            self.died(name, &fault);
+            self.report_failure(name, &fault);
             task.abort_all();
             // A task that never yields cannot be aborted, so it is detached.
             if tokio::time::timeout(ENDS_WITHIN, async { while task.join_next().await.is_some() {} }).await.is_err() {
                 task.detach_all();
             }
-            again.wait(&stop).await;
+            backoff.wait(&stop).await;
         }
     }
 
@@ -180,42 +180,42 @@ impl Loops {
 pub(crate) async fn caught(run: impl Future<Output = ()>) -> Fault {
     match AssertUnwindSafe(run).catch_unwind().await {
         Ok(()) => Fault::Ended,
-        Err(panic) => Fault::Panicked(words(panic.as_ref())),
+        Err(panic) => Fault::Panicked(message(panic.as_ref())),
     }
 }
 
-fn words(panic: &(dyn Any + Send)) -> String {
+fn message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no message".into())
 }
 
 /// The restart delay, which doubles until the loop has run for a while.
 #[derive(Debug)]
-pub(crate) struct Again {
+pub(crate) struct Backoff {
     wait: Duration,
     began: Instant,
 }
 
-impl Default for Again {
+impl Default for Backoff {
     fn default() -> Self {
-        Self { wait: AGAIN_FIRST, began: Instant::now() }
+        Self { wait: RESTART_DELAY_MIN, began: Instant::now() }
     }
 }
 
-impl Again {
-    pub(crate) fn begins(&mut self) {
+impl Backoff {
+    pub(crate) fn mark_started(&mut self) {
         self.began = Instant::now();
     }
 
     pub(crate) async fn wait(&mut self, stop: &CancellationToken) {
-        if self.began.elapsed() > IS_WELL_AFTER {
-            self.wait = AGAIN_FIRST;
+        if self.began.elapsed() > STABLE_AFTER {
+            self.wait = RESTART_DELAY_MIN;
         }
         tokio::select! {
             () = tokio::time::sleep(self.wait) => {}
             () = stop.cancelled() => {}
         }
-        self.wait = (self.wait * 2).min(AGAIN_LONGEST);
+        self.wait = (self.wait * 2).min(RESTART_DELAY_MAX);
     }
 }
 
@@ -226,12 +226,12 @@ mod tests {
 
     /// Supervises a loop that runs `fault` on its first two starts. Returns the reported names and the number of
     /// starts.
-    async fn kept<Run>(still_after: Option<Duration>, fault: fn(Pulse) -> Run) -> (Vec<&'static str>, usize)
+    async fn supervise<Run>(still_after: Option<Duration>, fault: fn(Pulse) -> Run) -> (Vec<&'static str>, usize)
     where
         Run: Future<Output = ()> + Send + 'static,
     {
-        let told = Arc::new(Mutex::new(Vec::new()));
-        let (seen, began) = (Arc::clone(&told), Arc::new(AtomicUsize::new(0)));
+        let reported = Arc::new(Mutex::new(Vec::new()));
+        let (seen, began) = (Arc::clone(&reported), Arc::new(AtomicUsize::new(0)));
         let loops = Loops::new(Arc::new(move |name| seen.lock().unwrap().push(name)));
         let stop = CancellationToken::new();
         let (stopping, counted) = (stop.clone(), Arc::clone(&began));
@@ -248,20 +248,20 @@ mod tests {
             })
             .await;
         assert!(loops.down().is_empty());
-        let told = told.lock().unwrap().clone();
-        (told, began.load(Ordering::SeqCst))
+        let reported = reported.lock().unwrap().clone();
+        (reported, began.load(Ordering::SeqCst))
     }
 
     #[tokio::test]
-    async fn whoever_panics_ends_or_stands_still_is_begun_again() {
-        assert_eq!(kept(None, |_| async { panic!("no") }).await, (vec!["tested"; 2], 3));
-        assert_eq!(kept(None, |_| async {}).await, (vec!["tested"; 2], 3));
+    async fn a_loop_that_panics_returns_or_stalls_is_restarted() {
+        assert_eq!(supervise(None, |_| async { panic!("no") }).await, (vec!["tested"; 2], 3));
+        assert_eq!(supervise(None, |_| async {}).await, (vec!["tested"; 2], 3));
         let short = Some(Duration::from_millis(1));
-        let stands = |pulse: Pulse| async move {
+        let stalls = |pulse: Pulse| async move {
             pulse.works();
             std::future::pending::<()>().await;
         };
-        assert_eq!(kept(short, stands).await, (vec!["tested"; 2], 3));
+        assert_eq!(supervise(short, stalls).await, (vec!["tested"; 2], 3));
         let pulse = Pulse::default();
         pulse.works();
         pulse.rests();

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use super::Shared;
-use super::gate::CircuitChange;
-use super::window::Heard;
+use super::concurrency::Feedback;
+use super::limiter::CircuitChange;
 use crate::error::error_chain;
 use crate::http::{Details, Sent};
+use crate::model::delivery::Delivery;
 use crate::model::retry::{self, Answer, Conflict, Head, Next, Outcome, Verdict};
 use crate::model::target::Target;
-use crate::store::claim::Delivery;
 use crate::store::options::{self, TimeoutChange};
 use crate::store::repeats::{self, Evidence};
 use crate::store::{DatabaseError, Session};
@@ -57,7 +57,7 @@ impl Assessment<'_> {
         // A server can fail after it has recorded the delivery.
         verdict.head.may_have_arrived |= matches!(sent.status_code, Some(500..=599));
         if let Some(delay) = retry::quick_delay(&target.policy, &verdict, sent.answer, jitter)
-            && self.shared.gate.was_healthy(target.endpoint_id, sent.started)
+            && self.shared.limiter.was_healthy(target.endpoint_id, sent.started)
         {
             verdict.next = Next::Retry(delay);
         }
@@ -70,17 +70,17 @@ impl Assessment<'_> {
     }
 
     /// Reports the attempt to the endpoint's concurrency limiter and circuit breaker.
-    pub(super) fn update_window(&self, verdict: &Verdict, sent: &Sent) {
-        let heard = match verdict.outcome {
-            Outcome::Success | Outcome::Conflict => Heard::Success(sent.duration),
-            Outcome::Unanswered => Heard::Silence(sent.duration),
-            Outcome::Busy => Heard::Busy(sent.duration),
-            Outcome::Strike | Outcome::Gone if matches!(sent.answer, Answer::Status(..)) => Heard::Answer,
+    pub(super) fn update_limiter(&self, verdict: &Verdict, sent: &Sent) {
+        let feedback = match verdict.outcome {
+            Outcome::Success | Outcome::Conflict => Feedback::Success(sent.duration),
+            Outcome::Unanswered => Feedback::NoResponse(sent.duration),
+            Outcome::Busy => Feedback::Busy(sent.duration),
+            Outcome::Strike | Outcome::Gone if matches!(sent.answer, Answer::Status(..)) => Feedback::Rejection,
             // Nothing was sent.
             Outcome::Strike | Outcome::Gone | Outcome::NotSent => return,
         };
         let endpoint = &self.target.name;
-        match self.shared.gate.heard(self.target, heard) {
+        match self.shared.limiter.record(self.target, feedback) {
             None => {}
             Some(CircuitChange::Opened) => {
                 let error = sent.error.as_deref().unwrap_or("");
@@ -127,7 +127,7 @@ impl Assessment<'_> {
         if let (Some(()), TimeoutChange::Extend(timeout)) = (self.bounded("adapt the timeout", query).await, change) {
             annotate(sent, &format!("timeout raised to {timeout:?}"));
         }
-        self.shared.scout.ask();
+        self.shared.poller.ask();
     }
 
     async fn session(&self) -> Result<Session, DatabaseError> {

@@ -13,11 +13,11 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::feed::{self, Feed};
-use super::fence::Life;
-use super::lane::InHand;
-use super::scout::{Known, Scene};
+use super::fence::Generation;
+use super::lane::HeldLane;
+use super::poller::{PolledEndpoint, Workload};
 use super::suspicion::{Suspicion, Turn};
-use super::{Shared, contended, doubt, recorder};
+use super::{Shared, contended, orphans, recorder};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::target::NATIVE;
@@ -26,25 +26,25 @@ use crate::store::{DatabaseError, Session, contention};
 
 /// The state of the claim loop.
 #[derive(Default)]
-struct Books {
+struct State {
     lanes: JoinSet<()>,
     suspicion: Suspicion,
     /// The result of the last poll.
-    scene: Arc<Scene>,
+    workload: Arc<Workload>,
     /// A watermark per endpoint: lanes due before it have been claimed. The poller finds late commits.
     after: HashMap<Uuid, Timestamp>,
 }
 
-impl Books {
+impl State {
     /// Adopts a new workload. A lane that is due before a watermark moves the watermark back.
-    fn note(&mut self, scene: Arc<Scene>) {
-        self.after.retain(|endpoint_id, _| scene.endpoints.contains_key(endpoint_id));
-        for (endpoint_id, known) in &scene.endpoints {
+    fn update(&mut self, workload: Arc<Workload>) {
+        self.after.retain(|endpoint_id, _| workload.endpoints.contains_key(endpoint_id));
+        for (endpoint_id, known) in &workload.endpoints {
             if let (Some(due_since), Some(after)) = (known.due_since, self.after.get_mut(endpoint_id)) {
                 *after = (*after).min(due_since - SignedDuration::from_micros(1));
             }
         }
-        self.scene = scene;
+        self.workload = workload;
     }
 }
 
@@ -53,7 +53,7 @@ const COMMITTED_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 
 /// The result of one round of claims.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Looked {
+enum Round {
     /// A quota was filled, so more may be due.
     Again,
     /// More lanes are due than there is capacity for.
@@ -63,8 +63,8 @@ enum Looked {
 }
 
 pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: Feed) {
-    let mut books = Books::default();
-    let mut scenes = shared.scout.follow();
+    let mut state = State::default();
+    let mut workloads = shared.poller.follow();
     let mut failures = 0u32;
     let mut tracker = shared.settings.pulse.track_failures("claims");
     let mut woken = false;
@@ -72,12 +72,12 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
         shared.watched.claims.works();
         shared.pulses.claims.beat();
         // Registered before claiming, so that work arriving meanwhile is not missed.
-        let (notified, room) = (shared.wake.notified(), shared.gate.room());
-        let mut looked = Looked::Satisfied { lanes: 0 };
-        match tracker.record(look(&shared, &reports, &feed, &mut books, &scenes).await) {
+        let (notified, room) = (shared.wake.notified(), shared.limiter.room());
+        let mut round = Round::Satisfied { lanes: 0 };
+        match tracker.record(claim_round(&shared, &reports, &feed, &mut state, &workloads).await) {
             Ok(found) => {
                 failures = 0;
-                looked = found;
+                round = found;
             }
             Err(error) => {
                 failures += 1;
@@ -87,26 +87,26 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
             }
         }
         // The wake-up may concern an endpoint that is not in the workload yet.
-        if woken && looked == (Looked::Satisfied { lanes: 0 }) {
-            shared.scout.ask();
+        if woken && round == (Round::Satisfied { lanes: 0 }) {
+            shared.poller.ask();
         }
         shared.watched.claims.rests();
         shared.pulses.claims.rest();
         woken = tokio::select! {
-            () = std::future::ready(()), if looked == Looked::Again => false,
+            () = std::future::ready(()), if round == Round::Again => false,
             () = notified, if failures == 0 => true,
-            Ok(()) = scenes.changed(), if failures == 0 => false,
-            () = room, if looked == Looked::MoreIsDue => false,
-            () = one_lane_ends(&mut books), if !books.lanes.is_empty() && looked == Looked::MoreIsDue => false,
+            Ok(()) = workloads.changed(), if failures == 0 => false,
+            () = room, if round == Round::MoreIsDue => false,
+            () = one_lane_ends(&mut state), if !state.lanes.is_empty() && round == Round::MoreIsDue => false,
             () = tokio::time::sleep(shared.settings.poll) => false,
             () = shared.stops.soft.cancelled() => false,
         };
-        while let Some(ended) = books.lanes.try_join_next() {
-            settle(ended);
+        while let Some(ended) = state.lanes.try_join_next() {
+            log_join_error(ended);
         }
     }
-    while !books.lanes.is_empty() {
-        one_lane_ends(&mut books).await;
+    while !state.lanes.is_empty() {
+        one_lane_ends(&mut state).await;
     }
     shared.handed.close();
     shared.handed.wait().await;
@@ -114,13 +114,13 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
     shared.stops.recorder.cancel();
 }
 
-async fn one_lane_ends(books: &mut Books) {
-    if let Some(ended) = books.lanes.join_next().await {
-        settle(ended);
+async fn one_lane_ends(state: &mut State) {
+    if let Some(ended) = state.lanes.join_next().await {
+        log_join_error(ended);
     }
 }
 
-fn settle(ended: Result<(), tokio::task::JoinError>) {
+fn log_join_error(ended: Result<(), tokio::task::JoinError>) {
     // A task that panics has already logged it and freed its lane.
     if let Err(error) = ended {
         tracing::debug!(%error, "a lane task ended abnormally");
@@ -128,119 +128,124 @@ fn settle(ended: Result<(), tokio::task::JoinError>) {
 }
 
 /// Claims lanes within the limits, reads their deliveries, and starts a task for each.
-async fn look(
+async fn claim_round(
     shared: &Arc<Shared>,
     reports: &recorder::Reports,
     feed: &Feed,
-    books: &mut Books,
-    scenes: &watch::Receiver<Arc<Scene>>,
-) -> Result<Looked, DatabaseError> {
-    let scene = scenes.borrow().clone();
-    if !Arc::ptr_eq(&scene, &books.scene) {
-        books.note(Arc::clone(&scene));
+    state: &mut State,
+    workloads: &watch::Receiver<Arc<Workload>>,
+) -> Result<Round, DatabaseError> {
+    let workload = workloads.borrow().clone();
+    if !Arc::ptr_eq(&workload, &state.workload) {
+        state.update(Arc::clone(&workload));
     }
-    let (in_hand, most) = (shared.gate.in_hand(), shared.settings.lanes_in_flight_max);
-    let room = Room { for_all: most.saturating_sub(in_hand), for_idle: (2 * most).saturating_sub(in_hand.max(most)) };
-    let is_full = room.for_idle == 0 || shared.is_full_of_bodies();
-    if is_full || (books.suspicion.is_alone() && !books.lanes.is_empty()) {
-        return Ok(Looked::MoreIsDue);
+    let (active, most) = (shared.limiter.active(), shared.settings.lanes_in_flight_max);
+    let room = Capacity { for_all: most.saturating_sub(active), for_idle: (2 * most).saturating_sub(active.max(most)) };
+    let is_full = room.for_idle == 0 || shared.is_buffer_full();
+    if is_full || (state.suspicion.is_alone() && !state.lanes.is_empty()) {
+        return Ok(Round::MoreIsDue);
     }
     shared.held.stay_alone(false);
     // Read before claiming: a takeover after this point also takes the lanes claimed now.
-    let Some(life) = shared.fence.life() else { return Ok(Looked::Satisfied { lanes: 0 }) };
+    let Some(generation) = shared.fence.generation() else { return Ok(Round::Satisfied { lanes: 0 }) };
     let session = shared.database.worker_session().await?;
-    doubt::clear(shared, &session).await?;
-    let hands = Hands { shared, reports, feed, scene: &scene, life };
-    let suspect_at = scene.endpoints.values().find(|known| known.has_suspect);
-    let turn = books.suspicion.turn(suspect_at.is_some(), Instant::now());
+    orphans::clear(shared, &session).await?;
+    let claimer = Claimer { shared, reports, feed, workload: &workload, generation };
+    let suspect_at = workload.endpoints.values().find(|known| known.has_suspect);
+    let turn = state.suspicion.turn(suspect_at.is_some(), Instant::now());
     shared.held.make_room(turn == Turn::Suspect);
     if turn == Turn::Suspect {
-        let Some(known) = suspect_at.filter(|_| shared.gate.in_hand() == 0) else { return Ok(Looked::MoreIsDue) };
-        return hands.take_suspect(books, &session, known).await;
+        let Some(known) = suspect_at.filter(|_| shared.limiter.active() == 0) else { return Ok(Round::MoreIsDue) };
+        return claimer.take_suspect(state, &session, known).await;
     }
-    hands.take(books, &session, room).await
+    claimer.take(state, &session, room).await
 }
 
 /// How many lanes may be claimed. If slow endpoints use all capacity, an idle endpoint still gets one lane.
 #[derive(Clone, Copy)]
-struct Room {
+struct Capacity {
     for_all: usize,
     for_idle: usize,
 }
 
 /// The context of one round of claims.
-struct Hands<'a> {
+struct Claimer<'a> {
     shared: &'a Arc<Shared>,
     reports: &'a recorder::Reports,
     feed: &'a Feed,
-    scene: &'a Scene,
-    life: Life,
+    workload: &'a Workload,
+    generation: Generation,
 }
 
-impl Hands<'_> {
-    async fn take(&self, books: &mut Books, session: &Session, room: Room) -> Result<Looked, DatabaseError> {
-        let (quotas, some_are_full) = self.quotas(books, room);
+impl Claimer<'_> {
+    async fn take(&self, state: &mut State, session: &Session, room: Capacity) -> Result<Round, DatabaseError> {
+        let (quotas, some_are_full) = self.quotas(state, room);
         if quotas.is_empty() {
-            return Ok(if some_are_full { Looked::MoreIsDue } else { Looked::Satisfied { lanes: 0 } });
+            return Ok(if some_are_full { Round::MoreIsDue } else { Round::Satisfied { lanes: 0 } });
         }
         let (claimed_at, asked_at) = (Instant::now(), self.shared.clock.now());
         let reading = Reading {
             deliveries_max: self.shared.deliveries_per_read(),
             not_before: feed::recent(self.shared),
-            only_native: self.scene.endpoints.values().all(|known| known.target.format == NATIVE),
+            only_native: self.workload.endpoints.values().all(|known| known.target.format == NATIVE),
         };
         point("claim.chosen");
         let claimed = claim::claim(session, self.shared.id, &quotas, reading).await;
         let claim::Claimed { lanes: claimed, some_changed } =
-            claimed.inspect_err(|_| self.shared.doubts.everywhere())?;
+            claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
         let mut is_more = some_changed;
         for quota in &quotas {
             let taken = claimed.iter().filter(|lane| lane.endpoint_id == quota.endpoint_id).count();
             let is_whole = taken == quota.lanes;
             is_more |= is_whole;
-            self.shared.gate.crowded(quota.endpoint_id, is_whole);
+            self.shared.limiter.crowded(quota.endpoint_id, is_whole);
             if !is_whole && !some_changed {
-                books.after.insert(quota.endpoint_id, quota.after.max(asked_at - COMMITTED_WITHIN));
+                state.after.insert(quota.endpoint_id, quota.after.max(asked_at - COMMITTED_WITHIN));
             }
         }
         let lanes = claimed.len();
-        self.begin(books, session, claimed, claimed_at).await?;
+        self.begin(state, session, claimed, claimed_at).await?;
         Ok(match (is_more, some_are_full) {
-            (true, _) => Looked::Again,
-            (false, true) => Looked::MoreIsDue,
-            (false, false) => Looked::Satisfied { lanes },
+            (true, _) => Round::Again,
+            (false, true) => Round::MoreIsDue,
+            (false, false) => Round::Satisfied { lanes },
         })
     }
 
     /// How many lanes to claim from each endpoint, and whether some that have work are full.
-    fn quotas(&self, books: &Books, mut room: Room) -> (Vec<Quota>, bool) {
+    fn quotas(&self, state: &State, mut room: Capacity) -> (Vec<Quota>, bool) {
         let (mut quotas, mut some_are_full) = (Vec::new(), false);
-        for known in self.scene.endpoints.values() {
+        for known in self.workload.endpoints.values() {
             let endpoint_id = known.target.endpoint_id;
-            let free = self.shared.gate.free(&known.target);
+            let free = self.shared.limiter.free(&known.target);
             let mut lanes = free.min(self.shared.settings.lanes_per_claim).min(room.for_all);
             room.for_all -= lanes;
-            if lanes == 0 && free > 0 && room.for_idle > 0 && self.shared.gate.has_none_in_hand(endpoint_id) {
+            if lanes == 0 && free > 0 && room.for_idle > 0 && self.shared.limiter.is_idle(endpoint_id) {
                 lanes = 1;
                 room.for_idle -= 1;
             }
             if lanes == 0 {
-                let has_work = known.due_since.is_some() || self.shared.gate.is_crowded(endpoint_id);
-                self.shared.gate.crowded(endpoint_id, has_work);
+                let has_work = known.due_since.is_some() || self.shared.limiter.is_crowded(endpoint_id);
+                self.shared.limiter.crowded(endpoint_id, has_work);
                 some_are_full |= has_work;
                 continue;
             }
-            let after = books.after.get(&endpoint_id).copied().unwrap_or(Timestamp::UNIX_EPOCH);
+            let after = state.after.get(&endpoint_id).copied().unwrap_or(Timestamp::UNIX_EPOCH);
             quotas.push(Quota { endpoint_id, version: known.version, lanes, after });
         }
         (quotas, some_are_full)
     }
 
     /// Claims one suspect lane. No other lane may be active.
-    async fn take_suspect(&self, books: &mut Books, session: &Session, known: &Known) -> Result<Looked, DatabaseError> {
+    async fn take_suspect(
+        &self,
+        state: &mut State,
+        session: &Session,
+        known: &PolledEndpoint,
+    ) -> Result<Round, DatabaseError> {
         self.shared.held.stay_alone(true);
         self.shared.held.make_room(false);
-        books.suspicion.begins(Instant::now());
+        state.suspicion.begins(Instant::now());
         let (claimed_at, endpoint_id) = (Instant::now(), known.target.endpoint_id);
         let not_before = feed::recent(self.shared);
         let mut claimed = claim::claim_suspect(session, self.shared.id, endpoint_id, known.version, not_before).await;
@@ -250,18 +255,18 @@ impl Hands<'_> {
                 claimed = Box::pin(contended::claim_suspect(self.shared, known, &locked)).await;
             }
         }
-        let claimed = claimed.inspect_err(|_| self.shared.doubts.everywhere())?;
+        let claimed = claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
         // The workload is stale now: this worker or another holds the lane.
-        self.shared.scout.ask();
+        self.shared.poller.ask();
         let lanes = usize::from(claimed.is_some());
-        self.begin(books, session, claimed.into_iter().collect(), claimed_at).await?;
-        Ok(if lanes > 0 { Looked::MoreIsDue } else { Looked::Satisfied { lanes } })
+        self.begin(state, session, claimed.into_iter().collect(), claimed_at).await?;
+        Ok(if lanes > 0 { Round::MoreIsDue } else { Round::Satisfied { lanes } })
     }
 
     /// Starts a task for each lane.
     async fn begin(
         &self,
-        books: &mut Books,
+        state: &mut State,
         session: &Session,
         mut claimed: Vec<ClaimedLane>,
         claimed_at: Instant,
@@ -270,17 +275,17 @@ impl Hands<'_> {
             return Ok(());
         }
         point("claim.committed");
-        let grips: Vec<_> = claimed.iter().map(|lane| self.shared.held.add(lane, claimed_at)).collect();
+        let leases: Vec<_> = claimed.iter().map(|lane| self.shared.held.add(lane, claimed_at)).collect();
         if let Err(error) = self.read_gaps(session, &mut claimed).await {
             // The lanes are released unchanged as soon as the database is available again.
-            claimed.iter().for_each(|lane| self.reports.send(recorder::Report::give_back(lane)));
+            claimed.iter().for_each(|lane| self.reports.send(recorder::Report::release(lane)));
             return Err(error);
         }
         point("claim.read");
-        for (lane, grip) in claimed.into_iter().zip(grips) {
-            let Some(known) = self.scene.endpoints.get(&lane.endpoint_id) else { continue };
-            let in_hand = InHand { target: Arc::clone(&known.target), lane, grip, life: self.life };
-            books.lanes.spawn(in_hand.task(self.shared, self.reports, self.feed));
+        for (lane, lease) in claimed.into_iter().zip(leases) {
+            let Some(known) = self.workload.endpoints.get(&lane.endpoint_id) else { continue };
+            let held = HeldLane { target: Arc::clone(&known.target), lane, lease, generation: self.generation };
+            state.lanes.spawn(held.task(self.shared, self.reports, self.feed));
         }
         Ok(())
     }
@@ -293,7 +298,7 @@ impl Hands<'_> {
             .iter()
             .filter(|lane| lane.deliveries.first().is_none_or(|first| first.seq != lane.done_seq + 1))
             .filter_map(|lane| {
-                let format = self.scene.endpoints.get(&lane.endpoint_id)?.target.format.clone();
+                let format = self.workload.endpoints.get(&lane.endpoint_id)?.target.format.clone();
                 let until_seq = lane.last_seq.min(lane.done_seq + if lane.crashes > 0 { 1 } else { read_max });
                 Some(Range { lane_id: lane.lane_id, after_seq: lane.done_seq, until_seq, format })
             })
@@ -302,7 +307,7 @@ impl Hands<'_> {
             return Ok(());
         }
         let mut found = claim::read(session, &ranges, feed::recent(self.shared)).await?;
-        feed::look_everywhere(session, &ranges, &mut found).await?;
+        feed::reread_gaps(session, &ranges, &mut found).await?;
         for lane in claimed {
             if let Some(deliveries) = found.remove(&lane.lane_id) {
                 lane.deliveries = deliveries;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-use super::handover::Clerk;
+use super::handover::WorkerLink;
 use super::lock_wait::in_time;
-use super::scout::{Known, Scene};
+use super::poller::{PolledEndpoint, Workload};
 use super::{Shared, feed};
 use crate::error::error_chain;
 use crate::store::claim::{ClaimedLane, Quota, Reading, claim_of};
@@ -20,19 +20,19 @@ const EXAMINED_IN_BACKLOG: i64 = 32;
 /// Due lanes examined at other endpoints, where nearly all of them are locked.
 const EXAMINED_MAX: i64 = 10_000;
 
-pub(super) async fn run(shared: Arc<Shared>, clerk: Clerk) {
-    let mut scenes = shared.scout.follow();
+pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
+    let mut workloads = shared.poller.follow();
     let work = async {
         loop {
-            let scene = scenes.borrow_and_update().clone();
-            let pause = check(&shared, &clerk, &scene).await.unwrap_or_else(|error| {
+            let workload = workloads.borrow_and_update().clone();
+            let pause = check(&shared, &link, &workload).await.unwrap_or_else(|error| {
                 tracing::debug!(error = %error_chain(&error), "cannot claim a locked lane");
                 shared.settings.poll
             });
             tokio::time::sleep(pause).await;
-            if scene.endpoints.values().all(|known| known.due_since.is_none()) {
+            if workload.endpoints.values().all(|known| known.due_since.is_none()) {
                 // The sender lives in `shared`.
-                let _ = scenes.changed().await;
+                let _ = workloads.changed().await;
             }
         }
     };
@@ -43,7 +43,7 @@ pub(super) async fn run(shared: Arc<Shared>, clerk: Clerk) {
 /// Queues for a lane under suspicion and claims it. After an error it may have been claimed.
 pub(super) async fn claim_suspect(
     shared: &Shared,
-    known: &Known,
+    known: &PolledEndpoint,
     lanes: &[i64],
 ) -> Result<Option<ClaimedLane>, DatabaseError> {
     let mut turn = shared.lock_wait.turn(&shared.database).await?;
@@ -54,35 +54,35 @@ pub(super) async fn claim_suspect(
 }
 
 /// Claims a skipped lane, if there is one. Returns how long to pause.
-async fn check(shared: &Shared, clerk: &Clerk, scene: &Scene) -> Result<Duration, DatabaseError> {
-    if scene.endpoints.is_empty() {
+async fn check(shared: &Shared, link: &WorkerLink, workload: &Workload) -> Result<Duration, DatabaseError> {
+    if workload.endpoints.is_empty() {
         return Ok(Duration::ZERO);
     }
     // Locking a lane here would make a failing claim skip it and succeed, which hides the failure from /readyz.
     if shared.settings.pulse.failures().iter().any(|failure| failure.name == "claims") {
         return Ok(CHECK_EVERY);
     }
-    let endpoints: Vec<_> = (scene.endpoints.iter())
-        .filter(|(_, known)| known.due_since.is_some() && shared.gate.free_for_starved(&known.target) > 0)
-        .map(|(id, _)| (*id, if shared.gate.is_crowded(*id) { EXAMINED_IN_BACKLOG } else { EXAMINED_MAX }))
+    let endpoints: Vec<_> = (workload.endpoints.iter())
+        .filter(|(_, known)| known.due_since.is_some() && shared.limiter.free_for_starved(&known.target) > 0)
+        .map(|(id, _)| (*id, if shared.limiter.is_crowded(*id) { EXAMINED_IN_BACKLOG } else { EXAMINED_MAX }))
         .collect();
     let began = Instant::now();
     let lanes = contention::skipped_lanes(&shared.database.worker_session().await?, &endpoints, false).await?;
     // Under an old snapshot the search is slow, and must not occupy the server.
     let rest = (began.elapsed() * 9).min(Duration::from_secs(10));
-    let has_claimed = !lanes.is_empty() && claim(shared, clerk, scene, &lanes).await?;
+    let has_claimed = !lanes.is_empty() && claim(shared, link, workload, &lanes).await?;
     Ok(if has_claimed { rest } else { rest.max(CHECK_EVERY) })
 }
 
-async fn claim(shared: &Shared, clerk: &Clerk, scene: &Scene, lanes: &[i64]) -> Result<bool, DatabaseError> {
+async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &[i64]) -> Result<bool, DatabaseError> {
     let mut turn = shared.lock_wait.turn(&shared.database).await?;
     let Some((transaction, lane)) = turn.lock_one(lanes).await? else { return Ok(false) };
     in_time(contention::expire_if_orphaned(&transaction, lane.lane_id)).await?;
-    let known = scene.endpoints.get(&lane.endpoint_id);
-    let Some((known, open)) = known.and_then(|known| Some((known, clerk.open_for(known)?))) else {
+    let known = workload.endpoints.get(&lane.endpoint_id);
+    let Some((known, open)) = known.and_then(|known| Some((known, link.open_for(known)?))) else {
         return in_time(transaction.commit()).await.map(|()| false);
     };
-    let free = shared.gate.free_for_starved(&known.target).min(shared.settings.lanes_per_claim);
+    let free = shared.limiter.free_for_starved(&known.target).min(shared.settings.lanes_per_claim);
     let claimed_at = Instant::now();
     let claimed = in_time(claim_of(&transaction, shared.id, &[quota(known, free)], reading(shared), false)).await?;
     let has_claimed = !claimed.lanes.is_empty();
@@ -92,7 +92,7 @@ async fn claim(shared: &Shared, clerk: &Clerk, scene: &Scene, lanes: &[i64]) -> 
     Ok(has_claimed)
 }
 
-fn quota(known: &Known, lanes: usize) -> Quota {
+fn quota(known: &PolledEndpoint, lanes: usize) -> Quota {
     Quota { endpoint_id: known.target.endpoint_id, version: known.version, lanes, after: Timestamp::UNIX_EPOCH }
 }
 

@@ -8,22 +8,23 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Shared;
 use crate::error::error_chain;
-use crate::store::claim::{self, Delivery, Range};
+use crate::model::delivery::Delivery;
+use crate::store::claim::{self, Range};
 use crate::store::{DatabaseError, Session};
 
 /// The maximum number of lanes per statement.
-const TOGETHER_MAX: usize = 64;
+const BATCH_MAX: usize = 64;
 
 /// Rows this recent are searched first, because they span few partitions.
 const RECENT: SignedDuration = SignedDuration::from_hours(24);
 
 /// The handle through which lanes request reads.
 #[derive(Clone)]
-pub(super) struct Feed(mpsc::UnboundedSender<Ask>);
+pub(super) struct Feed(mpsc::UnboundedSender<ReadRequest>);
 
 /// A handle that does not keep the feed running, for holders that may outlive the worker.
 #[derive(Clone, Debug)]
-pub(super) struct WeakFeed(mpsc::WeakUnboundedSender<Ask>);
+pub(super) struct WeakFeed(mpsc::WeakUnboundedSender<ReadRequest>);
 
 impl WeakFeed {
     /// Returns `None` if the feed has ended.
@@ -32,7 +33,7 @@ impl WeakFeed {
     }
 }
 
-pub(super) struct Ask {
+pub(super) struct ReadRequest {
     range: Range,
     reply: oneshot::Sender<Vec<Delivery>>,
 }
@@ -47,24 +48,24 @@ impl Feed {
     pub(super) fn ask(&self, range: Range) -> oneshot::Receiver<Vec<Delivery>> {
         let (reply, answer) = oneshot::channel();
         // If the feed has ended, the lane sees the closed channel.
-        let _ = self.0.send(Ask { range, reply });
+        let _ = self.0.send(ReadRequest { range, reply });
         answer
     }
 }
 
 /// The queue is bounded in practice: each active lane has at most one request.
-pub(super) fn channel() -> (Feed, mpsc::UnboundedReceiver<Ask>) {
+pub(super) fn channel() -> (Feed, mpsc::UnboundedReceiver<ReadRequest>) {
     let (sender, receiver) = mpsc::unbounded_channel();
     (Feed(sender), receiver)
 }
 
 /// Serves requests until the claim loop and all lanes have ended.
-pub(super) async fn run(shared: Arc<Shared>, mut asks: mpsc::UnboundedReceiver<Ask>) {
-    let mut together = Vec::with_capacity(TOGETHER_MAX);
-    while asks.recv_many(&mut together, TOGETHER_MAX).await > 0 {
+pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiver<ReadRequest>) {
+    let mut batch = Vec::with_capacity(BATCH_MAX);
+    while requests.recv_many(&mut batch, BATCH_MAX).await > 0 {
         shared.watched.feed.works();
-        let (ranges, replies): (Vec<Range>, Vec<_>) = living(together.drain(..)).unzip();
-        match answer(&shared, &ranges).await {
+        let (ranges, replies): (Vec<Range>, Vec<_>) = latest_per_lane(batch.drain(..)).unzip();
+        match read(&shared, &ranges).await {
             Ok(mut found) => {
                 for (range, reply) in ranges.iter().zip(replies) {
                     // The lane may have ended meanwhile.
@@ -84,20 +85,22 @@ pub(super) async fn run(shared: Arc<Shared>, mut asks: mpsc::UnboundedReceiver<A
 
 /// Keeps the last request per lane. An earlier one belongs to a released claim, and the two would take each other's
 /// deliveries.
-fn living(asks: impl Iterator<Item = Ask>) -> impl Iterator<Item = (Range, oneshot::Sender<Vec<Delivery>>)> {
-    let last: HashMap<i64, Ask> = asks.map(|ask| (ask.range.lane_id, ask)).collect();
+fn latest_per_lane(
+    requests: impl Iterator<Item = ReadRequest>,
+) -> impl Iterator<Item = (Range, oneshot::Sender<Vec<Delivery>>)> {
+    let last: HashMap<i64, ReadRequest> = requests.map(|ask| (ask.range.lane_id, ask)).collect();
     last.into_values().map(|ask| (ask.range, ask.reply))
 }
 
-async fn answer(shared: &Shared, ranges: &[Range]) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
+async fn read(shared: &Shared, ranges: &[Range]) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
     let session = shared.database.worker_session().await?;
     let mut found = claim::read(&session, ranges, recent(shared)).await?;
-    look_everywhere(&session, ranges, &mut found).await?;
+    reread_gaps(&session, ranges, &mut found).await?;
     Ok(found)
 }
 
 /// Rereads ranges that start with a gap, across all partitions and by event id.
-pub(super) async fn look_everywhere(
+pub(super) async fn reread_gaps(
     session: &Session,
     ranges: &[Range],
     found: &mut HashMap<i64, Vec<Delivery>>,
@@ -125,15 +128,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_lane_that_was_claimed_again_does_not_share_the_answer_with_its_earlier_claim() {
-        let (feed, mut asks) = channel();
+        let (feed, mut requests) = channel();
         let ask = |lane_id: i64, after_seq: i64| {
             feed.ask(Range { lane_id, after_seq, until_seq: after_seq + 20, format: "native".into() })
         };
         let (earlier, other, now) = (ask(7, 40), ask(8, 0), ask(7, 20));
-        let mut together = Vec::new();
-        asks.recv_many(&mut together, TOGETHER_MAX).await;
+        let mut batch = Vec::new();
+        requests.recv_many(&mut batch, BATCH_MAX).await;
         let mut asked = Vec::new();
-        for (range, reply) in living(together.into_iter()) {
+        for (range, reply) in latest_per_lane(batch.into_iter()) {
             asked.push((range.lane_id, range.after_seq));
             reply.send(Vec::new()).unwrap();
         }

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 /// The minimum time between two compared reads of a counter.
-pub(super) const HELD_FOR_ALIVE: Duration = Duration::from_secs(3);
+pub(super) const PRESUMED_ALIVE: Duration = Duration::from_secs(3);
 
 /// Increases each time this worker is declared dead. Claims from an earlier generation are void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Life(u64);
+pub(super) struct Generation(u64);
 
 #[derive(Debug, Default)]
 pub(super) struct Fence(Mutex<State>);
@@ -23,13 +23,13 @@ pub(super) struct Fence(Mutex<State>);
 struct State {
     count: i64,
     started_at: Option<Timestamp>,
-    life: u64,
+    generation: u64,
     open_until: Option<Instant>,
 }
 
 /// The effect of a heartbeat on the fence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Beaten {
+pub(super) enum FenceChange {
     /// The fence was open and stays open.
     Open,
     /// It is open again, or for the first time.
@@ -40,24 +40,24 @@ pub(super) enum Beaten {
 
 impl Fence {
     /// The current generation, or `None` while this worker may have been declared dead.
-    pub(super) fn life(&self) -> Option<Life> {
+    pub(super) fn generation(&self) -> Option<Generation> {
         let state = self.state();
-        state.open_until.filter(|until| Instant::now() < *until).map(|_| Life(state.life))
+        state.open_until.filter(|until| Instant::now() < *until).map(|_| Generation(state.generation))
     }
 
     /// Records an acknowledged heartbeat: when it was sent, the counter, and when the counter last started from zero.
-    pub(super) fn beaten(&self, sent: Instant, count: i64, started_at: Timestamp) -> Beaten {
+    pub(super) fn record_heartbeat(&self, sent: Instant, count: i64, started_at: Timestamp) -> FenceChange {
         let mut state = self.state();
         let was_open = state.open_until.is_some_and(|until| Instant::now() < until);
         let has_restarted = state.started_at.replace(started_at).is_some_and(|known| known != started_at);
         let was_declared_dead = has_restarted || count <= state.count;
         state.count = count;
-        state.open_until = Some(sent + HELD_FOR_ALIVE);
+        state.open_until = Some(sent + PRESUMED_ALIVE);
         if was_declared_dead {
-            state.life += 1;
-            return Beaten::WasDeclaredDead;
+            state.generation += 1;
+            return FenceChange::WasDeclaredDead;
         }
-        if was_open { Beaten::Open } else { Beaten::Opened }
+        if was_open { FenceChange::Open } else { FenceChange::Opened }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -70,24 +70,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_opens_with_a_beat_lapses_without_and_a_new_life_is_another() {
+    fn heartbeats_open_the_fence_and_a_takeover_starts_a_generation() {
         let fence = Fence::default();
-        assert_eq!(fence.life(), None);
+        assert_eq!(fence.generation(), None);
         let now = Instant::now();
-        assert_eq!(fence.beaten(now, 1, Timestamp::MIN), Beaten::Opened);
-        let first = fence.life();
+        assert_eq!(fence.record_heartbeat(now, 1, Timestamp::MIN), FenceChange::Opened);
+        let first = fence.generation();
         assert!(first.is_some());
-        assert_eq!(fence.beaten(now, 2, Timestamp::MIN), Beaten::Open);
-        assert_eq!(fence.life(), first);
+        assert_eq!(fence.record_heartbeat(now, 2, Timestamp::MIN), FenceChange::Open);
+        assert_eq!(fence.generation(), first);
         // Acknowledged, but sent too long ago to prove anything.
-        let long_ago = now.checked_sub(HELD_FOR_ALIVE).unwrap();
-        assert_eq!(fence.beaten(long_ago, 3, Timestamp::MIN), Beaten::Open);
-        assert_eq!(fence.life(), None);
+        let long_ago = now.checked_sub(PRESUMED_ALIVE).unwrap();
+        assert_eq!(fence.record_heartbeat(long_ago, 3, Timestamp::MIN), FenceChange::Open);
+        assert_eq!(fence.generation(), None);
         // A lost response leaves a gap in the count, which is not a takeover.
-        assert_eq!(fence.beaten(now, 5, Timestamp::MIN), Beaten::Opened);
-        assert_eq!(fence.life(), first);
-        assert_eq!(fence.beaten(now, 1, Timestamp::MIN), Beaten::WasDeclaredDead);
-        assert!(fence.life().is_some() && fence.life() != first);
-        assert_eq!(fence.beaten(now, 2, Timestamp::MAX), Beaten::WasDeclaredDead);
+        assert_eq!(fence.record_heartbeat(now, 5, Timestamp::MIN), FenceChange::Opened);
+        assert_eq!(fence.generation(), first);
+        assert_eq!(fence.record_heartbeat(now, 1, Timestamp::MIN), FenceChange::WasDeclaredDead);
+        assert!(fence.generation().is_some() && fence.generation() != first);
+        assert_eq!(fence.record_heartbeat(now, 2, Timestamp::MAX), FenceChange::WasDeclaredDead);
     }
 }

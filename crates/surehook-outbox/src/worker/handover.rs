@@ -4,36 +4,32 @@
 //! The lanes then run like any others. If the producer drops its [`Handover`], it may or may not have committed, so the
 //! claim loop scans for orphaned claims.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
 use super::Shared;
 use super::feed::{Feed, WeakFeed};
-use super::fence::Life;
-use super::lane::InHand;
+use super::fence::Generation;
+use super::lane::HeldLane;
+use super::poller::PolledEndpoint;
 use super::recorder::{Report, Reports, WeakReports};
-use super::scout::Known;
+use super::signals::Signals;
 use crate::model::target::{NATIVE, Target};
 use crate::store::claim::ClaimedLane;
 use crate::store::enqueue::{self, Enqueued, NewEvent, enqueue_and_claim};
 use crate::store::staged::Offer;
 use crate::store::{DatabaseError, Sql};
-use crate::worker::wake::Wake;
 
 /// The maximum number of endpoints offered at once. The claim loop serves the rest.
 const TARGETS_MAX: usize = 64;
 /// How often a lane over its endpoint's limit checks for a free slot.
 const SLOT_POLL: Duration = Duration::from_millis(5);
 
-/// Holds the most recently started worker of this process, for producers to find.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Desk(Arc<Mutex<Option<Clerk>>>);
-
 /// A weak reference to a worker.
 #[derive(Clone, Debug)]
-pub(super) struct Clerk {
+pub(super) struct WorkerLink {
     shared: Weak<Shared>,
     reports: WeakReports,
     feed: WeakFeed,
@@ -43,9 +39,9 @@ pub(super) struct Clerk {
 #[must_use = "call `committed` after the commit to start sending"]
 #[derive(Debug)]
 pub struct Handover {
-    wake: Wake,
+    wake: Arc<Signals>,
     more_is_due: bool,
-    lanes: Vec<InHand>,
+    lanes: Vec<HeldLane>,
     worker: Option<Open>,
 }
 
@@ -55,7 +51,7 @@ pub(super) struct Open {
     /// Keeps the recorder running, so that lanes can be released.
     reports: Reports,
     feed: WeakFeed,
-    life: Life,
+    generation: Generation,
     targets: Vec<(Arc<Target>, Timestamp)>,
 }
 
@@ -65,7 +61,7 @@ impl std::fmt::Debug for Open {
     }
 }
 
-impl Clerk {
+impl WorkerLink {
     pub(super) fn new(shared: &Arc<Shared>, reports: &Reports, feed: &Feed) -> Self {
         Self { shared: Arc::downgrade(shared), reports: reports.downgrade(), feed: feed.downgrade() }
     }
@@ -74,13 +70,13 @@ impl Clerk {
     pub(super) fn open(&self) -> Option<Open> {
         let mut open = self.open_without_targets()?;
         let shared = &open.shared;
-        if shared.is_full_of_bodies() || shared.gate.in_hand() >= shared.settings.lanes_in_flight_max {
+        if shared.is_buffer_full() || shared.limiter.active() >= shared.settings.lanes_in_flight_max {
             return None;
         }
-        let scene = shared.scout.follow().borrow().clone();
-        let native = scene.endpoints.values().filter(|known| known.target.format == NATIVE);
+        let workload = shared.poller.follow().borrow().clone();
+        let native = workload.endpoints.values().filter(|known| known.target.format == NATIVE);
         open.targets = native
-            .filter(|known| shared.gate.is_wide_open(&known.target))
+            .filter(|known| shared.limiter.has_spare_capacity(&known.target))
             .take(TARGETS_MAX)
             .map(|known| (Arc::clone(&known.target), known.version))
             .collect();
@@ -88,71 +84,38 @@ impl Clerk {
     }
 
     /// The worker, for a starved lane of this endpoint. It may use the reserve that the claim loop has for idle endpoints.
-    pub(super) fn open_for(&self, known: &Known) -> Option<Open> {
+    pub(super) fn open_for(&self, known: &PolledEndpoint) -> Option<Open> {
         let mut open = self.open_without_targets()?;
         open.targets.push((Arc::clone(&known.target), known.version));
         let shared = &open.shared;
-        (!shared.is_full_of_bodies() && shared.gate.in_hand() / 2 < shared.settings.lanes_in_flight_max).then_some(open)
+        (!shared.is_buffer_full() && shared.limiter.active() / 2 < shared.settings.lanes_in_flight_max).then_some(open)
     }
 
     fn open_without_targets(&self) -> Option<Open> {
         let (shared, reports) = (self.shared.upgrade()?, self.reports.upgrade()?);
-        let life = shared.fence.life()?;
-        shared.takes_more().then(|| Open { shared, reports, feed: self.feed.clone(), life, targets: Vec::new() })
+        let generation = shared.fence.generation()?;
+        shared.takes_more().then(|| Open { shared, reports, feed: self.feed.clone(), generation, targets: Vec::new() })
     }
 }
 
 impl Open {
     /// The endpoints and the number of lanes that a fan-out batch may claim.
     pub(super) fn offer(&self) -> Offer<'_> {
-        let Shared { id, gate, settings, .. } = &*self.shared;
-        let free = self.targets.iter().map(|(target, _)| gate.free(target));
+        let Shared { id, limiter, settings, .. } = &*self.shared;
+        let free = self.targets.iter().map(|(target, _)| limiter.free(target));
         Offer { worker: *id, targets: &self.targets, lanes_max: free.fold(settings.lanes_per_claim, usize::min) }
     }
 
-    /// Registers claimed lanes as held. Call it before the commit, or under `Doubts::claiming`: a committed claim that is not
+    /// Registers claimed lanes as held. Call it before the commit, or under `Orphans::claiming`: a committed claim that is not
     /// held may be given back.
     pub(super) fn hold(self, lanes: Vec<ClaimedLane>, claimed_at: Instant) -> Handover {
         let hand = |lane: ClaimedLane| {
             let (target, _) = self.targets.iter().find(|(target, _)| target.endpoint_id == lane.endpoint_id)?;
-            let grip = self.shared.held.add(&lane, claimed_at);
-            Some(InHand { target: Arc::clone(target), lane, grip, life: self.life })
+            let lease = self.shared.held.add(&lane, claimed_at);
+            Some(HeldLane { target: Arc::clone(target), lane, lease, generation: self.generation })
         };
         let lanes = lanes.into_iter().filter_map(hand).collect();
         Handover { wake: self.shared.wake.clone(), more_is_due: false, lanes, worker: Some(self) }
-    }
-}
-
-impl Desk {
-    pub(super) fn staff(&self, clerk: Clerk) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(clerk);
-    }
-
-    fn open(&self) -> Option<Open> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.open()
-    }
-}
-
-impl Wake {
-    /// Records an event like [`enqueue()`](crate::enqueue()), and lets the worker in this process send it as soon as
-    /// you call [`Handover::committed`]. Use it when milliseconds matter. The event is queued normally if there is no
-    /// local worker, older events are pending, or the endpoint's format is not native.
-    ///
-    /// An error aborts the transaction.
-    pub async fn enqueue(
-        &self,
-        transaction: &impl Sql,
-        event: &NewEvent<'_>,
-    ) -> Result<(Enqueued, Handover), DatabaseError> {
-        let Some(open) = self.desk().open() else {
-            let enqueued = enqueue::enqueue(transaction, event).await?;
-            return Ok((enqueued, Handover { wake: self.clone(), more_is_due: true, lanes: Vec::new(), worker: None }));
-        };
-        let claimed_at = Instant::now();
-        let claimed = enqueue_and_claim(transaction, event, open.shared.id, &open.targets).await?;
-        let mut handover = open.hold(claimed.lanes, claimed_at);
-        handover.more_is_due = claimed.more_is_due;
-        Ok((claimed.enqueued, handover))
     }
 }
 
@@ -172,14 +135,14 @@ impl Handover {
             self.wake.wake();
         }
         let Some(worker) = self.worker.take() else { return };
-        for in_hand in self.lanes.drain(..) {
+        for held in self.lanes.drain(..) {
             if let Some(feed) = worker.feed.upgrade().filter(|_| worker.shared.takes_more()) {
-                let (shared, target) = (Arc::clone(&worker.shared), Arc::clone(&in_hand.target));
-                let lane = in_hand.task(&shared, &worker.reports, &feed);
+                let (shared, target) = (Arc::clone(&worker.shared), Arc::clone(&held.target));
+                let lane = held.task(&shared, &worker.reports, &feed);
                 let task = async move {
                     let deadline = Instant::now() + target.timeout;
                     while waits_for_slot
-                        && shared.gate.is_over(&target)
+                        && shared.limiter.is_over(&target)
                         && shared.takes_more()
                         && Instant::now() < deadline
                     {
@@ -189,7 +152,7 @@ impl Handover {
                 };
                 worker.shared.handed.spawn_on(task, &worker.shared.runtime);
             } else {
-                worker.reports.send(Report::give_back(&in_hand.lane));
+                worker.reports.send(Report::release(&held.lane));
             }
         }
     }
@@ -199,9 +162,30 @@ impl Drop for Handover {
     fn drop(&mut self) {
         let Some(worker) = self.worker.as_ref().filter(|_| !self.lanes.is_empty()) else { return };
         for lane in &self.lanes {
-            worker.shared.held.forget(lane.lane.lane_id, &lane.grip);
+            worker.shared.held.forget(lane.lane.lane_id, &lane.lease);
         }
-        worker.shared.doubts.about(self.lanes.iter().map(|in_hand| in_hand.lane.lane_id));
+        worker.shared.orphans.scan(self.lanes.iter().map(|held| held.lane.lane_id));
         self.wake.wake_here();
     }
+}
+
+/// Records an event, and claims its idle lanes if a worker accepts them.
+pub(super) async fn enqueue(
+    worker: Option<Open>,
+    signals: &Arc<Signals>,
+    transaction: &impl Sql,
+    event: &NewEvent<'_>,
+) -> Result<(Enqueued, Handover), DatabaseError> {
+    let Some(open) = worker else {
+        let enqueued = enqueue::enqueue(transaction, event).await?;
+        return Ok((
+            enqueued,
+            Handover { wake: Arc::clone(signals), more_is_due: true, lanes: Vec::new(), worker: None },
+        ));
+    };
+    let claimed_at = Instant::now();
+    let claimed = enqueue_and_claim(transaction, event, open.shared.id, &open.targets).await?;
+    let mut handover = open.hold(claimed.lanes, claimed_at);
+    handover.more_is_due = claimed.more_is_due;
+    Ok((claimed.enqueued, handover))
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::Shared;
-use super::fence::{Beaten, HELD_FOR_ALIVE};
+use super::fence::{FenceChange, PRESUMED_ALIVE};
 use crate::error::error_chain;
 use crate::store::workers::{self, Heartbeat};
 use crate::store::{DatabaseError, windows};
@@ -26,25 +26,25 @@ const BEAT_EVERY: Duration = Duration::from_millis(500);
 const LATE: Duration = Duration::from_secs(2);
 /// A heartbeat that fails after this long does not count as progress, so that minutes of timeouts are reported as one
 /// stall.
-const IN_VAIN: Duration = Duration::from_secs(15);
+const STALLED_AFTER: Duration = Duration::from_secs(15);
 /// The grace period after an outage, in which no worker is declared dead.
 const SETTLE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let _ended = shared.stops.heartbeat_ended.clone().drop_guard();
-    let mut judge_from = Instant::now();
+    let mut check_from = Instant::now();
     let mut tracker = shared.settings.pulse.track_failures("heartbeat");
     shared.pulses.heartbeat.beat();
     // Heartbeats continue during a graceful stop, until the lanes are released.
     while !shared.stops.recorder.is_cancelled() && !shared.stops.give_up.is_cancelled() {
         shared.watched.heartbeat.works();
-        if let Err(error) = watch(&shared, &mut judge_from, &mut tracker).await {
+        if let Err(error) = watch(&shared, &mut check_from, &mut tracker).await {
             tracing::debug!(error = %error_chain(&error), "heartbeat interrupted; discarding observations of other workers");
         }
-        if shared.watched.heartbeat.busy_for() < IN_VAIN {
+        if shared.watched.heartbeat.busy_for() < STALLED_AFTER {
             shared.pulses.heartbeat.beat();
         }
-        judge_from = Instant::now() + SETTLE;
+        check_from = Instant::now() + SETTLE;
         tokio::select! {
             () = tokio::time::sleep(BEAT_EVERY) => {}
             () = shared.stops.recorder.cancelled() => {}
@@ -65,7 +65,7 @@ fn stalled(shared: &Shared) -> Option<&'static str> {
 }
 
 /// Sends heartbeats and checks other workers on one connection, until it breaks or the worker stops.
-async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant, tracker: &mut Tracker) -> Result<(), DatabaseError> {
+async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tracker) -> Result<(), DatabaseError> {
     let session = shared.database.worker_session().await?;
     // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
@@ -78,26 +78,26 @@ async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant, tracker: &mut Tra
         let (count, started_at) = tracker
             .record(workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.pulses.heartbeat.beat();
-        note(shared, shared.fence.beaten(sent, count, started_at));
-        let (changed, forgotten) = shared.gate.changed();
+        handle_fence_change(shared, shared.fence.record_heartbeat(sent, count, started_at));
+        let (changed, forgotten) = shared.limiter.changed();
         windows::write(&session, shared.id, &changed, &forgotten).await?;
-        shared.gate.written(changed);
+        shared.limiter.written(changed);
         shared.sender.close_idle();
         if last_beat.elapsed() > LATE {
             seen.clear();
         }
         last_beat = Instant::now();
         while taking_over.try_join_next().is_some() {}
-        if last_beat >= *judge_from {
+        if last_beat >= *check_from {
             // Taken before the read, so that the length of a stall is underestimated.
-            let looked_at = Instant::now();
+            let checked_at = Instant::now();
             let others = workers::others(&session, shared.id).await?;
             seen.retain(|worker_id, _| others.iter().any(|other| other.worker_id == *worker_id));
             for other in others {
-                let stands = seen.entry(other.worker_id).or_insert_with(|| (other.count, Instant::now()));
-                if stands.0 != other.count {
-                    *stands = (other.count, Instant::now());
-                } else if looked_at.duration_since(stands.1) >= HELD_FOR_ALIVE && taking_over.is_empty() {
+                let observed = seen.entry(other.worker_id).or_insert_with(|| (other.count, Instant::now()));
+                if observed.0 != other.count {
+                    *observed = (other.count, Instant::now());
+                } else if checked_at.duration_since(observed.1) >= PRESUMED_ALIVE && taking_over.is_empty() {
                     seen.remove(&other.worker_id);
                     taking_over.spawn(take_over(Arc::clone(shared), other));
                 }
@@ -111,11 +111,11 @@ async fn watch(shared: &Arc<Shared>, judge_from: &mut Instant, tracker: &mut Tra
     }
 }
 
-fn note(shared: &Shared, beaten: Beaten) {
-    match beaten {
-        Beaten::Open => return,
-        Beaten::Opened => {}
-        Beaten::WasDeclaredDead => {
+fn handle_fence_change(shared: &Shared, change: FenceChange) {
+    match change {
+        FenceChange::Open => return,
+        FenceChange::Opened => {}
+        FenceChange::WasDeclaredDead => {
             tracing::warn!("this worker stalled and other workers took over its lanes; resuming");
         }
     }

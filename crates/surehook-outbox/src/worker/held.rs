@@ -11,7 +11,7 @@ use crate::store::claim::ClaimedLane;
 /// The lanes, by their ids.
 #[derive(Debug, Default)]
 pub(super) struct Held {
-    lanes: Mutex<HashMap<i64, Arc<Grip>>>,
+    lanes: Mutex<HashMap<i64, Arc<Lease>>>,
     make_room: AtomicBool,
     alone: AtomicBool,
     body_bytes: AtomicUsize,
@@ -19,14 +19,14 @@ pub(super) struct Held {
 
 /// The state of a claim, shared by the lane's task and the recorder.
 #[derive(Debug)]
-pub(super) struct Grip {
+pub(super) struct Lease {
     epoch: i64,
     lease_ends: Mutex<Instant>,
     last_seq: AtomicI64,
     lost: AtomicBool,
 }
 
-impl Grip {
+impl Lease {
     /// When the lease expires.
     pub(super) fn lease_ends(&self) -> Instant {
         *self.lease_ends.lock().unwrap_or_else(PoisonError::into_inner)
@@ -43,49 +43,49 @@ impl Grip {
     }
 
     /// Applies the result of the recorder's write.
-    pub(super) fn learn(&self, last_seq: i64, lease_ends: Instant) {
+    pub(super) fn renew(&self, last_seq: i64, lease_ends: Instant) {
         self.last_seq.fetch_max(last_seq, Ordering::AcqRel);
         *self.lease_ends.lock().unwrap_or_else(PoisonError::into_inner) = lease_ends;
     }
 }
 
 impl Held {
-    pub(super) fn add(&self, lane: &ClaimedLane, claimed_at: Instant) -> Arc<Grip> {
-        let grip = Arc::new(Grip {
+    pub(super) fn add(&self, lane: &ClaimedLane, claimed_at: Instant) -> Arc<Lease> {
+        let lease = Arc::new(Lease {
             epoch: lane.epoch,
             lease_ends: Mutex::new(claimed_at + lane.lease),
             last_seq: AtomicI64::new(lane.last_seq),
             lost: AtomicBool::new(false),
         });
-        self.lanes().insert(lane.lane_id, Arc::clone(&grip));
-        grip
+        self.lanes().insert(lane.lane_id, Arc::clone(&lease));
+        lease
     }
 
     /// The lane as it was claimed under this epoch.
-    pub(super) fn get(&self, lane_id: i64, epoch: i64) -> Option<Arc<Grip>> {
-        self.lanes().get(&lane_id).filter(|grip| grip.epoch == epoch).map(Arc::clone)
+    pub(super) fn get(&self, lane_id: i64, epoch: i64) -> Option<Arc<Lease>> {
+        self.lanes().get(&lane_id).filter(|lease| lease.epoch == epoch).map(Arc::clone)
     }
 
     /// Removes a released lane, unless it has been claimed again.
     pub(super) fn remove(&self, lane_id: i64, epoch: i64) {
         let mut lanes = self.lanes();
-        if lanes.get(&lane_id).is_some_and(|grip| grip.epoch == epoch) {
+        if lanes.get(&lane_id).is_some_and(|lease| lease.epoch == epoch) {
             lanes.remove(&lane_id);
         }
     }
 
     /// Marks a claim as lost, which stops its task.
     pub(super) fn lose(&self, lane_id: i64, epoch: i64) {
-        if let Some(grip) = self.get(lane_id, epoch) {
-            grip.lost.store(true, Ordering::Release);
+        if let Some(lease) = self.get(lane_id, epoch) {
+            lease.lost.store(true, Ordering::Release);
             self.remove(lane_id, epoch);
         }
     }
 
     /// Removes a lane whose claim may not have committed, unless it has been claimed again.
-    pub(super) fn forget(&self, lane_id: i64, grip: &Arc<Grip>) {
+    pub(super) fn forget(&self, lane_id: i64, lease: &Arc<Lease>) {
         let mut lanes = self.lanes();
-        if lanes.get(&lane_id).is_some_and(|known| Arc::ptr_eq(known, grip)) {
+        if lanes.get(&lane_id).is_some_and(|known| Arc::ptr_eq(known, lease)) {
             lanes.remove(&lane_id);
         }
     }
@@ -121,7 +121,7 @@ impl Held {
         self.body_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    fn lanes(&self) -> MutexGuard<'_, HashMap<i64, Arc<Grip>>> {
+    fn lanes(&self) -> MutexGuard<'_, HashMap<i64, Arc<Lease>>> {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,20 +12,22 @@ use uuid::Uuid;
 
 use super::assess::Assessment;
 use super::feed::Feed;
-use super::fence::Life;
-use super::held::Grip;
+use super::fence::Generation;
+use super::held::Lease;
 use super::log::log;
 use super::recorder::{Report, Reports};
 use super::{AttemptSeen, Shared};
 use crate::crash::point;
 use crate::error::error_chain;
-use crate::http::{Details, Sent, rendering_error};
+use crate::http::{Details, Sent};
+use crate::model::delivery::Delivery;
+use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{Answer, DeathReason, Head, Next, Outcome, Verdict};
 use crate::model::target::Target;
-use crate::store::claim::{self, ClaimedLane, Delivery, Range};
+use crate::model::target::route::rendering_error;
+use crate::store::claim::{self, ClaimedLane, Range};
 use crate::store::record::{Attempt, DeadLetter, Ends, LaneState, Release};
 use crate::store::workers::Freed;
-use crate::worker::subscriber;
 
 /// A delivery dead-lettered-lettered after this many worker crashes.
 const CRASHES_MAX: i32 = 3;
@@ -34,7 +36,7 @@ const CRASHES_MAX: i32 = 3;
 const QUANTUM: usize = 100;
 
 /// Prefetching starts when the buffer falls to the read size divided by this, so that it does not run empty.
-const READ_ON_AT: usize = 2;
+const PREFETCH_DIVISOR: usize = 2;
 
 /// The read size doubles with each read, up to this multiple of the initial size.
 const READ_GROWS_TO: usize = 8;
@@ -44,15 +46,15 @@ const READ_GROWS_BELOW: usize = 8 * 1024 * 1024;
 
 /// A claimed lane and the context that its task needs.
 #[derive(Debug)]
-pub(super) struct InHand {
+pub(super) struct HeldLane {
     pub(super) target: Arc<Target>,
     pub(super) lane: ClaimedLane,
-    pub(super) grip: Arc<Grip>,
+    pub(super) lease: Arc<Lease>,
     /// The worker's generation at the time of the claim.
-    pub(super) life: Life,
+    pub(super) generation: Generation,
 }
 
-impl InHand {
+impl HeldLane {
     /// The lane's task. It is boxed to avoid copying several kilobytes when it is spawned.
     pub(super) fn task(
         self,
@@ -60,7 +62,7 @@ impl InHand {
         reports: &Reports,
         feed: &Feed,
     ) -> Pin<Box<impl Future<Output = ()> + Send + 'static + use<>>> {
-        shared.gate.enter(self.lane.endpoint_id);
+        shared.limiter.enter(self.lane.endpoint_id);
         Box::pin(LaneRun::new(Arc::clone(shared), reports.clone(), feed.clone(), self).run())
     }
 }
@@ -71,13 +73,13 @@ struct LaneRun {
     feed: Feed,
     target: Arc<Target>,
     lane: ClaimedLane,
-    grip: Arc<Grip>,
+    lease: Arc<Lease>,
     /// The worker's generation at the time of the claim.
-    life: Life,
+    generation: Generation,
     /// Read and not sent yet.
-    in_hand: VecDeque<Delivery>,
+    buffer: VecDeque<Delivery>,
     /// The read in progress.
-    coming: Option<oneshot::Receiver<Vec<Delivery>>>,
+    prefetch: Option<oneshot::Receiver<Vec<Delivery>>>,
     /// Everything up to here was read, or is being read.
     read_to: i64,
     /// The maximum number of deliveries per read.
@@ -88,13 +90,13 @@ struct LaneRun {
 
 /// Whether the lane continues.
 enum Step {
-    GoOn,
+    Continue,
     /// The release has been reported.
-    GaveBack,
+    Released,
 }
 
 /// The next item of a lane.
-enum Coming {
+enum Upcoming {
     Delivery(Box<Delivery>),
     /// The delivery's row does not exist.
     Missing,
@@ -103,10 +105,10 @@ enum Coming {
 }
 
 impl LaneRun {
-    fn new(shared: Arc<Shared>, reports: Reports, feed: Feed, in_hand: InHand) -> Self {
-        let InHand { target, mut lane, grip, life } = in_hand;
-        let in_hand = VecDeque::from(std::mem::take(&mut lane.deliveries));
-        shared.held.add_body_bytes(in_hand.iter().map(size).sum());
+    fn new(shared: Arc<Shared>, reports: Reports, feed: Feed, held: HeldLane) -> Self {
+        let HeldLane { target, mut lane, lease, generation } = held;
+        let buffer = VecDeque::from(std::mem::take(&mut lane.deliveries));
+        shared.held.add_body_bytes(buffer.iter().map(size).sum());
         let (read_to, read_max) = (lane.done_seq, shared.deliveries_per_read());
         let mut run = Self {
             shared,
@@ -114,15 +116,15 @@ impl LaneRun {
             feed,
             target,
             lane,
-            grip,
-            life,
-            in_hand,
-            coming: None,
+            lease,
+            generation,
+            buffer,
+            prefetch: None,
             read_to,
             read_max,
             previous_was_new: false,
         };
-        run.keep_what_joins_on();
+        run.keep_contiguous();
         run
     }
 
@@ -131,85 +133,86 @@ impl LaneRun {
         let mut head = self.lane.head;
         let mut done = self.lane.done_seq;
         let mut sent = 0;
-        while !self.is_to_go_back(sent) {
+        while !self.should_release(sent) {
             let found = match self.next(done).await {
-                Coming::Delivery(delivery) => Some(*delivery),
-                Coming::Missing => None,
-                Coming::Nothing => break,
+                Upcoming::Delivery(delivery) => Some(*delivery),
+                Upcoming::Missing => None,
+                Upcoming::Nothing => break,
             };
             if found.is_some() && !self.is_clear_to_send().await {
                 break;
             }
             match self.step(done + 1, found, &mut head).await {
-                Some(Step::GoOn) => {
+                Some(Step::Continue) => {
                     done += 1;
                     sent += 1;
                     // A delivery that is missing was not read.
                     self.read_to = self.read_to.max(done);
                     head = Head::default();
                 }
-                Some(Step::GaveBack) => return,
+                Some(Step::Released) => return,
                 None => break,
             }
         }
-        if !self.grip.is_lost() {
+        if !self.lease.is_lost() {
             self.report(done, head, None, Report::default(), Some(Release::Now));
         }
     }
 
     /// Whether to release the lane after `sent` deliveries.
-    fn is_to_go_back(&self, sent: usize) -> bool {
+    fn should_release(&self, sent: usize) -> bool {
         let (shared, endpoint_id) = (&self.shared, self.target.endpoint_id);
         shared.stops.soft.is_cancelled()
             || shared.held.makes_room()
-            || self.grip.is_lost()
+            || self.lease.is_lost()
             || (sent >= 1 && self.lane.crashes > 0)
-            || (sent >= QUANTUM && shared.gate.is_crowded(endpoint_id))
-            || shared.gate.is_over(&self.target)
+            || (sent >= QUANTUM && shared.limiter.is_crowded(endpoint_id))
+            || shared.limiter.is_over(&self.target)
     }
 
     /// Waits for the rate limit. Returns whether the lease covers another request and the worker is not fenced.
     async fn is_clear_to_send(&self) -> bool {
-        if let Some(at) = self.shared.gate.pace(&self.target) {
+        if let Some(at) = self.shared.limiter.pace(&self.target) {
             tokio::select! {
                 () = tokio::time::sleep_until(at.into()) => {}
                 () = self.shared.stops.soft.cancelled() => return false,
             }
         }
-        Instant::now() + self.target.timeout < self.grip.lease_ends() && self.shared.fence.life() == Some(self.life)
+        Instant::now() + self.target.timeout < self.lease.lease_ends()
+            && self.shared.fence.generation() == Some(self.generation)
     }
 
     /// Takes the delivery after `done`, and prefetches the following ones.
-    async fn next(&mut self, done: i64) -> Coming {
-        let last_seq = self.grip.last_seq();
+    async fn next(&mut self, done: i64) -> Upcoming {
+        let last_seq = self.lease.last_seq();
         if done >= last_seq {
-            return Coming::Nothing;
+            return Upcoming::Nothing;
         }
-        if self.in_hand.is_empty() && self.coming.is_none() && !self.read_on(last_seq) {
-            return Coming::Nothing;
+        if self.buffer.is_empty() && self.prefetch.is_none() && !self.start_prefetch(last_seq) {
+            return Upcoming::Nothing;
         }
-        if self.in_hand.is_empty()
-            && let Some(coming) = self.coming.take()
+        if self.buffer.is_empty()
+            && let Some(prefetch) = self.prefetch.take()
         {
-            let Ok(read) = coming.await else { return Coming::Nothing };
-            self.take_in(read);
+            let Ok(read) = prefetch.await else { return Upcoming::Nothing };
+            self.extend_buffer(read);
         }
-        let Some(delivery) = self.in_hand.pop_front() else { return Coming::Missing };
+        let Some(delivery) = self.buffer.pop_front() else { return Upcoming::Missing };
         self.shared.held.take_body_bytes(size(&delivery));
-        if self.in_hand.len() <= self.read_max / READ_ON_AT
-            && self.coming.is_none()
+        if self.buffer.len() <= self.read_max / PREFETCH_DIVISOR
+            && self.prefetch.is_none()
             && self.lane.crashes == 0
             && self.read_to < last_seq
         {
-            self.read_on(last_seq);
+            self.start_prefetch(last_seq);
         }
-        Coming::Delivery(Box::new(delivery))
+        Upcoming::Delivery(Box::new(delivery))
     }
 
     /// Requests the next deliveries. Returns false if the endpoint is no longer active.
-    fn read_on(&mut self, last_seq: i64) -> bool {
+    fn start_prefetch(&mut self, last_seq: i64) -> bool {
         // The settings may have changed since the claim.
-        let Some(target) = self.shared.scout.target(self.target.endpoint_id) else { return false };
+        let Some(target) = self.shared.poller.target(self.target.endpoint_id) else { return false };
         self.target = target;
         self.read_max = if self.shared.held.body_bytes() < READ_GROWS_BELOW {
             let most = self.shared.settings.deliveries_per_read.saturating_mul(READ_GROWS_TO);
@@ -220,21 +223,21 @@ impl LaneRun {
         let read_max = i64::try_from(self.read_max).unwrap_or(i64::MAX);
         let (after_seq, until_seq) = (self.read_to, last_seq.min(self.read_to.saturating_add(read_max)));
         let format = self.target.format.clone();
-        self.coming = Some(self.feed.ask(Range { lane_id: self.lane.lane_id, after_seq, until_seq, format }));
+        self.prefetch = Some(self.feed.ask(Range { lane_id: self.lane.lane_id, after_seq, until_seq, format }));
         true
     }
 
-    fn take_in(&mut self, read: Vec<Delivery>) {
+    fn extend_buffer(&mut self, read: Vec<Delivery>) {
         self.shared.held.add_body_bytes(read.iter().map(size).sum());
-        self.in_hand.extend(read);
-        self.keep_what_joins_on();
+        self.buffer.extend(read);
+        self.keep_contiguous();
     }
 
     /// Discards the deliveries after a gap. They are read again later.
-    fn keep_what_joins_on(&mut self) {
+    fn keep_contiguous(&mut self) {
         let joined =
-            self.in_hand.iter().zip(self.read_to + 1..).take_while(|(delivery, seq)| delivery.seq == *seq).count();
-        for delivery in self.in_hand.drain(joined..) {
+            self.buffer.iter().zip(self.read_to + 1..).take_while(|(delivery, seq)| delivery.seq == *seq).count();
+        for delivery in self.buffer.drain(joined..) {
             self.shared.held.take_body_bytes(size(&delivery));
         }
         self.read_to += i64::try_from(joined).unwrap_or(0);
@@ -243,17 +246,23 @@ impl LaneRun {
     /// Handles one delivery. Returns `None` if a hard stop abandoned it, which counts no attempt.
     async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
         let Some(delivery) = found else {
-            return Some(self.bury_unsent(missing(seq), seq, *head, DeathReason::RowMissing, "its row is missing"));
+            return Some(self.dead_letter_unsent(
+                missing(seq),
+                seq,
+                *head,
+                DeathReason::RowMissing,
+                "its row is missing",
+            ));
         };
         if delivery.body.is_none() {
-            return Some(self.bury_unsent(delivery, seq, *head, DeathReason::RowMissing, "its body is missing"));
+            return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::RowMissing, "its body is missing"));
         }
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
-            let words = "three workers crashed while handling it";
-            return Some(self.bury_unsent(delivery, seq, *head, DeathReason::CrashedWorker, words));
+            let message = "three workers crashed while handling it";
+            return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message));
         }
         if let Some(error) = rendering_error(&delivery) {
-            return Some(self.bury_unsent(delivery, seq, *head, DeathReason::MaxAttempts, &error));
+            return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::MaxAttempts, &error));
         }
         point("send.ready");
         let (mut sent, details) = self.attempt(&delivery, head).await?;
@@ -266,7 +275,7 @@ impl LaneRun {
             previous_was_new: self.previous_was_new,
         };
         let verdict = assessment.judge(*head, &mut sent, &details, jitter).await;
-        assessment.update_window(&verdict, &sent);
+        assessment.update_limiter(&verdict, &sent);
         self.previous_was_new = verdict.outcome == Outcome::Success;
         log(&self.target.name, &delivery, &verdict, &sent);
         if let Some(observer) = &self.shared.settings.observer {
@@ -294,9 +303,9 @@ impl LaneRun {
 
     async fn send(&self, delivery: &Delivery, mut head: Head) -> (Sent, Details) {
         let (shared, target) = (&self.shared, &self.target);
-        if let Some(name) = subscriber::name_in(&target.url) {
+        if let Some(name) = subscriber_name(&target.url) {
             head.may_have_arrived |= delivery.replay;
-            return (shared.settings.subscribers.tell(name, delivery, &head, target.timeout).await, Details::default());
+            return (shared.settings.subscribers.call(name, delivery, &head, target.timeout).await, Details::default());
         }
         let body = delivery.body.clone().unwrap_or_default();
         shared.sender.attempt(target, delivery, body, shared.clock.now().as_second()).await
@@ -334,8 +343,8 @@ impl LaneRun {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
         }
         if verdict.next == Next::PauseEndpoint {
-            let words = "it returned 410 Gone; resume it when it accepts webhooks again".into();
-            report.pauses.push((self.lane.lane_id, self.target.endpoint_id, words));
+            let message = "it returned 410 Gone; resume it when it accepts webhooks again".into();
+            report.pauses.push((self.lane.lane_id, self.target.endpoint_id, message));
         }
         if let Next::Dead(reason) = verdict.next {
             report.dead.push(DeadLetter {
@@ -350,23 +359,23 @@ impl LaneRun {
         }
         if stays.is_some() {
             self.report(seq - 1, verdict.head, sent.error, report, stays);
-            return Step::GaveBack;
+            return Step::Released;
         }
-        self.go_on(seq, report)
+        self.advance(seq, report)
     }
 
     /// Reports a finished delivery. After the last known one, the same report releases the lane.
-    fn go_on(&self, seq: i64, report: Report) -> Step {
-        let is_last = seq >= self.grip.last_seq();
+    fn advance(&self, seq: i64, report: Report) -> Step {
+        let is_last = seq >= self.lease.last_seq();
         self.report(seq, Head::default(), None, report, is_last.then_some(Release::Now));
-        if is_last { Step::GaveBack } else { Step::GoOn }
+        if is_last { Step::Released } else { Step::Continue }
     }
 
     /// Dead-letters a delivery without making a request.
-    fn bury_unsent(&self, delivery: Delivery, seq: i64, head: Head, reason: DeathReason, words: &str) -> Step {
+    fn dead_letter_unsent(&self, delivery: Delivery, seq: i64, head: Head, reason: DeathReason, message: &str) -> Step {
         tracing::error!(
             endpoint = %self.target.name, delivery_id = %delivery.delivery_id, event_id = %delivery.event_id,
-            lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {words}"
+            lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {message}"
         );
         let report = Report {
             attempts: vec![Attempt {
@@ -377,7 +386,7 @@ impl LaneRun {
                 outcome: Outcome::NotSent,
                 ends: Some(Ends::Failed),
                 status_code: None,
-                error: Some(words.to_owned()),
+                error: Some(message.to_owned()),
                 response_body: None,
                 started_at: self.shared.clock.now(),
                 duration: Duration::ZERO,
@@ -389,15 +398,15 @@ impl LaneRun {
                 reason,
                 attempts: head.attempts,
                 last_status_code: None,
-                last_error: Some(words.to_owned()),
+                last_error: Some(message.to_owned()),
             }],
             ..Report::default()
         };
         if self.target.block_on_dead {
-            self.report(seq - 1, head, Some(words.to_owned()), report, Some(Release::Blocked));
-            return Step::GaveBack;
+            self.report(seq - 1, head, Some(message.to_owned()), report, Some(Release::Blocked));
+            return Step::Released;
         }
-        self.go_on(seq, report)
+        self.advance(seq, report)
     }
 
     fn report(
@@ -425,7 +434,7 @@ impl LaneRun {
 
     /// Frees the lane after a panic without waiting for the lease. The next claim counts a crash, so a delivery that
     /// keeps causing panics is dead-lettered.
-    fn leave_crashed(&self) {
+    fn release_after_panic(&self) {
         let (shared, lane_id, epoch) = (Arc::clone(&self.shared), self.lane.lane_id, self.lane.epoch);
         tracing::error!(endpoint = %self.target.name, lane_id, "a lane task panicked (this is a bug; please report it); its delivery will be retried");
         let free = async move {
@@ -444,10 +453,10 @@ impl LaneRun {
 impl Drop for LaneRun {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.leave_crashed();
+            self.release_after_panic();
         }
-        self.shared.held.take_body_bytes(self.in_hand.iter().map(size).sum());
-        self.shared.gate.leave(self.target.endpoint_id);
+        self.shared.held.take_body_bytes(self.buffer.iter().map(size).sum());
+        self.shared.limiter.leave(self.target.endpoint_id);
     }
 }
 
@@ -481,7 +490,7 @@ fn jitter() -> f64 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn chance_is_no_constant() {
+    fn jitter_varies() {
         let drawn: Vec<f64> = (0..100).map(|_| super::jitter()).collect();
         assert!(drawn.iter().any(|number| *number < 0.4) && drawn.iter().any(|number| *number > 0.6), "{drawn:?}");
     }

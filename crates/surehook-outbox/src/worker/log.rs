@@ -1,8 +1,8 @@
 //! Logs delivery attempts.
 
 use crate::http::Sent;
+use crate::model::delivery::Delivery;
 use crate::model::retry::{Next, Verdict};
-use crate::store::claim::Delivery;
 
 /// Logs one line, at a level that reflects whether an operator must act.
 pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: &Sent) {

@@ -16,12 +16,12 @@ use crate::store::{Database, DatabaseError, Pooler};
 use crate::worker::wake::Wake;
 
 /// The minimum interval between notifications.
-const TELL_AT_MOST_EVERY: Duration = Duration::from_millis(20);
+const NOTIFY_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// The first and the longest delay before reconnecting.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_AT_MOST: Duration = Duration::from_secs(5);
 /// The delay before a failed notification is retried.
-const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const NOTIFY_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A change in the listener's state, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,11 +47,11 @@ pub async fn tell(database: &Database) -> Result<(), DatabaseError> {
 ///
 /// It listens on a dedicated connection outside the pool. Behind a transaction pooler it only sends.
 pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>, stop: CancellationToken) {
-    let mut teller = Teller { owes: false, not_before: Instant::now() };
+    let mut notifier = Notifier { is_pending: false, not_before: Instant::now() };
     if database.pooler() == Pooler::Transaction {
         while !stop.is_cancelled() {
             tokio::select! {
-                () = teller.turn(&wake, || tell(&database)) => {}
+                () = notifier.notify_next(&wake, || tell(&database)) => {}
                 () = stop.cancelled() => {}
             }
         }
@@ -69,12 +69,12 @@ pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>,
             () = stop.cancelled() => return,
         };
         match opened {
-            Ok((speaking, hearing)) => {
+            Ok((sender, listener)) => {
                 observe(NewsSeen::Listening { again });
                 (again, retry_after) = (true, RETRY_FIRST);
                 // Notifications may have been missed while disconnected.
                 wake.wake_here();
-                hear(&speaking, &hearing, &wake, &mut teller, &stop).await;
+                relay(&sender, &listener, &wake, &mut notifier, &stop).await;
                 observe(NewsSeen::Deaf);
             }
             Err(error) => {
@@ -90,44 +90,44 @@ pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>,
 }
 
 /// Runs until the connection ends or `stop` is cancelled.
-async fn hear(speaking: &Speaking, hearing: &Hearing, wake: &Wake, teller: &mut Teller, stop: &CancellationToken) {
+async fn relay(sender: &Speaking, listener: &Hearing, wake: &Wake, notifier: &mut Notifier, stop: &CancellationToken) {
     loop {
         tokio::select! {
-            heard = hearing.next() => match heard {
+            heard = listener.next() => match heard {
                 Heard::News => wake.wake_here(),
                 Heard::End => return,
             },
-            () = teller.turn(wake, || speaking.tell()) => {}
-            () = speaking.ask() => {}
+            () = notifier.notify_next(wake, || sender.tell()) => {}
+            () = sender.ask() => {}
             () = stop.cancelled() => return,
         }
     }
 }
 
 /// Rate-limits and retries notifications.
-struct Teller {
-    owes: bool,
+struct Notifier {
+    is_pending: bool,
     not_before: Instant,
 }
 
-impl Teller {
+impl Notifier {
     /// Waits for a wake-up and for the rate limit, then notifies. Safe to cancel.
-    async fn turn<Told>(&mut self, wake: &Wake, tell: impl FnOnce() -> Told)
+    async fn notify_next<Sending>(&mut self, wake: &Wake, tell: impl FnOnce() -> Sending)
     where
-        Told: Future<Output = Result<(), DatabaseError>>,
+        Sending: Future<Output = Result<(), DatabaseError>>,
     {
-        if !self.owes {
-            wake.news().await;
-            self.owes = true;
+        if !self.is_pending {
+            wake.signals().remote_requested().await;
+            self.is_pending = true;
         }
         tokio::time::sleep_until(self.not_before).await;
-        self.not_before = Instant::now() + TELL_AT_MOST_EVERY;
+        self.not_before = Instant::now() + NOTIFY_INTERVAL_MIN;
         // Later commits leave their own wake-up.
         match tell().await {
-            Ok(()) => self.owes = false,
+            Ok(()) => self.is_pending = false,
             Err(error) => {
                 tracing::debug!(error = %error_chain(&error), "cannot notify other processes; retrying");
-                self.not_before = Instant::now() + TELL_AGAIN_AFTER;
+                self.not_before = Instant::now() + NOTIFY_RETRY_AFTER;
             }
         }
     }

@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, Notify, mpsc};
 use uuid::Uuid;
 
 use super::lock_wait::in_time;
-use super::{Shared, doubt};
+use super::{Shared, orphans};
 use crate::error::error_chain;
 use crate::store::claim::ClaimedLane;
 use crate::store::record::{self, Attempt, Batch, DeadLetter, LaneState, Release, Written};
@@ -24,7 +24,7 @@ const GROUP_MAX: usize = 1000;
 /// The minimum interval between updates of an endpoint's last success.
 const NOTE_SUCCESS_EVERY: Duration = Duration::from_secs(1);
 /// The delay after a database failure.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Retries that wait longer than this are found by polling.
 const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
 
@@ -47,7 +47,7 @@ pub(super) struct Report {
 
 impl Report {
     /// Releases a lane unchanged.
-    pub(super) fn give_back(lane: &ClaimedLane) -> Self {
+    pub(super) fn release(lane: &ClaimedLane) -> Self {
         let lane = LaneState {
             lane_id: lane.lane_id,
             epoch: lane.epoch,
@@ -251,7 +251,7 @@ async fn gather(
         }
         // Under load, let a batch fill. An idle recorder writes the next report immediately.
         if lanes > 0 || !inbox.is_empty() {
-            tokio::time::sleep(if failures == 0 { GATHER } else { AGAIN }).await;
+            tokio::time::sleep(if failures == 0 { GATHER } else { RETRY_AFTER }).await;
         }
     }
 }
@@ -303,7 +303,7 @@ async fn flush(
                 if report.succeeded {
                     successes.push(report.endpoint_id);
                 }
-                note(shared, &report, written, began);
+                update_claim(shared, &report, written, began);
             }
             for report in recorded.ended.iter().filter_map(|lane_id| taken.remove(lane_id)) {
                 with_lane(&report, |lane| shared.held.remove(lane.lane_id, lane.epoch));
@@ -323,7 +323,7 @@ async fn flush(
             }
             note_success(shared, &mut waiting.successes_noted, successes).await
         }
-        Err(error) if error.is_about_values() => refused(shared, waiting, taken, &error).await,
+        Err(error) if error.is_about_values() => isolate_rejected(shared, waiting, taken, &error).await,
         Err(error) => {
             taken.into_values().for_each(|report| waiting.add(report));
             Err(error)
@@ -333,7 +333,7 @@ async fn flush(
 
 /// Bisects a batch with a value that PostgreSQL rejects, so that the valid reports are written. The offending lane
 /// loses its claim and its later reports. Its delivery is retried, and dead-lettered after the third time.
-async fn refused(
+async fn isolate_rejected(
     shared: &Shared,
     waiting: &mut Waiting,
     taken: HashMap<i64, Report>,
@@ -357,11 +357,11 @@ async fn refused(
 }
 
 /// Renews or removes the local claim after a write. `began` precedes the write, so the lease is underestimated.
-fn note(shared: &Shared, report: &Report, written: &Written, began: Instant) {
+fn update_claim(shared: &Shared, report: &Report, written: &Written, began: Instant) {
     with_lane(report, |lane| match (lane.release, written.lease_left) {
         (None, Some(left)) => {
-            if let Some(grip) = shared.held.get(lane.lane_id, lane.epoch) {
-                grip.learn(written.last_seq, began + left);
+            if let Some(lease) = shared.held.get(lane.lane_id, lane.epoch) {
+                lease.renew(written.last_seq, began + left);
             }
         }
         // The write released the lane because it is empty, so its task must stop.
@@ -420,7 +420,7 @@ async fn leave(shared: &Shared) {
     let left = async {
         let session = shared.database.worker_session().await?;
         // A claim whose response was lost may have left orphaned lanes.
-        doubt::give_back_unknown(shared, &session, None).await?;
+        orphans::release_unheld(shared, &session, None).await?;
         // A heartbeat in flight would insert the row again, and the worker would be reported as lost.
         shared.stops.heartbeat_ended.cancelled().await;
         workers::leave(&session, shared.id).await
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_claim_has_the_word_whoever_speaks_last() {
+    fn the_newest_claim_wins_in_any_order() {
         let mut waiting = Waiting::default();
         waiting.add(report(1, 1, None));
         waiting.add(report(1, 2, Some(Release::Now)));

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use uuid::Uuid;
 
+pub use crate::compat::in_subscriber::*;
+use crate::error::error_chain;
 use crate::http::Sent;
+use crate::model::delivery::Delivery;
+use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{Answer, Head};
-use crate::store::claim::Delivery;
-
-/// The URL prefix of an in-process subscriber's endpoint. Its name follows.
-pub const SCHEME: &str = "subscriber:";
 
 /// A handler's failure counts as a rejection, not as an outage.
 const FAILED: Answer = Answer::Status(500, None);
@@ -51,7 +51,7 @@ pub struct Told {
 /// repeated after `Ok` if the process dies before recording the result.
 pub trait Subscriber: Send + Sync + 'static {
     /// Handles one event. Events of one aggregate arrive in sequence, and different aggregates run concurrently.
-    fn handle(&self, told: Told) -> Handling;
+    fn handle(&self, message: Told) -> Handling;
 }
 
 /// The future that a handler returns.
@@ -62,8 +62,8 @@ where
     Function: Fn(Told) -> Running + Send + Sync + 'static,
     Running: Future<Output = Result<(), HandlerError>> + Send + 'static,
 {
-    fn handle(&self, told: Told) -> Handling {
-        Box::pin(self(told))
+    fn handle(&self, message: Told) -> Handling {
+        Box::pin(self(message))
     }
 }
 
@@ -85,18 +85,22 @@ impl Subscribers {
         self
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     /// Whether this process can deliver to `url`, which requires HTTP or a registered handler.
     pub(crate) fn can_reach(&self, url: &str) -> bool {
-        name_in(url).is_none_or(|name| self.0.contains_key(name))
+        subscriber_name(url).is_none_or(|name| self.0.contains_key(name))
     }
 
     /// Calls a handler with a timeout.
-    pub(crate) async fn tell(&self, name: &str, delivery: &Delivery, head: &Head, timeout: Duration) -> Sent {
+    pub(crate) async fn call(&self, name: &str, delivery: &Delivery, head: &Head, timeout: Duration) -> Sent {
         let started = Instant::now();
         let ended = match self.0.get(name) {
             None => Err((Answer::Silence { sent: false }, format!("no subscriber {name} in this process"))),
             Some(subscriber) => {
-                let told = Told {
+                let message = Told {
                     delivery_id: delivery.delivery_id,
                     event_id: delivery.event_id,
                     event_type: delivery.event_type.clone(),
@@ -107,10 +111,10 @@ impl Subscribers {
                     may_be_repeat: head.may_have_arrived,
                 };
                 // A handler may panic before its first await, too.
-                let handling = AssertUnwindSafe(async { subscriber.handle(told).await }).catch_unwind();
+                let handling = AssertUnwindSafe(async { subscriber.handle(message).await }).catch_unwind();
                 match tokio::time::timeout(timeout, handling).await {
                     Ok(Ok(Ok(()))) => Ok(()),
-                    Ok(Ok(Err(error))) => Err((FAILED, format!("subscriber {name}: {error}"))),
+                    Ok(Ok(Err(error))) => Err((FAILED, format!("subscriber {name}: {}", error_chain(&*error)))),
                     Ok(Err(_)) => Err((FAILED, format!("subscriber {name} panicked"))),
                     Err(_) => {
                         Err((Answer::Silence { sent: true }, format!("subscriber {name} took longer than {timeout:?}")))
@@ -124,9 +128,4 @@ impl Subscribers {
         };
         Sent { answer, status_code: None, error, response_body: None, started, duration: started.elapsed() }
     }
-}
-
-/// The subscriber's name in a URL, or `None` for an HTTP endpoint.
-pub(crate) fn name_in(url: &str) -> Option<&str> {
-    url.strip_prefix(SCHEME)
 }

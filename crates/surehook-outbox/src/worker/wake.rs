@@ -1,62 +1,66 @@
-//! The wake-up: "there may be work". It carries no data, and everything that waits for it also runs on a timer.
-//! Touches this process only; [`crate::worker::notifications`] carries it to others. A producer finds the worker of its process by it
-//! ([`Wake::enqueue`], in `deliver/handover.rs`).
+//! The handle through which producers wake a worker or hand events to it. The worker's own tasks use only its signals.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use crate::worker::handover::Desk;
+use super::handover::{self, Handover, WorkerLink};
+use super::signals::Signals;
+use crate::store::enqueue::{Enqueued, NewEvent};
+use crate::store::{DatabaseError, Sql};
 
-/// Wakes the worker of this process, and those of others where [`crate::worker::notifications::run`] runs. Cloning shares it.
+/// Wakes the worker of this process, and those of other processes through [`super::notifications::run`]. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Wake {
-    here: Arc<Notify>,
-    elsewhere: Arc<Notify>,
-    jobs: Arc<Notify>,
-    desk: Desk,
-    is_polling_only: bool,
+    signals: Arc<Signals>,
+    /// The most recently started worker.
+    worker: Arc<Mutex<Option<WorkerLink>>>,
 }
 
 impl Wake {
-    /// A wake-up whose workers poll for published events. They open no connection for LISTEN and never ask producers to NOTIFY.
+    /// A handle whose workers poll for published events. They do not LISTEN, and never ask producers to NOTIFY.
     pub fn polling_only() -> Self {
-        Self { is_polling_only: true, ..Self::default() }
+        Self { signals: Arc::new(Signals::polling_only()), ..Self::default() }
     }
 
-    /// Says that there may be work. Call it after the commit: before it there is nothing to see.
+    /// Signals that there may be work. Call it after the commit, when the work is visible.
     pub fn wake(&self) {
-        self.wake_here();
-        self.elsewhere.notify_one();
+        self.signals.wake();
     }
 
-    /// The same for this process alone: what is said here was heard from others, or is no news to them.
+    /// Like [`Self::wake`], without notifying other processes.
     pub fn wake_here(&self) {
-        self.here.notify_one();
+        self.signals.wake_here();
     }
 
-    /// Resolves at the next wake-up, or at once if one came since the last wait. Register before you look for work.
+    /// Resolves at the next wake-up, or immediately if one arrived since the last wait. Call it before checking for work.
     pub fn notified(&self) -> Notified<'_> {
-        self.here.notified()
+        self.signals.notified()
     }
 
-    pub(crate) fn is_polling_only(&self) -> bool {
-        self.is_polling_only
+    /// Records an event like [`enqueue()`](crate::enqueue()), and lets the worker in this process send it as soon as
+    /// you call [`Handover::committed`]. Use it when milliseconds matter. The event is queued normally if there is no
+    /// local worker, older events are pending, or the endpoint's format is not native.
+    ///
+    /// An error aborts the transaction.
+    pub async fn enqueue(
+        &self,
+        transaction: &impl Sql,
+        event: &NewEvent<'_>,
+    ) -> Result<(Enqueued, Handover), DatabaseError> {
+        let worker = self.worker().as_ref().and_then(WorkerLink::open);
+        handover::enqueue(worker, &self.signals, transaction, event).await
     }
 
-    /// Wakes the job service of this process.
-    pub(crate) fn jobs(&self) -> &Notify {
-        &self.jobs
+    pub(crate) fn signals(&self) -> &Arc<Signals> {
+        &self.signals
     }
 
-    /// Where what was enqueued here can be handed over.
-    pub(crate) fn desk(&self) -> &Desk {
-        &self.desk
+    pub(super) fn register(&self, worker: WorkerLink) {
+        *self.worker() = Some(worker);
     }
 
-    /// Resolves when there is something to tell to others.
-    pub(crate) fn news(&self) -> Notified<'_> {
-        self.elsewhere.notified()
+    fn worker(&self) -> MutexGuard<'_, Option<WorkerLink>> {
+        self.worker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

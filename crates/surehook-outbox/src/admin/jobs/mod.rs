@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::error_chain;
-use crate::routing::Router;
 use crate::store::Database;
 use crate::store::jobs::{JobKind, Stepped, release_lane_routed, step_routed};
 use crate::store::operate::SubjectOf;
+use crate::store::routing::Router;
 use crate::worker::wake::Wake;
 
 /// The longest wait between polls. Another process may have created a job.
@@ -47,7 +47,7 @@ pub async fn run(database: Database, wake: Wake, settings: JobSettings, stop: Ca
     run_routed(database, wake, settings, None, stop).await;
 }
 
-/// Like [`run`]. Given a router, it also serves [routed](crate::routing) endpoints: their backfills, and events that were
+/// Like [`run`]. Given a router, it also serves [routed](crate::model::routing) endpoints: their backfills, and events that were
 /// recorded without a decision for them.
 pub async fn run_routed(
     database: Database,
@@ -66,7 +66,7 @@ pub async fn run_routed(
             () = late => return,
         };
         let wait = match stepped {
-            Ok(stepped) => note(&stepped, &database, &wake, &settings, router).await,
+            Ok(stepped) => report_step(&stepped, &database, &wake, &settings, router).await,
             Err(error) => {
                 tracing::debug!(error = %error_chain(&error), "cannot run jobs; retrying");
                 POLL
@@ -75,7 +75,7 @@ pub async fn run_routed(
         if !wait.is_zero() {
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
-                () = wake.jobs().notified() => {}
+                () = wake.signals().jobs().notified() => {}
                 () = stop.cancelled() => {}
             }
         }
@@ -83,7 +83,12 @@ pub async fn run_routed(
 }
 
 /// Releases one lane that no job holds any longer. Returns the delay before the next poll.
-async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>, router: Option<&dyn Router>) -> Duration {
+async fn release_held_lane(
+    database: &Database,
+    wake: &Wake,
+    due_in: Option<Duration>,
+    router: Option<&dyn Router>,
+) -> Duration {
     match release_lane_routed(database, router).await {
         Ok(Some(deliveries)) => {
             if deliveries > 0 {
@@ -101,7 +106,7 @@ async fn rest(database: &Database, wake: &Wake, due_in: Option<Duration>, router
 }
 
 /// Reports a step to the log, the observer and the worker. Returns the delay before the next poll.
-async fn note(
+async fn report_step(
     stepped: &Stepped,
     database: &Database,
     wake: &Wake,
@@ -109,7 +114,7 @@ async fn note(
     router: Option<&dyn Router>,
 ) -> Duration {
     match stepped {
-        Stepped::Nothing { due_in } => rest(database, wake, *due_in, router).await,
+        Stepped::Nothing { due_in } => release_held_lane(database, wake, *due_in, router).await,
         Stepped::Did { job_id, kind, done, skipped, ended } => {
             if *done > 0 {
                 wake.wake();

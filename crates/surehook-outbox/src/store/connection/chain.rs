@@ -17,6 +17,8 @@ use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameCon
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::{Certificate, Version};
 
+use crate::tls::check_validity;
+
 const INTERMEDIATES_MAX: u8 = 6;
 
 type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
@@ -107,12 +109,7 @@ fn matches_host(pattern: &[u8], host: &str) -> bool {
 
 fn check_usable(certificate: &Certificate, now: UnixTime) -> Result<(), CertificateError> {
     let fields = &certificate.tbs_certificate;
-    if now.as_secs() < fields.validity.not_before.to_unix_duration().as_secs() {
-        return Err(CertificateError::NotValidYet);
-    }
-    if now.as_secs() > fields.validity.not_after.to_unix_duration().as_secs() {
-        return Err(CertificateError::Expired);
-    }
+    check_validity(certificate, now)?;
     let handled = [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID, SubjectAltName::OID];
     for extension in fields.extensions.iter().flatten() {
         if extension.extn_id == NameConstraints::OID || (extension.critical && !handled.contains(&extension.extn_id)) {

@@ -6,8 +6,8 @@ use uuid::Uuid;
 use super::scan::Scanner;
 use super::{COLUMNS, Job, fragments, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
-use crate::routing::Router;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
+use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError, Sql, Transaction};
 
 /// The time range and rate of a backfill.
@@ -97,7 +97,7 @@ pub async fn count_backfill(
     count_backfill_routed(database, endpoint_id, since, None).await
 }
 
-/// Like [`count_backfill`]. Given a router, it also counts for a [routed](crate::routing) endpoint.
+/// Like [`count_backfill`]. Given a router, it also counts for a [routed](crate::model::routing) endpoint.
 pub async fn count_backfill_routed(
     database: &Database,
     endpoint_id: Uuid,

@@ -13,7 +13,7 @@ use super::older_transactions::{self, OlderTransactions};
 use super::scan::Scanner;
 use super::step::Progress;
 use super::{Job, JobState, fragments, hold, routed};
-use crate::routing::Router;
+use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.

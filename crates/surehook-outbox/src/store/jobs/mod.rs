@@ -16,6 +16,7 @@ mod step;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -30,31 +31,39 @@ pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
 use super::{Database, DatabaseError};
-use crate::model::text_enum::text_enum;
+use crate::model::sql_enum::impl_sql_enum;
 
-text_enum! {
-    /// The type of a job.
-    JobKind {
-        /// Sends dead letters again.
-        Replay = "replay",
-        /// Sends an endpoint the stored events for which it has no delivery.
-        Backfill = "backfill",
-    }
+/// The type of a job.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum JobKind {
+    /// Sends dead letters again.
+    Replay,
+    /// Sends an endpoint the stored events for which it has no delivery.
+    Backfill,
 }
+impl_sql_enum!(JobKind);
 
-text_enum! {
-    /// The state of a job.
-    JobState {
-        /// In progress, or waiting for its next step.
-        Running = "running",
-        /// Every item was processed.
-        Done = "done",
-        /// Cancelled by an operator.
-        Cancelled = "cancelled",
-        /// Stopped because one step failed repeatedly.
-        Failed = "failed",
-    }
+/// The state of a job.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum JobState {
+    /// In progress, or waiting for its next step.
+    Running,
+    /// Every item was processed.
+    Done,
+    /// Cancelled by an operator.
+    Cancelled,
+    /// Stopped because one step failed repeatedly.
+    Failed,
 }
+impl_sql_enum!(JobState);
 
 /// A job. The names of the fields are those of the columns.
 #[derive(Clone, Debug, serde::Serialize)]

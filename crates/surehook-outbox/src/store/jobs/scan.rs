@@ -5,7 +5,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::fragments;
-use crate::routing::{Decision, Event, Router, Subscription, Webhook};
+use crate::model::routing::{Decision, Event, Subscription, Webhook};
+use crate::store::routing::Router;
 use crate::store::{DatabaseError, Transaction, routing};
 
 /// Events per page. It bounds memory and the time for which a lane stays locked.

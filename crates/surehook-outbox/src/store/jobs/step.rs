@@ -10,8 +10,8 @@ use super::{COLUMNS, Job, JobKind, JobState, backfill_step, from_row, replay_ste
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::pace;
-use crate::routing::Router;
 use crate::store::operate::SubjectOf;
+use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// The result of [`step`].
@@ -86,7 +86,7 @@ pub async fn step(
     step_routed(database, only, subject_of, worked_by, None).await
 }
 
-/// Like [`step`]. Given a router, it also runs backfills of [routed](crate::routing) endpoints.
+/// Like [`step`]. Given a router, it also runs backfills of [routed](crate::model::routing) endpoints.
 pub async fn step_routed(
     database: &Database,
     only: Option<Uuid>,

@@ -4,27 +4,32 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use uuid::Uuid;
 
 use super::Week;
-use crate::model::text_enum::text_enum;
+use crate::model::sql_enum::impl_sql_enum;
 use crate::store::{DatabaseError, Session, Sql, column};
 
-text_enum! {
-    /// Why a week is pinned.
-    Why {
-        /// It has a pending delivery.
-        Undelivered = "undelivered",
-        /// It has an unresolved dead letter.
-        DeadLetter = "dead_letter",
-        /// One of its deliveries ended within the retention period.
-        EndedLately = "ended_lately",
-        /// Its attempts record the outcome of deliveries in an older, pinned week.
-        OlderWeek = "older_week",
-        /// A backfill still needs its events.
-        Backfill = "backfill",
-    }
+/// Why a week is pinned.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Why {
+    /// It has a pending delivery.
+    Undelivered,
+    /// It has an unresolved dead letter.
+    DeadLetter,
+    /// One of its deliveries ended within the retention period.
+    EndedLately,
+    /// Its attempts record the outcome of deliveries in an older, pinned week.
+    OlderWeek,
+    /// A backfill still needs its events.
+    Backfill,
 }
+impl_sql_enum!(Why);
 
 /// A reason to keep a week's partitions.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use crate::DatabaseError;
+use crate::store::DatabaseError;
 
 /// Shorter runs of failures, such as a deadlock or a reconnect, are not reported.
 const REPORT_AFTER: Duration = Duration::from_secs(3);

@@ -27,7 +27,7 @@ pub struct Beat {
     at_ms: Arc<AtomicU64>,
 }
 
-const RESTS: u64 = u64::MAX;
+const IDLE: u64 = u64::MAX;
 
 /// The time since a loop last made progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Default for Pulse {
 impl Pulse {
     /// Registers a loop, which is idle until its first beat. Among loops with the same name, the slowest is reported.
     pub fn of(&self, name: &'static str) -> Beat {
-        let beat = Beat { name, since: self.since, at_ms: Arc::new(AtomicU64::new(RESTS)) };
+        let beat = Beat { name, since: self.since, at_ms: Arc::new(AtomicU64::new(IDLE)) };
         self.loops().push(beat.clone());
         beat
     }
@@ -77,19 +77,19 @@ impl Pulse {
 impl Beat {
     /// Records progress. The loop is expected to call this or [`Self::rest`] again soon.
     pub fn beat(&self) {
-        let ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(RESTS - 1);
+        let ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(IDLE - 1);
         self.at_ms.store(ms, Ordering::Relaxed);
     }
 
     /// Marks the loop as waiting indefinitely, or as finished normally.
     pub fn rest(&self) {
-        self.at_ms.store(RESTS, Ordering::Relaxed);
+        self.at_ms.store(IDLE, Ordering::Relaxed);
     }
 
     /// The time since a loop last made progress.
     pub fn age(&self) -> Age {
         let age = match self.at_ms.load(Ordering::Relaxed) {
-            RESTS => Duration::ZERO,
+            IDLE => Duration::ZERO,
             ms => self.since.elapsed().saturating_sub(Duration::from_millis(ms)),
         };
         Age { name: self.name, age }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use self::deferred::{Deferred, may_concern_one_event};
 use super::Shared;
-use super::handover::{Clerk, Open};
+use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::store::staged::{self, Batch, Connection, Outcome, Role, Selection, Via};
@@ -27,12 +27,12 @@ const NO_WAIT: Duration = Duration::from_micros(50);
 /// Polling starts after this many consecutive batches that had several events or followed no wait.
 const BUSY_BATCHES: u32 = 4;
 
-pub(super) async fn run(shared: Arc<Shared>, clerk: Clerk) {
+pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
     let (deferred, now) = (Deferred::default(), Instant::now());
     let fan_out = FanOut {
         shared: &shared,
         deferred: &deferred,
-        clerk,
+        link,
         connection: None,
         connect_at: now,
         last_event_at: now,
@@ -50,7 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, clerk: Clerk) {
 struct FanOut<'a> {
     shared: &'a Shared,
     deferred: &'a Deferred,
-    clerk: Clerk,
+    link: WorkerLink,
     /// Without it, batches use the worker's pool and the loop always polls.
     connection: Option<Connection>,
     connect_at: Instant,
@@ -139,13 +139,13 @@ impl FanOut<'_> {
             session = shared.database.worker_session().await?;
             Via::Pool(&session)
         };
-        let (open, skipped) = (self.clerk.open(), self.deferred.keys());
+        let (open, skipped) = (self.link.open(), self.deferred.keys());
         let offer = open.as_ref().map(Open::offer).unwrap_or_default();
-        let _claiming = shared.doubts.claiming.lock().await;
+        let _claiming = shared.orphans.claiming.lock().await;
         let claimed_at = Instant::now();
         let result = staged::fan_out(via, Selection::Except(&skipped), LOCK_TIMEOUT, offer).await;
         if result.is_err() && open.is_some() {
-            shared.doubts.everywhere();
+            shared.orphans.scan_all();
         }
         let mut batch = result?;
         if batch.events > 0 {
@@ -212,7 +212,7 @@ fn wake_for(shared: &Shared, batch: &Batch) {
     if batch.has_unclaimed {
         shared.wake.wake();
         // The claim loop asks only if it finds nothing, which would delay a quiet endpoint beside a busy one.
-        shared.scout.ask();
+        shared.poller.ask();
     }
     if batch.needs_router {
         shared.wake.jobs().notify_one();

@@ -11,12 +11,12 @@
 use std::time::{Duration, Instant};
 
 /// This many consecutive failures, and no success for [`DEAD_FOR`], open the circuit.
-const SILENCES: u32 = 5;
-/// See [`SILENCES`].
+const FAILURES_MIN: u32 = 5;
+/// See [`FAILURES_MIN`].
 const DEAD_FOR: Duration = Duration::from_secs(15);
 /// This many consecutive failures open the circuit immediately, which even 50% loss does not cause. A busy response
 /// does not trigger it, because the receiver is reachable.
-const SILENCES_SURE: u32 = 50;
+const FAILURES_MAX: u32 = 50;
 /// The first and the longest delay between probes.
 const PROBE_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// The initial rate of a slow start, which is added again every second.
@@ -32,15 +32,15 @@ const FASTEST_FOR: Duration = Duration::from_secs(10);
 
 /// The result of a request, as evidence of the receiver's capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum Feedback {
     /// A success with this latency.
     Success(Duration),
     /// A rejection, which shows that the receiver is reachable.
-    Answer,
+    Rejection,
     /// The receiver or a gateway reported overload or unavailability after this long.
     Busy(Duration),
     /// No response within this time.
-    Silence(Duration),
+    NoResponse(Duration),
 }
 
 /// The state of the circuit breaker.
@@ -60,28 +60,28 @@ pub(super) enum Circuit {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Window {
+pub(super) struct Concurrency {
     limit: usize,
     start: usize,
     circuit: Circuit,
-    silences_in_a_row: u32,
+    consecutive_failures: u32,
     /// When the circuit last closed.
-    back_since: Option<Instant>,
+    closed_at: Option<Instant>,
     last_success: Instant,
     halved_at: Option<Instant>,
     /// The recent minimum latency, and when its measurement began.
     fastest: Option<(Duration, Instant)>,
 }
 
-impl Window {
+impl Concurrency {
     /// Starts with a limit of `start` requests.
     pub(super) fn new(start: usize, now: Instant) -> Self {
         Self {
             limit: start.max(1),
             start: start.max(1),
             circuit: Circuit::Closed,
-            silences_in_a_row: 0,
-            back_since: None,
+            consecutive_failures: 0,
+            closed_at: None,
             last_success: now,
             halved_at: None,
             fastest: None,
@@ -97,38 +97,38 @@ impl Window {
         self.circuit
     }
 
-    pub(super) fn silences_in_a_row(&self) -> u32 {
-        self.silences_in_a_row
+    pub(super) fn consecutive_failures(&self) -> u32 {
+        self.consecutive_failures
     }
 
     /// How many more requests may start.
-    pub(super) fn free(&self, under_way: usize, max: usize, now: Instant) -> usize {
+    pub(super) fn free(&self, in_flight: usize, max: usize, now: Instant) -> usize {
         match self.circuit {
-            Circuit::Closed => self.limit(max).saturating_sub(under_way),
-            Circuit::Open { probe_at, .. } => usize::from(under_way == 0 && now >= probe_at),
+            Circuit::Closed => self.limit(max).saturating_sub(in_flight),
+            Circuit::Open { probe_at, .. } => usize::from(in_flight == 0 && now >= probe_at),
         }
     }
 
     /// The rate limit during a slow start.
     pub(super) fn rate_max_per_s(&self, now: Instant) -> Option<u32> {
-        let back_for = now.duration_since(self.back_since?);
-        let seconds = u32::try_from(back_for.as_secs()).unwrap_or(u32::MAX);
-        (back_for < SLOW_START_FOR).then(|| SLOW_START_PER_S * (1 + seconds))
+        let closed_for = now.duration_since(self.closed_at?);
+        let seconds = u32::try_from(closed_for.as_secs()).unwrap_or(u32::MAX);
+        (closed_for < SLOW_START_FOR).then(|| SLOW_START_PER_S * (1 + seconds))
     }
 
     /// Adapts to the result of one request, which `in_flight` includes.
-    pub(super) fn heard(&mut self, heard: Heard, under_way: usize, now: Instant) {
-        match heard {
-            Heard::Busy(took) => self.silence(took, u32::MAX, now),
-            Heard::Silence(took) => self.silence(took, SILENCES_SURE, now),
-            Heard::Answer => {
-                self.answered(now);
+    pub(super) fn record(&mut self, feedback: Feedback, in_flight: usize, now: Instant) {
+        match feedback {
+            Feedback::Busy(took) => self.record_failure(took, u32::MAX, now),
+            Feedback::NoResponse(took) => self.record_failure(took, FAILURES_MAX, now),
+            Feedback::Rejection => {
+                self.record_response(now);
             }
-            Heard::Success(took) => {
+            Feedback::Success(took) => {
                 self.last_success = now;
-                let was_open = self.answered(now);
+                let was_open = self.record_response(now);
                 // The limit grows only while it is being used.
-                if !was_open && under_way * 2 > self.limit && self.is_as_fast_as_before(took, now) {
+                if !was_open && in_flight * 2 > self.limit && self.is_as_fast_as_before(took, now) {
                     self.limit += 1;
                 }
             }
@@ -136,18 +136,18 @@ impl Window {
     }
 
     /// Closes the circuit, and returns whether it was open.
-    fn answered(&mut self, now: Instant) -> bool {
-        self.silences_in_a_row = 0;
+    fn record_response(&mut self, now: Instant) -> bool {
+        self.consecutive_failures = 0;
         let was_open = self.circuit != Circuit::Closed;
         if was_open {
-            (self.circuit, self.limit, self.fastest, self.back_since) = (Circuit::Closed, 1, None, Some(now));
+            (self.circuit, self.limit, self.fastest, self.closed_at) = (Circuit::Closed, 1, None, Some(now));
         }
         was_open
     }
 
     /// `open_after` consecutive failures open the circuit immediately.
-    fn silence(&mut self, took: Duration, sure: u32, now: Instant) {
-        self.silences_in_a_row = self.silences_in_a_row.saturating_add(1);
+    fn record_failure(&mut self, took: Duration, open_after: u32, now: Instant) {
+        self.consecutive_failures = self.consecutive_failures.saturating_add(1);
         if let Circuit::Open { since, probe_at, wait } = self.circuit {
             // Only a probe extends the delay, not a request that was in flight when the circuit opened.
             if now.checked_sub(took).is_some_and(|began| began >= probe_at) {
@@ -156,14 +156,14 @@ impl Window {
             }
             return;
         }
-        let dead = self.silences_in_a_row >= SILENCES && now.duration_since(self.last_success) >= DEAD_FOR;
-        if dead || self.silences_in_a_row >= sure {
+        let dead = self.consecutive_failures >= FAILURES_MIN && now.duration_since(self.last_success) >= DEAD_FOR;
+        if dead || self.consecutive_failures >= open_after {
             let wait = PROBE_WAIT.0;
             self.circuit = Circuit::Open { since: now, probe_at: now + wait, wait };
             return;
         }
         if self.halved_at.is_none_or(|at| now.duration_since(at) >= took) {
-            let least = if self.silences_in_a_row < SILENCES { self.start.min(self.limit) } else { 1 };
+            let least = if self.consecutive_failures < FAILURES_MIN { self.start.min(self.limit) } else { 1 };
             self.limit = (self.limit / 2).max(least);
             self.halved_at = Some(now);
         }
@@ -185,5 +185,5 @@ impl Window {
 }
 
 #[cfg(test)]
-#[path = "window_test.rs"]
+#[path = "concurrency_test.rs"]
 mod tests;

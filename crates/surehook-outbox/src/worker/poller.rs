@@ -23,21 +23,21 @@ const REMEMBER: Duration = Duration::from_secs(60);
 const REMEMBERED_MAX: usize = 64;
 /// After a poll, the poller pauses for this multiple of its duration, so that slow polls do not take the server's CPU
 /// from deliveries.
-const RESTS: u32 = 9;
+const PAUSE_FACTOR: u32 = 9;
 /// The upper bound of that pause.
-const REST_MAX: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Consecutive failures between two warnings.
-const COMPLAIN_EVERY: u32 = 60;
+const WARN_EVERY: u32 = 60;
 
 /// The result of the last poll.
 #[derive(Debug, Default)]
-pub(super) struct Scene {
-    pub(super) endpoints: HashMap<Uuid, Known>,
+pub(super) struct Workload {
+    pub(super) endpoints: HashMap<Uuid, PolledEndpoint>,
 }
 
 /// An active endpoint with current or recent work.
 #[derive(Clone, Debug)]
-pub(super) struct Known {
+pub(super) struct PolledEndpoint {
     pub(super) target: Arc<Target>,
     /// When its settings last changed.
     pub(super) version: Timestamp,
@@ -47,31 +47,31 @@ pub(super) struct Known {
 }
 
 #[derive(Debug)]
-pub(super) struct Scout {
+pub(super) struct Poller {
     asked: Notify,
-    scene: watch::Sender<Arc<Scene>>,
+    workload: watch::Sender<Arc<Workload>>,
 }
 
-impl Default for Scout {
+impl Default for Poller {
     fn default() -> Self {
-        Self { asked: Notify::new(), scene: watch::Sender::new(Arc::default()) }
+        Self { asked: Notify::new(), workload: watch::Sender::new(Arc::default()) }
     }
 }
 
-impl Scout {
+impl Poller {
     /// Requests a poll.
     pub(super) fn ask(&self) {
         self.asked.notify_one();
     }
 
     /// Subscribes to the results of polls.
-    pub(super) fn follow(&self) -> watch::Receiver<Arc<Scene>> {
-        self.scene.subscribe()
+    pub(super) fn follow(&self) -> watch::Receiver<Arc<Workload>> {
+        self.workload.subscribe()
     }
 
     /// An endpoint's settings at the last poll; `None` if it is paused, removed or long idle.
     pub(super) fn target(&self, endpoint_id: Uuid) -> Option<Arc<Target>> {
-        self.scene.borrow().endpoints.get(&endpoint_id).map(|known| Arc::clone(&known.target))
+        self.workload.borrow().endpoints.get(&endpoint_id).map(|known| Arc::clone(&known.target))
     }
 }
 
@@ -79,20 +79,20 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut failures = 0u32;
     let mut tracker = shared.settings.pulse.track_failures("scout");
     while !shared.stops.soft.is_cancelled() {
-        shared.watched.scout.works();
+        shared.watched.poller.works();
         // Registered before polling, so that a request made meanwhile is not missed.
-        let asked = shared.scout.asked.notified();
+        let asked = shared.poller.asked.notified();
         let began = Instant::now();
-        let looked = tracker.record(look(&shared).await);
-        shared.watched.scout.rests();
-        match looked {
+        let result = tracker.record(poll(&shared).await);
+        shared.watched.poller.rests();
+        match result {
             Ok(()) => {
                 failures = 0;
-                rest(&shared, began.elapsed()).await;
+                pause(&shared, began.elapsed()).await;
             }
             Err(error) => {
                 failures += 1;
-                if failures == 1 || failures.is_multiple_of(COMPLAIN_EVERY) {
+                if failures == 1 || failures.is_multiple_of(WARN_EVERY) {
                     tracing::warn!(error = %error_chain(&error), failures, "cannot poll for work; retrying");
                 }
             }
@@ -105,16 +105,16 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-async fn rest(shared: &Shared, after: Duration) {
+async fn pause(shared: &Shared, after: Duration) {
     tokio::select! {
-        () = tokio::time::sleep((after * RESTS).min(REST_MAX)) => {}
+        () = tokio::time::sleep((after * PAUSE_FACTOR).min(PAUSE_MAX)) => {}
         () = shared.stops.soft.cancelled() => {}
     }
 }
 
-async fn look(shared: &Shared) -> Result<(), DatabaseError> {
-    let before = shared.scout.scene.borrow().clone();
-    let mut known = shared.gate.used_within(REMEMBER);
+async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
+    let before = shared.poller.workload.borrow().clone();
+    let mut known = shared.limiter.used_within(REMEMBER);
     known.truncate(REMEMBERED_MAX);
     let session = shared.database.worker_session().await?;
     let seen = claim::scene(&session, &known).await?;
@@ -122,7 +122,7 @@ async fn look(shared: &Shared) -> Result<(), DatabaseError> {
     if let Some(now) = seen.now {
         shared.clock.set(now);
     }
-    let mut scene = Scene::default();
+    let mut workload = Workload::default();
     // Skip subscribers whose handlers are in other processes.
     let reachable = seen.endpoints.into_iter().filter(|seen| shared.settings.subscribers.can_reach(&seen.target.url));
     for endpoint in reachable {
@@ -133,8 +133,8 @@ async fn look(shared: &Shared) -> Result<(), DatabaseError> {
             None => Arc::new(endpoint.target),
         };
         let (version, due_since, has_suspect) = (endpoint.version, endpoint.due_since, endpoint.has_suspect);
-        scene.endpoints.insert(endpoint_id, Known { target, version, due_since, has_suspect });
+        workload.endpoints.insert(endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
     }
-    shared.scout.scene.send_replace(Arc::new(scene));
+    shared.poller.workload.send_replace(Arc::new(workload));
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! An endpoint's destination, secrets and limits, in the form that the worker uses.
 
+mod event_headers;
+pub(crate) mod route;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -7,11 +10,14 @@ use secrecy::SecretString;
 use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
-use crate::http::Route;
+use self::route::Route;
 use crate::model::retry::Policy;
 
 /// The format whose body is the event's payload. Other formats are rendered and stored separately.
 pub const NATIVE: &str = "native";
+
+/// The format of PagerDuty endpoints.
+pub const PAGERDUTY: &str = "pagerduty";
 
 /// The delivery settings of an endpoint.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use uuid::Uuid;
 
-use crate::store::claim::Delivery;
+use crate::model::delivery::Delivery;
 
 const EVENT_TYPE: HeaderName = HeaderName::from_static("x-event-type");
 const EVENT_ID: HeaderName = HeaderName::from_static("x-event-id");

@@ -11,67 +11,67 @@ use super::Shared;
 use crate::store::{DatabaseError, Session, workers};
 
 /// How long such a claim may still commit. Broken connections end quickly, and statements are short.
-const LASTS: Duration = Duration::from_secs(15);
+const SCAN_FOR: Duration = Duration::from_secs(15);
 /// The interval between scans.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The lanes that may be orphaned, and until when to scan for them.
 #[derive(Debug, Default)]
-pub(super) struct Doubts {
-    open: Mutex<Open>,
+pub(super) struct Orphans {
+    pending: Mutex<Pending>,
     /// Held by the fan-out loop from the start of a statement that may claim lanes until they are registered as held.
     pub(super) claiming: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct Pending {
     /// Until this time, all lanes are scanned.
-    everywhere: Option<Instant>,
+    scan_all: Option<Instant>,
     lanes: HashMap<i64, Instant>,
-    looked_at: Option<Instant>,
+    scanned_at: Option<Instant>,
 }
 
-impl Doubts {
+impl Orphans {
     /// Any lane may have been claimed.
-    pub(super) fn everywhere(&self) {
-        self.with(|open| open.everywhere = Some(Instant::now() + LASTS));
+    pub(super) fn scan_all(&self) {
+        self.with(|pending| pending.scan_all = Some(Instant::now() + SCAN_FOR));
     }
 
     /// These lanes may have been claimed.
-    pub(super) fn about(&self, lanes: impl Iterator<Item = i64>) {
-        let until = Instant::now() + LASTS;
-        self.with(|open| open.lanes.extend(lanes.map(|lane_id| (lane_id, until))));
+    pub(super) fn scan(&self, lanes: impl Iterator<Item = i64>) {
+        let until = Instant::now() + SCAN_FOR;
+        self.with(|pending| pending.lanes.extend(lanes.map(|lane_id| (lane_id, until))));
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Open) -> T) -> T {
-        act(&mut self.open.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with<T>(&self, act: impl FnOnce(&mut Pending) -> T) -> T {
+        act(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Open {
+impl Pending {
     /// Whether to scan all lanes now, and otherwise which ones.
     fn due(&mut self, now: Instant) -> (bool, Vec<i64>) {
-        if self.looked_at.is_some_and(|at| now.duration_since(at) < LOOK_EVERY) {
+        if self.scanned_at.is_some_and(|at| now.duration_since(at) < CHECK_EVERY) {
             return (false, Vec::new());
         }
-        let due = (self.everywhere.is_some(), self.lanes.keys().copied().collect());
+        let due = (self.scan_all.is_some(), self.lanes.keys().copied().collect());
         // Expired entries get this one last scan.
-        self.everywhere = self.everywhere.filter(|until| *until > now);
+        self.scan_all = self.scan_all.filter(|until| *until > now);
         self.lanes.retain(|_, until| *until > now);
-        self.looked_at = Some(now);
+        self.scanned_at = Some(now);
         due
     }
 }
 
 /// Releases orphaned claims if a scan is due.
 pub(super) async fn clear(shared: &Shared, session: &Session) -> Result<(), DatabaseError> {
-    let (everywhere, among) = shared.doubts.with(|open| open.due(Instant::now()));
-    if !everywhere && among.is_empty() {
+    let (scan_all, among) = shared.orphans.with(|pending| pending.due(Instant::now()));
+    if !scan_all && among.is_empty() {
         return Ok(());
     }
-    let looked = give_back_unknown(shared, session, (!everywhere).then_some(&among)).await;
+    let released = release_unheld(shared, session, (!scan_all).then_some(&among)).await;
     // A failed last scan must be repeated.
-    let lanes = looked.inspect_err(|_| shared.doubts.everywhere())?;
+    let lanes = released.inspect_err(|_| shared.orphans.scan_all())?;
     if lanes > 0 {
         tracing::info!(lanes, "released orphaned claims");
     }
@@ -79,7 +79,7 @@ pub(super) async fn clear(shared: &Shared, session: &Session) -> Result<(), Data
 }
 
 /// Releases the lanes that this worker owns in the database but does not hold.
-pub(super) async fn give_back_unknown(
+pub(super) async fn release_unheld(
     shared: &Shared,
     session: &Session,
     among: Option<&[i64]>,
@@ -91,7 +91,7 @@ pub(super) async fn give_back_unknown(
     if unknown.is_empty() {
         return Ok(0);
     }
-    drop(shared.doubts.claiming.lock().await);
+    drop(shared.orphans.claiming.lock().await);
     unknown.retain(|(lane_id, epoch)| shared.held.get(*lane_id, *epoch).is_none());
     workers::give_back(session, shared.id, &unknown).await
 }

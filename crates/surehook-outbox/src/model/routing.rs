@@ -1,33 +1,16 @@
-//! The interface through which an application filters and renders events per endpoint.
+//! The types with which an application filters and renders events per endpoint.
 //!
 //! An endpoint is *routed* once it has routing settings ([`crate::store::routing::set`]). A [`Router`] decides what it
 //! receives, either in the producer's transaction ([`crate::store::routing::enqueue_routed`]) or, for backfills and for
 //! producers without a router, in the job service ([`crate::admin::jobs::run_routed`]).
+//!
+//! [`Router`]: crate::store::routing::Router
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 
 use bytes::Bytes;
 use jiff::Timestamp;
 use uuid::Uuid;
-
-use crate::store::{DatabaseError, Transaction};
-
-/// Decides which webhooks each event becomes for each routed endpoint.
-pub trait Router: Send + Sync {
-    /// Returns, for each event, one decision per subscription. Scope and event type are known to match.
-    ///
-    /// An error aborts the caller's transaction, so report a failed rendering with [`Webhook::failed`] instead.
-    fn route<'a>(
-        &'a self,
-        transaction: &'a Transaction<'_>,
-        events: &'a [Event<'a>],
-        subscriptions: &'a [Subscription],
-    ) -> Decisions<'a>;
-}
-
-/// The future that [`Router::route`] returns.
-pub type Decisions<'a> = Pin<Box<dyn Future<Output = Result<Vec<Vec<Decision>>, DatabaseError>> + Send + 'a>>;
 
 /// An event to route.
 #[derive(Clone, Copy, Debug)]

@@ -4,10 +4,8 @@
 //! The failure counts as a crash, because its cause is unknown. A delivery that keeps making a loop panic is therefore
 //! isolated, and dead-lettered after the third time.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
@@ -15,73 +13,14 @@ use uuid::Uuid;
 use super::{Worker, WorkerSettings};
 use crate::error::error_chain;
 use crate::store::{Database, DatabaseError, workers};
-use crate::supervision::loops::{Again, Fault, Loops, Pulse};
+use crate::supervision::loops::{Backoff, Loops};
 use crate::worker::wake::Wake;
 
-/// How often the loops are checked.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long a failed worker may take to write its reports and end.
 const ENDS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The loop name that is reported while the whole worker is down.
 const WORKER: &str = "worker";
-
-/// The progress of a worker's loops, and the first fault.
-#[derive(Clone, Debug)]
-pub(super) struct Watched {
-    pub(super) scout: Pulse,
-    pub(super) claims: Pulse,
-    pub(super) feed: Pulse,
-    pub(super) recorder: Pulse,
-    pub(super) heartbeat: Pulse,
-    died: Arc<watch::Sender<Option<(&'static str, Fault)>>>,
-}
-
-impl Default for Watched {
-    fn default() -> Self {
-        let (scout, claims, feed, recorder, heartbeat) = Default::default();
-        Self { scout, claims, feed, recorder, heartbeat, died: Arc::new(watch::Sender::new(None)) }
-    }
-}
-
-impl Watched {
-    /// Records a fault. Only the first is kept, because later ones may result from it.
-    pub(super) fn note(&self, name: &'static str, fault: Fault) {
-        self.died.send_if_modified(|first| {
-            let is_first = first.is_none();
-            if is_first {
-                *first = Some((name, fault));
-            }
-            is_first
-        });
-    }
-
-    /// Resolves when a loop fails or an iteration exceeds `still_after`. If the heartbeat stalls too, the database is
-    /// the likely cause and a new worker would not help, so the limit is ten times longer.
-    pub(super) async fn broken(&self, still_after: Duration) -> (&'static str, Fault) {
-        let mut died = self.died.subscribe();
-        loop {
-            if let Some(first) = died.borrow_and_update().clone() {
-                return first;
-            }
-            let heart = self.heartbeat.busy_for();
-            let late =
-                [("scout", &self.scout), ("claims", &self.claims), ("feed", &self.feed), ("recorder", &self.recorder)]
-                    .map(|(name, pulse)| (name, pulse.busy_for()));
-            let stands = late.into_iter().find(|(_, busy_for)| heart < still_after / 2 && *busy_for > still_after);
-            if let Some((name, busy_for)) = stands {
-                return (name, Fault::StandsStill(busy_for));
-            }
-            if heart > still_after * 10 {
-                return ("heartbeat", Fault::StandsStill(heart));
-            }
-            tokio::select! {
-                _ = died.changed() => {}
-                () = tokio::time::sleep(LOOK_EVERY) => {}
-            }
-        }
-    }
-}
 
 /// A worker that is replaced when it fails. Dropping it abandons requests in flight; [`KeptWorker::stop`] stops it
 /// gracefully.
@@ -130,11 +69,11 @@ async fn keep(
     soft: CancellationToken,
     now: CancellationToken,
 ) {
-    let mut again = Again::default();
+    let mut backoff = Backoff::default();
     while !soft.is_cancelled() {
         let worker = Worker::start(database.clone(), settings.clone(), wake.clone());
-        again.begins();
-        loops.runs(WORKER);
+        backoff.mark_started();
+        loops.mark_running(WORKER);
         let (name, fault) = tokio::select! {
             broken = worker.watched.broken(settings.still_after) => broken,
             () = soft.cancelled() => {
@@ -145,10 +84,10 @@ async fn keep(
                 return;
             }
         };
-        loops.died(name, &fault);
+        loops.report_failure(name, &fault);
         // Shown under one name, whichever loop it was: the whole worker is down.
-        loops.runs(name);
-        loops.shows_down(WORKER, format!("{name}: {fault}"));
+        loops.mark_running(name);
+        loops.mark_down(WORKER, format!("{name}: {fault}"));
         if tokio::time::timeout(ENDS_WITHIN, worker.end_broken()).await.is_err() {
             tracing::error!(worker = %worker.id, "the failed worker did not stop; abandoning it and discarding its results");
         }
@@ -160,7 +99,7 @@ async fn keep(
             ),
         }
         drop(worker);
-        again.wait(&soft).await;
+        backoff.wait(&soft).await;
         wake.wake();
     }
 }

@@ -8,9 +8,9 @@ use http_body_util::Full;
 use surehook_webhook::secret::Secrets;
 use surehook_webhook::{Forge, envelope};
 
-use super::{PAGERDUTY, credentials, event_headers, with_routing_key};
-use crate::model::target::Target;
-use crate::store::claim::{Delivery, parse_headers};
+use super::{PAGERDUTY, Target, event_headers};
+use crate::model::credentials;
+use crate::model::delivery::{Delivery, parse_headers};
 
 /// Sent with every delivery.
 const USER_AGENT: &str = concat!("surehook/", env!("CARGO_PKG_VERSION"));
@@ -34,13 +34,13 @@ pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {
 
 /// The pool key: requests with equal origins may share a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Origin {
+pub(crate) struct Origin {
     /// Scheme and authority.
-    pub(super) uri: Uri,
+    pub(crate) uri: Uri,
     /// Allows private and loopback addresses.
-    pub(super) allow_private: bool,
+    pub(crate) allow_private: bool,
     /// PEM certificates trusted in addition to the system's. Endpoints that differ here never share a connection.
-    pub(super) ca_certificates: Option<Arc<str>>,
+    pub(crate) ca_certificates: Option<Arc<str>>,
 }
 
 impl std::hash::Hash for Origin {
@@ -53,7 +53,7 @@ impl std::hash::Hash for Origin {
 /// The parts that all requests to an endpoint have in common.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
-    pub(super) origin: Origin,
+    pub(crate) origin: Origin,
     path: Uri,
     headers: HeaderMap,
     secrets: Secrets,
@@ -110,7 +110,7 @@ impl Route {
 
     /// One request. Later headers replace earlier ones of the same name: the administrator's, then the format's, then the
     /// webhook's own. `now_s` is database time in seconds since 1970.
-    pub(super) fn request(&self, delivery: &Delivery, body: Bytes, now_s: i64) -> Result<Request<Full<Bytes>>, String> {
+    pub(crate) fn request(&self, delivery: &Delivery, body: Bytes, now_s: i64) -> Result<Request<Full<Bytes>>, String> {
         let secret = &self.secrets.primary;
         let body = if self.is_pagerduty { with_routing_key(&body, secret.expose_text())? } else { body };
         let (mut path, mut headers) = (self.path.clone(), self.headers.clone());
@@ -179,4 +179,12 @@ fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), String
     let value: HeaderValue = value.parse().map_err(|_| format!("the value of header {name} is not allowed by HTTP"))?;
     headers.insert(header, value);
     Ok(())
+}
+
+/// Inserts PagerDuty's routing key. The key is a secret, so it is not stored with the body.
+pub(crate) fn with_routing_key(body: &Bytes, key: &str) -> Result<Bytes, String> {
+    let mut fields: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_slice(body).map_err(|error| format!("the body is not a JSON object: {error}"))?;
+    fields.insert("routing_key".into(), key.into());
+    serde_json::to_vec(&fields).map(Bytes::from).map_err(|error| format!("cannot serialize the body: {error}"))
 }

@@ -1,0 +1,38 @@
+//! A delivery as it is read from the database and sent.
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use uuid::Uuid;
+
+/// A webhook to send.
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    /// The position in the lane.
+    pub seq: i64,
+    /// The idempotency key.
+    pub delivery_id: Uuid,
+    /// The event.
+    pub event_id: Uuid,
+    /// Its type.
+    pub event_type: String,
+    /// Its aggregate.
+    pub aggregate_id: String,
+    /// The aggregate's name.
+    pub aggregate_name: String,
+    /// Which webhook of the event.
+    pub webhook_name: String,
+    /// Whether it is a replay or a redelivery.
+    pub replay: bool,
+    /// When the event was created.
+    pub event_created_at: Timestamp,
+    /// Headers of the format, a JSON object.
+    pub headers: String,
+    /// The exact bytes, or `None` if they are no longer stored.
+    pub body: Option<Bytes>,
+}
+
+/// Parses a JSON object of header names and values. Skips non-string values, which validation already rejects.
+pub fn parse_headers(json: &str) -> Vec<(String, String)> {
+    let map: std::collections::BTreeMap<String, serde_json::Value> = serde_json::from_str(json).unwrap_or_default();
+    map.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()
+}

@@ -1,0 +1,135 @@
+//! Tests of the adaptive concurrency limit and the circuit breaker.
+
+use super::*;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+const MAX: usize = 256;
+
+/// Simulates `count` round trips at the full concurrency limit.
+fn rounds(concurrency: &mut Concurrency, now: &mut Instant, count: usize, latency: impl Fn(usize) -> Duration) {
+    for _ in 0..count {
+        let in_flight = concurrency.limit(MAX);
+        let took = latency(in_flight);
+        *now += took;
+        for _ in 0..in_flight {
+            concurrency.record(Feedback::Success(took), in_flight, *now);
+        }
+    }
+}
+
+#[test]
+fn adapts_to_the_capacity_of_the_receiver() {
+    let (mut concurrency, mut now) = (Concurrency::new(8, Instant::now()), Instant::now());
+    rounds(&mut concurrency, &mut now, 5, |_| Duration::from_millis(50));
+    assert_eq!(concurrency.limit(MAX), 256, "five round trips of 50 ms are enough");
+    // This receiver handles 20 requests at once and queues the rest.
+    let mut concurrency = Concurrency::new(8, now);
+    rounds(&mut concurrency, &mut now, 40, |in_flight| {
+        Duration::from_millis(50) * u32::try_from(in_flight.div_ceil(20)).unwrap()
+    });
+    assert!((20..=80).contains(&concurrency.limit(MAX)), "{}", concurrency.limit(MAX));
+}
+
+#[test]
+fn an_unused_limit_does_not_grow() {
+    let now = Instant::now();
+    let mut concurrency = Concurrency::new(8, now);
+    for _ in 0..100 {
+        concurrency.record(Feedback::Success(Duration::from_millis(1)), 2, now);
+    }
+    assert_eq!(concurrency.limit(MAX), 8);
+}
+
+#[test]
+fn sporadic_failures_halve_the_limit_down_to_its_initial_value() {
+    let mut now = Instant::now();
+    let mut concurrency = Concurrency::new(8, now);
+    rounds(&mut concurrency, &mut now, 5, |_| Duration::from_millis(50));
+    assert_eq!(concurrency.limit(MAX), 256);
+    for _ in 0..4 {
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 256, now);
+    }
+    let halved = concurrency.limit(MAX);
+    assert!(halved < 256 && halved * 2 + 1 >= 256, "{halved}");
+    for _ in 0..100 {
+        now += TIMEOUT;
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 1, now);
+        concurrency.record(Feedback::Success(Duration::from_millis(5)), 1, now);
+    }
+    assert_eq!(concurrency.limit(MAX), 8, "50% loss keeps the initial limit");
+    assert_eq!(concurrency.circuit(), Circuit::Closed);
+}
+
+#[test]
+fn the_circuit_opens_after_silence_probes_and_ramps_up() {
+    let mut now = Instant::now();
+    let mut concurrency = Concurrency::new(8, now);
+    for _ in 0..7 {
+        now += TIMEOUT;
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 8, now);
+        assert_eq!(concurrency.circuit(), Circuit::Closed, "a short outage keeps the circuit closed");
+    }
+    now += TIMEOUT;
+    concurrency.record(Feedback::NoResponse(TIMEOUT), 8, now);
+    assert!(matches!(concurrency.circuit(), Circuit::Open { .. }));
+    // Requests that were in flight change nothing. Only one probe is sent, when it is due.
+    for late in [Duration::ZERO, TIMEOUT] {
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 8, now + late);
+    }
+    assert_eq!(concurrency.free(0, MAX, now), 0);
+    let mut waits = Vec::new();
+    for _ in 0..8 {
+        let Circuit::Open { probe_at, .. } = concurrency.circuit() else { panic!("it stays open") };
+        waits.push(probe_at.duration_since(now).as_secs());
+        assert_eq!((concurrency.free(0, MAX, probe_at), concurrency.free(1, MAX, probe_at)), (1, 0));
+        now = probe_at + TIMEOUT;
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 1, now);
+    }
+    assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
+    concurrency.record(Feedback::Success(Duration::from_millis(3)), 1, now);
+    assert_eq!((concurrency.circuit(), concurrency.limit(MAX)), (Circuit::Closed, 1));
+    let mut limits = Vec::new();
+    for _ in 0..4 {
+        rounds(&mut concurrency, &mut now, 1, |_| Duration::from_millis(3));
+        limits.push(concurrency.limit(MAX));
+    }
+    assert_eq!(limits, [2, 4, 8, 16]);
+}
+
+#[test]
+fn the_rate_ramps_up_after_an_outage() {
+    let mut now = Instant::now();
+    let mut concurrency = Concurrency::new(8, now);
+    let second = Duration::from_secs(1);
+    assert_eq!(concurrency.rate_max_per_s(now + second), None, "no slow start without an outage");
+    for _ in 0..50 {
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 8, now);
+    }
+    now += second;
+    concurrency.record(Feedback::Success(Duration::from_millis(3)), 1, now);
+    let rates = [0, 1, 2, 59, 60].map(|seconds| concurrency.rate_max_per_s(now + second * seconds));
+    assert_eq!(rates, [Some(500), Some(1_000), Some(1_500), Some(30_000), None]);
+}
+
+#[test]
+fn a_flood_of_refused_connections_opens_it_at_once() {
+    let now = Instant::now();
+    let mut concurrency = Concurrency::new(8, now);
+    for _ in 0..50 {
+        concurrency.record(Feedback::NoResponse(TIMEOUT), 8, now);
+    }
+    assert!(matches!(concurrency.circuit(), Circuit::Open { .. }));
+    // Busy responses lower the limit, but open the circuit only after 15 seconds.
+    let mut busy = Concurrency::new(8, now);
+    for n in 0..100 {
+        let now = now + Duration::from_millis(10) * n;
+        busy.record(Feedback::Busy(Duration::from_millis(10)), 8, now);
+        assert_eq!(busy.circuit(), Circuit::Closed);
+    }
+    assert_eq!(busy.limit(MAX), 1);
+    busy.record(Feedback::Busy(Duration::from_millis(10)), 1, now + DEAD_FOR);
+    assert!(matches!(busy.circuit(), Circuit::Open { .. }));
+    // A rejection shows that the receiver is reachable.
+    concurrency.record(Feedback::Rejection, 1, now);
+    assert_eq!(concurrency.circuit(), Circuit::Closed);
+}

@@ -1,0 +1,68 @@
+//! Detects a worker loop that has failed or stalled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::supervision::loops::{Fault, Pulse};
+
+/// How often the loops are checked.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// The progress of a worker's loops, and the first fault.
+#[derive(Clone, Debug)]
+pub(super) struct Watched {
+    pub(super) poller: Pulse,
+    pub(super) claims: Pulse,
+    pub(super) feed: Pulse,
+    pub(super) recorder: Pulse,
+    pub(super) heartbeat: Pulse,
+    died: Arc<watch::Sender<Option<(&'static str, Fault)>>>,
+}
+
+impl Default for Watched {
+    fn default() -> Self {
+        let (poller, claims, feed, recorder, heartbeat) = Default::default();
+        Self { poller, claims, feed, recorder, heartbeat, died: Arc::new(watch::Sender::new(None)) }
+    }
+}
+
+impl Watched {
+    /// Records a fault. Only the first is kept, because later ones may result from it.
+    pub(super) fn note(&self, name: &'static str, fault: Fault) {
+        self.died.send_if_modified(|first| {
+            let is_first = first.is_none();
+            if is_first {
+                *first = Some((name, fault));
+            }
+            is_first
+        });
+    }
+
+    /// Resolves when a loop fails or an iteration exceeds `still_after`. If the heartbeat stalls too, the database is
+    /// the likely cause and a new worker would not help, so the limit is ten times longer.
+    pub(super) async fn broken(&self, still_after: Duration) -> (&'static str, Fault) {
+        let mut died = self.died.subscribe();
+        loop {
+            if let Some(first) = died.borrow_and_update().clone() {
+                return first;
+            }
+            let heartbeat = self.heartbeat.busy_for();
+            let late =
+                [("scout", &self.poller), ("claims", &self.claims), ("feed", &self.feed), ("recorder", &self.recorder)]
+                    .map(|(name, pulse)| (name, pulse.busy_for()));
+            let stalled = late.into_iter().find(|(_, busy_for)| heartbeat < still_after / 2 && *busy_for > still_after);
+            if let Some((name, busy_for)) = stalled {
+                return (name, Fault::StandsStill(busy_for));
+            }
+            if heartbeat > still_after * 10 {
+                return ("heartbeat", Fault::StandsStill(heartbeat));
+            }
+            tokio::select! {
+                _ = died.changed() => {}
+                () = tokio::time::sleep(CHECK_EVERY) => {}
+            }
+        }
+    }
+}

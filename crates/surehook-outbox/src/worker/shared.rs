@@ -1,0 +1,126 @@
+//! The state that the tasks of one worker share.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use super::fence::Fence;
+use super::held::Held;
+use super::limiter::Limiter;
+use super::lock_wait::LockWait;
+use super::orphans::Orphans;
+use super::poller::Poller;
+use super::progress::Watched;
+use super::settings::WorkerSettings;
+use super::signals::Signals;
+use crate::http::Sender;
+use crate::model::clock::DatabaseClock;
+use crate::store::workers::{self, Freed};
+use crate::store::{Database, DatabaseError};
+use crate::supervision::liveness::Beat;
+
+/// Above this many buffered body bytes, reads shrink to a quarter.
+const READ_SHRINKS_ABOVE: usize = 16 * 1024 * 1024;
+
+/// Above this many buffered body bytes, nothing is claimed.
+const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+pub(super) struct Shared {
+    pub(super) id: Uuid,
+    pub(super) database: Database,
+    pub(super) settings: WorkerSettings,
+    pub(super) wake: Arc<Signals>,
+    pub(super) clock: DatabaseClock,
+    pub(super) sender: Sender,
+    pub(super) stops: Stops,
+    pub(super) fence: Fence,
+    pub(super) held: Held,
+    pub(super) orphans: Orphans,
+    pub(super) limiter: Limiter,
+    pub(super) poller: Poller,
+    pub(super) lock_wait: LockWait,
+    pub(super) watched: Watched,
+    pub(super) pulses: Pulses,
+    /// Lanes handed over by producers, and retry timers. The claim loop joins them.
+    pub(super) handed: TaskTracker,
+    /// The runtime of those tasks, which may differ from the producer's.
+    pub(super) runtime: Handle,
+}
+
+impl Shared {
+    pub(super) fn new(database: Database, settings: WorkerSettings, wake: Arc<Signals>) -> Self {
+        let pulse = &settings.pulse;
+        Self {
+            id: Uuid::new_v4(),
+            database,
+            wake,
+            clock: DatabaseClock::default(),
+            sender: Sender::new(),
+            stops: Stops::default(),
+            fence: Fence::default(),
+            held: Held::default(),
+            orphans: Orphans::default(),
+            limiter: Limiter::new(settings.window_start),
+            poller: Poller::default(),
+            lock_wait: LockWait::default(),
+            watched: Watched::default(),
+            pulses: Pulses {
+                claims: pulse.of("claims"),
+                recorder: pulse.of("recorder"),
+                heartbeat: pulse.of("heartbeat"),
+            },
+            handed: TaskTracker::new(),
+            runtime: Handle::current(),
+            settings,
+        }
+    }
+
+    /// How many deliveries of a lane to read at once.
+    pub(super) fn deliveries_per_read(&self) -> usize {
+        let usual = self.settings.deliveries_per_read;
+        if self.held.body_bytes() > READ_SHRINKS_ABOVE { usual.div_ceil(4) } else { usual }
+    }
+
+    /// Abandons a claim without recording more. The lane is free immediately, and its next claim counts a crash.
+    pub(super) async fn end_claim(&self, lane_id: i64, epoch: i64) -> Result<Freed, DatabaseError> {
+        self.held.lose(lane_id, epoch);
+        let session = self.database.worker_session().await?;
+        workers::free_lane(&session, self.id, lane_id, epoch).await
+    }
+
+    /// Whether a lane may start: the worker is not stopping or isolating a suspect lane.
+    pub(super) fn takes_more(&self) -> bool {
+        !self.stops.soft.is_cancelled() && !self.held.makes_room() && !self.held.is_alone()
+    }
+
+    /// Whether too many bytes are buffered to add a lane.
+    pub(super) fn is_buffer_full(&self) -> bool {
+        self.held.body_bytes() > BODY_BYTES_MAX
+    }
+}
+
+/// The stages of shutdown.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Stops {
+    /// Start no new claims or requests.
+    pub(super) soft: CancellationToken,
+    /// Abandon the requests in flight.
+    pub(super) hard: CancellationToken,
+    /// No more reports will arrive: write the remaining ones and end.
+    pub(super) recorder: CancellationToken,
+    /// The recorder must stop retrying.
+    pub(super) give_up: CancellationToken,
+    /// The heartbeat loop has ended.
+    pub(super) heartbeat_ended: CancellationToken,
+}
+
+/// The loops whose liveness is reported.
+#[derive(Clone, Debug)]
+pub(super) struct Pulses {
+    pub(super) claims: Beat,
+    pub(super) recorder: Beat,
+    pub(super) heartbeat: Beat,
+}

@@ -1,0 +1,46 @@
+//! The in-process signals that wake a worker's loops. They carry no data, and every loop also polls.
+
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+#[derive(Debug, Default)]
+pub(crate) struct Signals {
+    local: Notify,
+    remote: Notify,
+    jobs: Notify,
+    is_polling_only: bool,
+}
+
+impl Signals {
+    pub(super) fn polling_only() -> Self {
+        Self { is_polling_only: true, ..Self::default() }
+    }
+
+    pub(super) fn is_polling_only(&self) -> bool {
+        self.is_polling_only
+    }
+
+    /// Wakes the claim loop, and requests a notification to other processes.
+    pub(super) fn wake(&self) {
+        self.wake_here();
+        self.remote.notify_one();
+    }
+
+    pub(super) fn wake_here(&self) {
+        self.local.notify_one();
+    }
+
+    pub(super) fn notified(&self) -> Notified<'_> {
+        self.local.notified()
+    }
+
+    /// Resolves when other processes should be notified.
+    pub(super) fn remote_requested(&self) -> Notified<'_> {
+        self.remote.notified()
+    }
+
+    /// The signal that wakes the job service.
+    pub(crate) fn jobs(&self) -> &Notify {
+        &self.jobs
+    }
+}
