@@ -343,7 +343,8 @@ impl LaneRun {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
         }
         if verdict.next == Next::PauseEndpoint {
-            let message = "it returned 410 Gone; resume it when it accepts webhooks again".into();
+            // Alerts match the start of this stored reason.
+            let message = "it answered 410 Gone; resume it when it accepts webhooks again".into();
             report.pauses.push((self.lane.lane_id, self.target.endpoint_id, message));
         }
         if let Next::Dead(reason) = verdict.next {
