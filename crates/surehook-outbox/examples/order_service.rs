@@ -1,70 +1,49 @@
-//! A shop that has nothing to do with Git: an order and the event that tells of it commit together, or not at all.
+//! An order and its event commit together or not at all. Places three orders, one of which fails, and delivers two webhooks.
 //!
-//! `cargo run --example order_service -- DATABASE_URL WEBHOOK_URL`, for instance with a database that was just created
-//! and any HTTP server. It takes two orders, one of which fails, and delivers what was committed.
+//! Run `cargo run --example order_service -- DATABASE_URL WEBHOOK_URL` with an empty database and any HTTP server.
 #![expect(clippy::disallowed_methods, reason = "an example has no store module of its own")]
 
 use std::error::Error;
 use std::time::Duration;
 
-use surehook_outbox::model::endpoint::{EndpointChange, Scope};
-use surehook_outbox::store::endpoints::{self, NewEndpoint};
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
-use surehook_outbox::store::upkeep;
-use surehook_outbox::{Database, NewEvent, Session, Wake, Worker, WorkerSettings};
+use serde_json::json;
+use surehook_outbox::{Event, Outbox};
 
-/// An order that costs nothing is refused, after its event was recorded: the event must go with it.
-async fn take_order(session: &mut Session, wake: &Wake, number: i64, euros: i64) -> Result<(), Box<dyn Error>> {
-    let transaction = session.transaction().await?;
-    let order = format!("order-{number}");
-    let payload = format!(r#"{{"order":{number},"euros":{euros}}}"#);
-    let event = NewEvent {
-        event_type: "OrderPlaced",
-        aggregate_id: &order,
-        payload: payload.as_bytes(),
-        // Taking the same order twice tells of it once.
-        idempotency_key: Some(&order),
-        ..NewEvent::default()
-    };
-    let (_, handover) = wake.enqueue(&transaction, &event).await?;
+const CREATE_ORDERS: &str =
+    "CREATE TABLE IF NOT EXISTS orders (number bigint PRIMARY KEY, euros bigint NOT NULL CHECK (euros > 0))";
+
+/// If the insert fails, the event that was already published is rolled back too.
+async fn place_order(outbox: &Outbox, number: i64, euros: i64) -> Result<(), Box<dyn Error>> {
+    let mut connection = outbox.database().session().await?;
+    let transaction = connection.transaction().await?;
+    let event = Event::new("OrderPlaced", format!("order-{number}"), json!({ "order": number, "euros": euros }))?;
+    outbox.publish(&transaction, &event).await?;
     transaction.execute("INSERT INTO orders (number, euros) VALUES ($1, $2)", &[&number, &euros]).await?;
-    transaction.commit().await?;
-    // Only now: before the commit there is nothing to tell.
-    handover.committed();
-    Ok(())
+    Ok(transaction.commit().await?)
 }
 
-/// The whole program; returns how many orders were taken.
+/// Returns the number of orders placed.
 pub(crate) async fn run(database_url: &str, webhook_url: &str) -> Result<usize, Box<dyn Error>> {
-    let database = Database::connect(database_url, "order-service", 4)?;
-    migrate(&database, "outbox", OUTBOX).await?;
-    let mut session = database.session().await?;
-    session
-        .batch_execute(
-            "CREATE TABLE IF NOT EXISTS orders (number bigint PRIMARY KEY, euros bigint NOT NULL CHECK (euros > 0))",
-        )
-        .await?;
-    let mut endpoint = NewEndpoint::new("accounting", webhook_url, Scope::All);
-    endpoint.settings = EndpointChange { allow_private: Some(true), ..EndpointChange::default() };
-    let endpoint = endpoints::add(&database, endpoint).await?;
+    let outbox = Outbox::connect(database_url).await?;
+    outbox.migrate().await?;
+    outbox.database().session().await?.batch_execute(CREATE_ORDERS).await?;
+    outbox.endpoint("accounting", webhook_url).allow_private(true).save().await?;
+    let worker = outbox.worker().start().await?;
 
-    let wake = Wake::default();
-    let worker = Worker::start(database.clone(), WorkerSettings::default(), wake.clone());
-    let mut taken = 0;
+    let mut placed = 0;
     for (number, euros) in [(1, 20), (2, 0), (3, 30)] {
-        match take_order(&mut session, &wake, number, euros).await {
-            Ok(()) => taken += 1,
-            Err(error) => println!("order {number} is refused, and nobody is told of it: {error}"),
+        match place_order(&outbox, number, euros).await {
+            Ok(()) => placed += 1,
+            Err(error) => println!("Order {number} failed, so it sends no webhook: {error}"),
         }
     }
-    while upkeep::gauges(&session).await?.pending > 0 {
+    println!("Placed {placed} orders. Waiting for their webhooks.");
+    while outbox.pending().await? > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     worker.stop().await;
-    println!("{taken} orders taken and told to {}", endpoint.url);
-    drop(session);
-    database.close().await;
-    Ok(taken)
+    outbox.close().await;
+    Ok(placed)
 }
 
 #[tokio::main]

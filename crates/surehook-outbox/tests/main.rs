@@ -3,6 +3,7 @@
 
 mod backfill;
 mod claim;
+mod client;
 mod common;
 mod deliver;
 mod endpoints;

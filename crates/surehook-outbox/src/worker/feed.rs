@@ -74,7 +74,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiv
             }
             // Dropping the replies releases the lanes. The poller logs the database failure.
             Err(error) => {
-                tracing::debug!(error = %error_chain(&error), lanes = ranges.len(), "cannot prefetch deliveries")
+                tracing::debug!(error = %error_chain(&error), lanes = ranges.len(), "cannot prefetch deliveries");
             }
         }
         shared.watched.feed.rests();

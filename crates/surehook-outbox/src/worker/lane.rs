@@ -443,7 +443,7 @@ impl LaneRun {
                 Ok(Freed::Yes) => shared.wake.wake_here(),
                 Ok(Freed::Locked) => tracing::debug!(lane_id, "the lane is locked; waiting for its lease to expire"),
                 Err(error) => {
-                    tracing::debug!(error = %error_chain(&error), lane_id, "cannot release the lane; waiting for its lease to expire")
+                    tracing::debug!(error = %error_chain(&error), lane_id, "cannot release the lane; waiting for its lease to expire");
                 }
             }
         };

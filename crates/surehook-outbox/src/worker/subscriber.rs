@@ -27,6 +27,9 @@ const FAILED: Answer = Answer::Status(500, None);
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An event as passed to a handler.
+pub type Message = Told;
+
+/// The fields of a [`Message`].
 #[derive(Clone, Debug)]
 pub struct Told {
     /// Stays the same across retries and replays. Use it to detect duplicates.

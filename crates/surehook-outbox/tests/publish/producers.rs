@@ -1,7 +1,7 @@
 //! The producer's side: no waits, no aborts, unchanged values and clear errors.
 
 use serde_json::{Value, json};
-use surehook_outbox::NewEvent;
+use surehook_outbox::Event;
 use uuid::Uuid;
 
 use super::{bodies, client_after, outbox_with_receiver, publish};
@@ -13,8 +13,10 @@ async fn json_values_arrive_unchanged() {
     let text = value.to_string();
     let literal = format!("SELECT outbox_publish('Happened', 'a', '{}')", text.replace('\'', "''"));
     outbox.sql.batch_execute(&literal).await.unwrap();
-    let event = NewEvent { event_type: "Happened", aggregate_id: "a", payload: text.as_bytes(), ..NewEvent::default() };
-    surehook_outbox::publish(&outbox.database.session().await.unwrap(), &event).await.unwrap();
+    let mut session = outbox.database.session().await.unwrap();
+    let transaction = session.transaction().await.unwrap();
+    surehook_outbox::publish(&transaction, &Event::new("Happened", "a", &value).unwrap()).await.unwrap();
+    transaction.commit().await.unwrap();
     let scalars = ["123456789012345678901234567890.10", r#""\\x00""#, "null"];
     for scalar in scalars {
         publish(&outbox.sql, "a", scalar).await;

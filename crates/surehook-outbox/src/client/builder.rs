@@ -1,0 +1,61 @@
+//! The connection options of an [`Outbox`].
+
+use secrecy::{ExposeSecret as _, SecretString};
+
+use super::{Error, Outbox};
+use crate::store::{ConnectionSettings, Database, DatabaseError, Pooler, Schema};
+
+const APPLICATION_NAME: &str = "surehook-outbox";
+const POOL_SIZE_DEFAULT: usize = 4;
+/// Detecting an undeclared pooler takes two connections, and retention occupies one for a whole run.
+const POOL_SIZE_MIN: usize = 2;
+
+/// Connection options, created by [`Outbox::builder`].
+#[derive(Clone, Debug)]
+#[must_use = "call `connect` to open the outbox"]
+#[non_exhaustive]
+pub struct OutboxBuilder {
+    url: SecretString,
+    schema: Option<String>,
+    pooler: Pooler,
+    pool_size: usize,
+}
+
+impl OutboxBuilder {
+    pub(super) fn new(url: &str) -> Self {
+        Self { url: url.into(), schema: None, pooler: Pooler::None, pool_size: POOL_SIZE_DEFAULT }
+    }
+
+    /// Keeps the outbox in this schema, which [`Outbox::migrate`] creates. It becomes the search path of the outbox's own
+    /// connections. Default: the server's search path.
+    pub fn schema(self, name: impl Into<String>) -> Self {
+        Self { schema: Some(name.into()), ..self }
+    }
+
+    /// Declares a connection pooler. PgBouncer in transaction mode needs [`Pooler::Transaction`].
+    pub fn pooler(self, pooler: Pooler) -> Self {
+        Self { pooler, ..self }
+    }
+
+    /// The size of the general connection pool, at least 2. Default: 4. A worker opens up to seven more connections.
+    pub fn pool_size(self, pool_size: usize) -> Self {
+        Self { pool_size, ..self }
+    }
+
+    /// Connects. Fails if an option is invalid, the server is unavailable, or an undeclared transaction pooler is detected.
+    pub async fn connect(self) -> Result<Outbox, Error> {
+        if self.pool_size < POOL_SIZE_MIN {
+            return Err(Error::invalid("pool_size", format!("must be at least {POOL_SIZE_MIN}")));
+        }
+        let mut settings =
+            ConnectionSettings::with_environment(self.url.expose_secret()).map_err(DatabaseError::from)?;
+        if let Some(name) = self.schema {
+            settings = settings.in_schema(name.parse::<Schema>().map_err(|error| Error::invalid("schema", error))?);
+        }
+        let database = Database::connect_with(self.pooler, settings, APPLICATION_NAME, self.pool_size)?;
+        database.refuse_unknown_pooler().await?;
+        // The pool is lazy, and the check above is skipped behind a declared pooler.
+        database.major_version().await?;
+        Ok(Outbox { database })
+    }
+}

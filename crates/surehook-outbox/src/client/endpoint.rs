@@ -1,0 +1,104 @@
+//! Declares an endpoint: creates it, or updates the one with the same name.
+
+use std::time::Duration;
+
+use super::Error;
+use crate::model::clock::milliseconds;
+use crate::model::endpoint::{Endpoint, EndpointChange, Scope, subscriber_name};
+use crate::store::Database;
+use crate::store::endpoints::{self, EndpointError, NewEndpoint};
+
+/// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
+/// [`Outbox::subscriber`](crate::Outbox::subscriber). [`endpoints::set`] offers the less common ones.
+#[derive(Clone)]
+#[must_use = "call `save` to store the endpoint"]
+#[non_exhaustive]
+pub struct EndpointBuilder {
+    database: Database,
+    name: String,
+    url: String,
+    settings: EndpointChange,
+}
+
+impl EndpointBuilder {
+    pub(super) fn new(database: Database, name: String, url: String) -> Self {
+        Self { database, name, url, settings: EndpointChange::default() }
+    }
+
+    /// The signing secret. Default: a random one, available from [`Endpoint::expose_secret`].
+    pub fn secret(mut self, secret: &str) -> Self {
+        self.settings.secret = Some(secret.into());
+        self
+    }
+
+    /// Delivers only events of these types. Default: all types.
+    pub fn event_types(mut self, types: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.settings.event_types = Some(Some(types.into_iter().map(Into::into).collect()));
+        self
+    }
+
+    /// Delivers only the events of one aggregate or group. Default: [`Scope::All`].
+    pub fn scope(mut self, scope: Scope) -> Self {
+        self.settings.scope = Some(scope);
+        self
+    }
+
+    /// Adds a request header. The headers given to one builder replace all stored ones.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.settings.headers.get_or_insert_default().insert(name.into(), value.into());
+        self
+    }
+
+    /// Allows private and loopback addresses. Default: false. Leave it off for URLs that your users supply.
+    pub fn allow_private(mut self, allow: bool) -> Self {
+        self.settings.allow_private = Some(allow);
+        self
+    }
+
+    /// A fixed timeout per attempt, from 100 ms to 2 minutes. Default: 10 s, adapting up to 60 s for a slow receiver.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.settings.timeout_ms = Some(milliseconds(timeout));
+        self
+    }
+
+    /// The number of rejected attempts that dead-letters a delivery, from 1 to 1,000. Default: 5.
+    pub fn max_attempts(mut self, attempts: u16) -> Self {
+        self.settings.max_attempts = Some(attempts.into());
+        self
+    }
+
+    /// Creates the endpoint. If it exists, updates its URL and the given settings, and keeps the rest, including the secret.
+    /// Every process may call it at every start.
+    ///
+    /// Fails without a change if a setting is invalid, or if it would turn an HTTP endpoint into a subscriber or the reverse.
+    pub async fn save(self) -> Result<Endpoint, Error> {
+        match self.create_or_update().await {
+            // Another process created it first.
+            Err(EndpointError::NameTaken(_)) => Ok(self.create_or_update().await?),
+            result => Ok(result?),
+        }
+    }
+
+    async fn create_or_update(&self) -> Result<Endpoint, EndpointError> {
+        let Self { database, name, url, settings } = self.clone();
+        match endpoints::find(&database, &name).await {
+            // `find` also matches ids, hence the comparison of names.
+            Ok(stored) if stored.name == name && subscriber_name(&stored.url) == subscriber_name(&url) => {
+                endpoints::set(&database, &name, EndpointChange { url: Some(url), ..settings }).await
+            }
+            Ok(_) => Err(EndpointError::NameTaken(name)),
+            Err(EndpointError::NotFound(_)) => {
+                let (scope, secret) = (settings.scope.clone().unwrap_or(Scope::All), settings.secret.clone());
+                endpoints::add(&database, NewEndpoint { secret, settings, ..NewEndpoint::new(name, url, scope) }).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Omits the URL and headers, which may hold credentials.
+impl std::fmt::Debug for EndpointBuilder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EndpointBuilder").field("name", &self.name).finish_non_exhaustive()
+    }
+}

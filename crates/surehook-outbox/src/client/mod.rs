@@ -1,0 +1,83 @@
+//! The high-level API, which composes the other modules. The crate root exports it.
+
+mod builder;
+mod endpoint;
+mod error;
+mod event;
+mod worker;
+
+use uuid::Uuid;
+
+pub use self::builder::OutboxBuilder;
+pub use self::endpoint::EndpointBuilder;
+pub use self::error::Error;
+pub use self::event::{Event, TransactionRef, publish};
+pub use self::worker::{WorkerBuilder, WorkerHandle};
+use crate::model::endpoint::SUBSCRIBER_SCHEME;
+use crate::store::{Database, migrate, upkeep};
+
+/// An outbox in a PostgreSQL database. Clones share its connection pool.
+///
+/// The [crate documentation](crate) has a complete example.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Outbox {
+    database: Database,
+}
+
+impl Outbox {
+    /// Connects with the default options of [`Self::builder`].
+    pub async fn connect(url: &str) -> Result<Self, Error> {
+        Self::builder(url).connect().await
+    }
+
+    /// Configures a connection. `url` is a libpq URL or keyword/value string. As in psql, missing parts come from `PG*`
+    /// variables and `~/.pgpass`.
+    pub fn builder(url: &str) -> OutboxBuilder {
+        OutboxBuilder::new(url)
+    }
+
+    /// Creates or upgrades the outbox's tables in one transaction. Every process may call it at every start.
+    pub async fn migrate(&self) -> Result<(), Error> {
+        migrate::migrate(&self.database, "outbox", migrate::OUTBOX).await?;
+        Ok(())
+    }
+
+    /// Configures the endpoint `name`, which receives events as signed POST requests to `url`.
+    pub fn endpoint(&self, name: impl Into<String>, url: impl Into<String>) -> EndpointBuilder {
+        EndpointBuilder::new(self.database.clone(), name.into(), url.into())
+    }
+
+    /// Configures an endpoint that receives events through the [handler](WorkerBuilder::handler) of the same name.
+    /// Each event goes to one of the workers that have the handler, and waits if there is none.
+    pub fn subscriber(&self, name: &str) -> EndpointBuilder {
+        self.endpoint(name, format!("{SUBSCRIBER_SCHEME}{name}"))
+    }
+
+    /// Configures a worker. Any number of workers, in any number of processes, can share an outbox.
+    pub fn worker(&self) -> WorkerBuilder {
+        WorkerBuilder::new(self.database.clone())
+    }
+
+    /// Like [`publish`], but finds the outbox in its [schema](OutboxBuilder::schema), whatever the transaction's search
+    /// path is. The transaction must be in the same database.
+    pub async fn publish<'a>(&self, transaction: impl Into<TransactionRef<'a>>, event: &Event) -> Result<Uuid, Error> {
+        transaction.into().publish(self.database.settings().schema(), event).await
+    }
+
+    /// The number of unfinished deliveries, plus committed events that no worker has picked up yet. Dead letters do not
+    /// count.
+    pub async fn pending(&self) -> Result<u64, Error> {
+        Ok(upkeep::gauges(&self.database.session().await?).await?.pending.unsigned_abs())
+    }
+
+    /// The connection pool, for your own transactions and for the functions in [`store`](crate::store).
+    pub fn database(&self) -> &Database {
+        &self.database
+    }
+
+    /// Closes the connections of this outbox and its clones. Stop its workers first.
+    pub async fn close(&self) {
+        self.database.close().await;
+    }
+}

@@ -1,0 +1,172 @@
+//! Runs a supervised worker together with the maintenance that an outbox needs.
+
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::Error;
+use crate::maintenance::retention::{self, RetentionSettings};
+use crate::maintenance::sweep;
+use crate::model::endpoint::subscriber_name;
+use crate::store::{Database, endpoints};
+use crate::supervision::liveness;
+use crate::supervision::loops::{Loops, Pulse};
+use crate::worker::subscriber::Subscriber;
+use crate::worker::wake::Wake;
+use crate::worker::{KeptWorker, WorkerSettings, notifications};
+
+/// A maintenance loop is restarted if one of its steps takes longer than this.
+const STALLED_AFTER: Duration = Duration::from_secs(300);
+/// How long a maintenance step may continue during shutdown. It is safe to cancel, and may be waiting for a lock.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A worker's options, created by [`Outbox::worker`](crate::Outbox::worker).
+#[derive(Clone, Debug)]
+#[must_use = "call `start` to run the worker"]
+#[non_exhaustive]
+pub struct WorkerBuilder {
+    database: Database,
+    settings: WorkerSettings,
+    retention: Option<RetentionSettings>,
+}
+
+impl WorkerBuilder {
+    pub(super) fn new(database: Database) -> Self {
+        Self { database, settings: WorkerSettings::default(), retention: Some(RetentionSettings::default()) }
+    }
+
+    /// The worker's name in listings and alerts. Default: `process PID`.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.settings.node = name.into();
+        self
+    }
+
+    /// How long [`WorkerHandle::stop`] waits for requests in flight. Default: 20 s.
+    pub fn grace_period(mut self, grace: Duration) -> Self {
+        self.settings.grace = grace;
+        self
+    }
+
+    /// Handles the events of the [subscriber](crate::Outbox::subscriber) `name`. `handler` can be an async function that
+    /// takes a [`Message`](crate::Message).
+    pub fn handler(mut self, name: &str, handler: impl Subscriber) -> Self {
+        self.settings.subscribers = self.settings.subscribers.with(name, handler);
+        self
+    }
+
+    /// Deletes finished deliveries and their events after at least this many days. Default: 30. If processes differ, the
+    /// shortest period applies.
+    pub fn retention_days(self, days: u16) -> Self {
+        let defaults = RetentionSettings::default();
+        let attempt_bodies_days = defaults.attempt_bodies_days.min(days);
+        Self { retention: Some(RetentionSettings { published_days: days, attempt_bodies_days, ..defaults }), ..self }
+    }
+
+    /// Deletes no history. Use it when another process, such as `surehook serve`, manages retention.
+    pub fn without_retention(self) -> Self {
+        Self { retention: None, ..self }
+    }
+
+    /// Starts the worker in the background, where it retries through database outages.
+    ///
+    /// Fails if an option is invalid, the outbox's tables cannot be read, or a handler has no subscriber.
+    pub async fn start(self) -> Result<WorkerHandle, Error> {
+        self.validate().await?;
+        let Self { database, settings, retention } = self;
+        let (wake, loops) = (Wake::default(), Loops::default());
+        let handle = WorkerHandle {
+            liveness: settings.pulse.clone(),
+            worker: KeptWorker::start(database.clone(), settings, wake.clone(), loops.clone()),
+            loops,
+            tasks: TaskTracker::new(),
+            stop: CancellationToken::new(),
+        };
+        handle.supervise("sweep", &database, sweep::run);
+        handle.supervise("notifications", &database, move |database, _, stop| {
+            notifications::run(database, wake.clone(), None, stop)
+        });
+        if let Some(settings) = retention {
+            handle.supervise("retention", &database, move |database, pulse, stop| {
+                retention::run(database, settings, stop, move || pulse.works())
+            });
+        }
+        handle.tasks.close();
+        Ok(handle)
+    }
+
+    async fn validate(&self) -> Result<(), Error> {
+        if self.retention.is_some_and(|retention| retention.published_days == 0) {
+            return Err(Error::invalid(
+                "retention_days",
+                "must be at least 1; use without_retention to keep everything",
+            ));
+        }
+        let endpoints = endpoints::list(&self.database, false).await?;
+        for name in self.settings.subscribers.names() {
+            if !endpoints.iter().any(|endpoint| subscriber_name(&endpoint.url) == Some(name)) {
+                let problem = format!("there is no subscriber {name:?}; create it with Outbox::subscriber first");
+                return Err(Error::invalid("handler", problem));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Controls a running [`Worker`](crate::Worker), which is replaced if it fails, and the loops that create partitions, apply
+/// retention and relay notifications.
+///
+/// Dropping the handle abandons the requests in flight, which are then sent again by the next worker.
+#[derive(Debug)]
+#[must_use = "dropping the handle stops the worker"]
+#[non_exhaustive]
+pub struct WorkerHandle {
+    worker: KeptWorker,
+    liveness: liveness::Pulse,
+    loops: Loops,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl WorkerHandle {
+    /// Describes each loop that is restarting, and each delivery loop whose database operations have failed for several
+    /// seconds. It is empty while the worker is healthy, and does no I/O, which suits a health check.
+    pub fn problems(&self) -> Vec<String> {
+        let failing = self.liveness.failures().into_iter().map(|failure| (failure.name, failure.cause));
+        self.loops.down().into_iter().chain(failing).map(|(name, cause)| format!("{name}: {cause}")).collect()
+    }
+
+    /// Waits up to the grace period for requests in flight, records their results and joins all tasks. Pending deliveries
+    /// stay in the database. May be called repeatedly.
+    pub async fn stop(&self) {
+        self.stop.cancel();
+        self.worker.stop().await;
+        self.tasks.wait().await;
+    }
+
+    fn supervise<Run: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &'static str,
+        database: &Database,
+        run: impl Fn(Database, Pulse, CancellationToken) -> Run + Send + Sync + 'static,
+    ) {
+        let (loops, database, stop) = (self.loops.clone(), database.clone(), self.stop.clone());
+        self.tasks.spawn(async move {
+            let begin = |pulse| run(database.clone(), pulse, stop.clone());
+            let overdue = async {
+                stop.cancelled().await;
+                tokio::time::sleep(STOP_TIMEOUT).await;
+            };
+            tokio::select! {
+                () = loops.keep(name, Some(STALLED_AFTER), stop.clone(), begin) => {}
+                () = overdue => {}
+            }
+        });
+    }
+}
+
+impl Drop for WorkerHandle {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
