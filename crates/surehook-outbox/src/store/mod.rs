@@ -7,6 +7,7 @@ mod claim_statements;
 mod connection;
 pub(crate) mod contention;
 pub mod database;
+pub mod diagnostics;
 pub mod endpoints;
 pub mod enqueue;
 mod error;

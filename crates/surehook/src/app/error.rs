@@ -1,5 +1,6 @@
 //! The error of every use case.
 
+use surehook_outbox::store::ConnectionSettings;
 use surehook_outbox::{DatabaseError, error_chain};
 
 /// Why a use case failed, and what to do about it.
@@ -51,6 +52,15 @@ impl AppError {
 
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
+    }
+
+    /// A database error that names the database and the role concerned.
+    pub(crate) fn of_database(error: DatabaseError, settings: &ConnectionSettings) -> Self {
+        let is_from_server = error.sqlstate().is_some();
+        let Self { kind, message, hint } = error.into();
+        let role = format!("\"{}\"", settings.user().replace('"', "\"\""));
+        let message = if is_from_server { format!("{settings}: {message}") } else { message };
+        Self { kind, message, hint: hint.map(|hint| hint.replace("<role>", &role)) }
     }
 
     /// No `noun` has this name. The hint suggests the closest of `names`, or lists them.

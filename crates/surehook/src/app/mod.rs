@@ -3,26 +3,37 @@
 //! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
 //! validates its input, and neither prints nor depends on how it was called.
 
+pub(crate) mod backup;
+pub(crate) mod builds;
+pub(crate) mod doctor;
 mod error;
 pub(crate) mod mask;
+pub(crate) mod migrations;
 mod paging;
 pub(crate) mod probe;
+pub(crate) mod repositories;
+mod storage;
+pub(crate) mod time;
+mod warnings;
+pub(crate) mod wording;
 
 use surehook_outbox::Database;
 use surehook_outbox::worker::notifications;
 
 pub(crate) use error::{AppError, ErrorKind};
 pub(crate) use paging::{Page, PageRequest};
+pub(crate) use warnings::WithWarnings;
 
 /// What every use case needs. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct App {
     database: Database,
+    storage: Option<storage::StorageAccess>,
 }
 
 impl App {
     pub(crate) fn new(database: Database) -> Self {
-        Self { database }
+        Self { database, storage: None }
     }
 
     /// Notifies workers that something has become due. A failure only delays the work until their next poll.

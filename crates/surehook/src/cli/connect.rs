@@ -4,17 +4,15 @@ use std::path::PathBuf;
 
 use surehook_outbox::error_chain;
 use surehook_outbox::store::ConnectionSettings;
-use surehook_outbox::store::migrate::{Component, Migrated, migrate_all, was_applied};
 use surehook_outbox::worker::notifications;
 use surehook_outbox::{Database, Pooler, Sessions};
 
-use super::installation::{IfMissing, refuse_forgotten_schema};
+use super::installation::IfMissing;
 use super::{CliError, Globals};
 use crate::app::App;
+use crate::app::migrations::{self, AppliedMigrations};
 use crate::config::file::DatabaseConfig;
 use crate::postgres::{Embedded, Role};
-use crate::receiver::store::INBOX;
-use crate::store;
 
 /// A command's database connection.
 #[derive(Debug)]
@@ -23,7 +21,7 @@ pub struct Connected {
     pub database: Database,
     /// The connection string.
     pub url: String,
-    pub(super) migrated: Migrated,
+    pub(super) migrated: AppliedMigrations,
     embedded: Option<Embedded>,
 }
 
@@ -51,7 +49,7 @@ pub(super) async fn connect_service(globals: &Globals, config: &DatabaseConfig) 
 }
 
 /// The connection pooler. The command line and the environment override the configuration file.
-pub(super) fn pooler(globals: &Globals, config: &DatabaseConfig) -> Pooler {
+fn pooler(globals: &Globals, config: &DatabaseConfig) -> Pooler {
     globals.pooler.unwrap_or(config.pooler).into()
 }
 
@@ -70,35 +68,9 @@ pub(super) async fn connect_to_migrate(globals: &Globals, role: Role) -> Result<
     connect_with(globals, role, &DatabaseConfig::default(), SESSIONS_MAX).await
 }
 
-/// Connects to an external database and changes nothing in it.
-pub(super) async fn connect_unmigrated(globals: &Globals, url: &str, role: Role) -> Result<Database, CliError> {
-    let database = external(globals, url, &DatabaseConfig::default(), SESSIONS_MAX.into())?;
-    is_uninstalled(&database, role).await?;
-    Ok(database)
-}
-
-/// Applies `--schema`.
-pub(super) fn in_schema(globals: &Globals, settings: ConnectionSettings) -> ConnectionSettings {
-    match &globals.schema {
-        Some(schema) => settings.in_schema(schema.clone()),
-        None => settings,
-    }
-}
-
-fn external(globals: &Globals, url: &str, config: &DatabaseConfig, sessions: Sessions) -> Result<Database, CliError> {
-    let settings = in_schema(globals, ConnectionSettings::with_environment(url)?);
-    Ok(Database::connect_with(pooler(globals, config), settings, "surehook", sessions)?)
-}
-
-/// Whether migrating would create an installation. Fails where that looks like a mistake.
-async fn is_uninstalled(database: &Database, role: Role) -> Result<bool, CliError> {
-    let failed = |error| CliError::of_database(error, database.settings());
-    database.refuse_unknown_pooler().await.map_err(failed)?;
-    if was_applied(database).await.map_err(failed)? {
-        return Ok(false);
-    }
-    refuse_forgotten_schema(database, role).await?;
-    Ok(true)
+/// Connects without creating or changing any table.
+pub(super) async fn connect_unmigrated(globals: &Globals, role: Role) -> Result<Connected, CliError> {
+    open_pool(globals, role, &DatabaseConfig::default(), SESSIONS_MAX.into()).await
 }
 
 async fn open(
@@ -108,74 +80,70 @@ async fn open(
     sessions: Sessions,
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
-    let Some(url) = &globals.database_url else { return open_embedded(globals, role, sessions, if_missing).await };
-    let database = external(globals, url, config, sessions)?;
-    let failed = |error| CliError::of_database(error, database.settings());
-    let is_new = is_uninstalled(&database, role).await?;
-    if is_new && if_missing == IfMissing::Fail {
-        if_missing.report(database.settings())?;
-    }
-    let migrated = migrate_all(&database, components(role)).await.map_err(failed)?;
-    if is_new {
-        if_missing.report(database.settings())?;
-    }
-    Ok(Connected { database, url: url.clone(), migrated, embedded: None })
-}
-
-async fn open_embedded(
-    globals: &Globals,
-    role: Role,
-    sessions: Sessions,
-    if_missing: IfMissing,
-) -> Result<Connected, CliError> {
     let data = data_dir(globals);
     let data = std::path::absolute(&data).unwrap_or(data);
-    let is_new = crate::postgres::is_absent(&data);
-    if is_new {
+    let is_embedded = globals.database_url.is_none();
+    let is_new_cluster = is_embedded && crate::postgres::is_absent(&data);
+    if is_new_cluster {
         if_missing.report(&data.display())?;
     }
-    let embedded = crate::postgres::open(&data, role).await.map_err(|error| {
-        CliError::new(
-            format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(&error)),
-            "Fix that, or use an external server with --database-url.",
-        )
-    })?;
-    let url = embedded.url().to_owned();
-    let opened = async {
-        // PG* variables are meant for other servers, and this call ignores them.
-        let settings = in_schema(globals, ConnectionSettings::parse(&url)?);
-        let database = Database::connect_with(Pooler::None, settings, "surehook", sessions)?;
-        if is_uninstalled(&database, role).await? && globals.schema.is_some() && if_missing == IfMissing::Fail {
+    let connected = open_pool(globals, role, config, sessions).await?;
+    let database = &connected.database;
+    let migrate = async {
+        let is_new = migrations::is_uninstalled(database, role).await?;
+        if is_new && if_missing == IfMissing::Fail && (!is_embedded || globals.schema.is_some()) {
             if_missing.report(database.settings())?;
         }
-        let migrated = migrate_all(&database, components(role)).await?;
+        let migrated = migrations::apply(database, role).await?;
+        if is_new && !is_embedded {
+            if_missing.report(database.settings())?;
+        }
         // An earlier command with the same mistyped --data has left an empty cluster.
-        if !is_new && role == Role::Surehook && store::installation::is_unused(&database).await? {
+        if is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await? {
             if_missing.report(&data.display())?;
         }
-        Ok::<_, CliError>((database, migrated))
+        Ok::<_, CliError>(migrated)
     };
-    let (database, migrated) = match opened.await {
-        Ok(opened) => opened,
+    match migrate.await {
+        Ok(migrated) => Ok(Connected { migrated, ..connected }),
         Err(error) => {
-            stop(&embedded).await;
-            return Err(error);
+            connected.close().await;
+            Err(error)
+        }
+    }
+}
+
+/// Creates the pool, and starts the embedded server unless there is a `--database-url`.
+async fn open_pool(
+    globals: &Globals,
+    role: Role,
+    config: &DatabaseConfig,
+    sessions: Sessions,
+) -> Result<Connected, CliError> {
+    let (mut settings, url, pooler, embedded) = match &globals.database_url {
+        Some(url) => (ConnectionSettings::with_environment(url)?, url.clone(), pooler(globals, config), None),
+        None => {
+            let embedded = crate::postgres::open(&data_dir(globals), role).await.map_err(|error| {
+                CliError::new(
+                    format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(&error)),
+                    "Fix that, or use an external server with --database-url.",
+                )
+            })?;
+            // PG* variables are meant for other servers, and `parse` ignores them.
+            (ConnectionSettings::parse(embedded.url())?, embedded.url().to_owned(), Pooler::None, Some(embedded))
         }
     };
-    Ok(Connected { database, url, migrated, embedded: Some(embedded) })
+    if let Some(schema) = &globals.schema {
+        settings = settings.in_schema(schema.clone());
+    }
+    let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
+    Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded })
 }
 
 /// A failure is only logged, because the next command adopts the server.
 async fn stop(embedded: &Embedded) {
     if let Err(error) = embedded.stop().await {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot stop PostgreSQL");
-    }
-}
-
-pub(super) fn components(role: Role) -> &'static [Component<'static>] {
-    match role {
-        Role::Surehook => store::COMPONENTS,
-        Role::Receive => &[("inbox", INBOX)],
     }
 }
 
@@ -211,7 +179,10 @@ pub(super) async fn with_app<T>(
     globals: &Globals,
     work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    with_database(globals, async |database| work(&App::new(database.clone())).await).await
+    with_database(globals, async |database| {
+        work(&App::new(database.clone()).with_data_directory(data_dir(globals))).await
+    })
+    .await
 }
 
 /// Connects, does something, and closes whatever comes of it.
@@ -222,13 +193,14 @@ pub(super) async fn with_database<T>(
     with(connect(globals).await?, work).await
 }
 
-/// The same with the database of the receiver.
-pub(super) async fn with_receive_database<T>(
+/// Runs use cases against the receiver's database.
+pub(super) async fn with_receiver_app<T>(
     globals: &Globals,
-    work: impl AsyncFnOnce(&Database) -> Result<T, CliError>,
+    work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let config = DatabaseConfig::default();
-    with(open(globals, Role::Receive, &config, SESSIONS_MAX.into(), IfMissing::Warn).await?, work).await
+    let connected =
+        open(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await?;
+    with(connected, async |database| work(&App::new(database.clone())).await).await
 }
 
 async fn with<T>(

@@ -3,12 +3,12 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use serde_json::json;
-use surehook_outbox::store::migrate::{self, Migrated};
 
-use super::connect::{self, components};
-use super::output::{Out, count};
+use super::connect;
+use super::output::Out;
 use super::{CliError, Globals};
+use crate::app::migrations::{self, MigrationScript};
+use crate::app::wording::count;
 use crate::postgres::Role;
 
 /// Options of `migrate`.
@@ -29,30 +29,27 @@ pub struct MigrateArgs {
 pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Result<ExitCode, CliError> {
     let role = if args.receiver { Role::Receive } else { Role::Surehook };
     if args.print {
-        let sql = script(globals, role).await?;
-        out.one(&json!({ "sql": sql }), || sql.trim_end().to_owned())?;
+        let script = script(globals, role).await?;
+        out.one(&script, || script.sql.trim_end().to_owned())?;
         return Ok(ExitCode::SUCCESS);
     }
     let connected = connect::connect_to_migrate(globals, role).await?;
     let location = connected.database.settings().to_string();
-    let applied = match connected.migrated {
-        Migrated::Applied(applied) => i64::try_from(applied).unwrap_or(i64::MAX),
-        Migrated::UpToDate => 0,
-    };
+    let migrated = connected.migrated;
     connected.close().await;
-    out.one(&json!({ "applied": applied }), || match applied {
+    out.one(&migrated, || match migrated.applied {
         0 => format!("No migrations are pending in {location}."),
-        _ => format!("Applied {} in {location}.", count(applied, "migration", "migrations")),
+        applied => format!("Applied {} in {location}.", count(applied, "migration", "migrations")),
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn script(globals: &Globals, role: Role) -> Result<String, CliError> {
-    let Some(url) = &globals.database_url else {
-        return Ok(migrate::script(globals.schema.as_ref(), components(role)));
-    };
-    let database = connect::connect_unmigrated(globals, url, role).await?;
-    let script = migrate::pending_script(&database, components(role)).await;
-    database.close().await;
-    script.map_err(|error| CliError::of_database(error, database.settings()))
+async fn script(globals: &Globals, role: Role) -> Result<MigrationScript, CliError> {
+    if globals.database_url.is_none() {
+        return Ok(migrations::full_script(globals.schema.as_ref(), role));
+    }
+    let connected = connect::connect_unmigrated(globals, role).await?;
+    let script = migrations::pending_script(&connected.database, role).await;
+    connected.close().await;
+    Ok(script?)
 }

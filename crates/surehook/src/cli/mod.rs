@@ -19,10 +19,8 @@ mod failure;
 mod filter;
 mod ids;
 pub mod import;
-mod imported;
 mod installation;
 pub mod job;
-mod locks;
 mod migrate;
 mod output;
 mod receive;
@@ -32,6 +30,7 @@ mod services;
 mod standing;
 pub mod token;
 mod values;
+mod warnings;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,36 +1,31 @@
-//! `surehook receive`: the options of the receiver, and what it has built.
+//! `surehook receive`: runs the receiver and inspects its builds.
 
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret;
-use serde::Serialize;
-use serde_json::json;
-use surehook_outbox::Database;
 use surehook_outbox::error_chain;
-use surehook_outbox::store::operate::database_time;
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::connect::{connect_with, data_dir, with_receive_database};
+use super::connect::{connect_with, data_dir, with_receiver_app};
 use super::filter::RefFilterArgs;
 use super::output::{Out, cell, span_words, table, when};
 use super::services::{Signals, start_logs};
 use super::values::{SecretArgs, parse_duration_ms};
 use super::{CliError, Globals};
+use crate::app::{App, PageRequest, builds, time};
 use crate::config::file::DatabaseConfig;
 use crate::postgres::Role;
 use crate::receiver::runner::RunnerCommand;
-use crate::receiver::store::{self, Build, Changed};
-use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings, receiver_id};
+use crate::receiver::store::Build;
+use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
 
-/// Sessions of a receiver with PostgreSQL at most.
+/// The size of the receiver's connection pool.
 const SESSIONS_MAX: usize = 8;
 
 /// Options of `receive`.
@@ -44,57 +39,57 @@ const SESSIONS_MAX: usize = 8;
         surehook receive --secret-file secret.txt --branch main --tag 'v*' --exec ./deploy.sh\n  \
         surehook receive list\n  \
         surehook receive log 17\n\n\
-        Answers 202 to a new webhook, 409 to one that it has seen, 200 to one that the filters skip, and 401 to a\n\
+        Responds with 202 to a new webhook, 409 to a duplicate, 200 to one that the filters skip, and 401 to a\n\
         wrong signature. The command gets the push in its environment, and as JSON on standard input."
 )]
 pub struct ReceiveArgs {
-    /// What it has built.
+    /// Inspects builds instead of running the receiver.
     #[command(subcommand)]
     pub command: Option<ReceiveCommand>,
-    /// Where to listen; port 0 takes a free one
+    /// Address to listen on; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = "127.0.0.1:9000")]
     pub listen: SocketAddr,
     /// The shared secret.
     #[command(flatten)]
     pub secret: SecretArgs,
-    /// What `sh -c` runs for each push
+    /// Shell command to run for each push
     #[arg(long, value_name = "COMMAND", required = true)]
     pub exec: Option<OsString>,
-    /// Builds at once; those of one repository run one after another
+    /// Maximum concurrent builds; builds of one repository always run in order
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
     pub jobs: u16,
-    /// End a build that runs longer
+    /// Terminate a build that runs longer than this, such as 30m [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = parse_duration_ms)]
     pub timeout: Option<i64>,
-    /// Believe X-Signature alone, which has no time and does not cover the id
-    #[arg(long)]
+    /// Accept requests signed only with X-Signature, which covers neither a timestamp nor the id and can be replayed
+    #[arg(long = "allow-missing-timestamp", alias = "accept-untimed")]
     pub accept_untimed: bool,
     #[command(flatten)]
     filter: RefFilterArgs,
 }
 
-/// What a receiver has built.
+/// The subcommands of `receive`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ReceiveCommand {
     /// List builds, the newest first
     #[command(after_help = "Example:\n  surehook receive list --limit 5 --json")]
     List {
-        /// At most so many
+        /// Maximum number of builds to list
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
     },
     /// Print the log of a build
     #[command(after_help = "Example:\n  surehook receive log 17")]
     Log {
-        /// The number of the build
+        /// Build number
         #[arg(value_name = "BUILD")]
         build_id: i64,
     },
-    /// Run a build again whose receiver is gone for good, with its data directory
+    /// Requeue a build that was running when its receiver's data directory was lost
     #[command(after_help = "Example:\n  surehook receive requeue 17\n\n\
-        Until then it counts as running, and later builds of its repository wait for it. `receive` names such builds when it starts.")]
+        Such a build blocks later builds of its repository. The receiver logs these builds when it starts.")]
     Requeue {
-        /// The number of the build
+        /// Build number
         #[arg(value_name = "BUILD")]
         build_id: i64,
     },
@@ -102,65 +97,39 @@ pub enum ReceiveCommand {
 
 pub(super) async fn run(globals: Globals, args: ReceiveArgs, out: Out) -> Result<ExitCode, CliError> {
     match args.command {
-        None => receive(globals, args).await,
+        None => return receive(globals, args).await,
         Some(ReceiveCommand::List { limit }) => {
-            with_receive_database(&globals, async |database| list(database, limit, out).await).await?;
-            Ok(ExitCode::SUCCESS)
-        }
-        Some(ReceiveCommand::Requeue { build_id }) => {
-            let here = data_dir(&globals);
-            let here = receiver_id(&here).ok_or_else(|| {
-                CliError::new(
-                    format!(
-                        "{} is no data directory of a receiver, so nobody can say whether the build still runs here.",
-                        here.display()
-                    ),
-                    "Name that of this receiver with --data, or start it first: surehook receive",
-                )
-            })?;
-            let changed =
-                with_receive_database(&globals, async |database| Ok(store::requeue(database, build_id, here).await?))
-                    .await?;
-            match changed {
-                Changed::Done => {
-                    out.one(&json!({ "build_id": build_id, "result": "queued" }), || {
-                        format!("Build {build_id} is queued again.")
-                    })?;
-                    Ok(ExitCode::SUCCESS)
-                }
-                Changed::NotRunning => Err(CliError::new(
-                    format!("Build {build_id} does not run at another receiver."),
-                    "What runs at the one of this data directory is taken up by it. See: surehook receive list",
-                )),
-            }
+            with_receiver_app(&globals, async |app| list(app, limit, out).await).await?;
         }
         Some(ReceiveCommand::Log { build_id }) => {
-            with_receive_database(&globals, async |database| log(database, build_id, out).await).await?;
-            Ok(ExitCode::SUCCESS)
+            with_receiver_app(&globals, async |app| log(app, build_id, out).await).await?;
+        }
+        Some(ReceiveCommand::Requeue { build_id }) => {
+            let local = builds::local_receiver(&data_dir(&globals))?;
+            let requeued =
+                with_receiver_app(&globals, async |app| Ok(builds::requeue(app, build_id, local).await?)).await?;
+            out.one(&requeued, || format!("Requeued build {build_id}."))?;
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
-/// Runs the receiver until a signal; builds that run go on without it.
+/// Runs the receiver until a signal arrives. Running builds outlive it.
 async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliError> {
     start_logs(&globals)?;
     let secret = args.secret.read().await?.ok_or_else(|| {
-        CliError::new(
-            "The receiver needs the secret of its endpoint.",
-            "Give it with --secret-file FILE or SUREHOOK_SECRET.",
-        )
+        CliError::new("The receiver needs the secret of its endpoint.", "Pass --secret-file or set SUREHOOK_SECRET.")
     })?;
-    let secret = Secret::parse(secret.expose_secret()).map_err(|error| {
-        CliError::new(format!("The secret cannot be used: {error}."), "Use the one that the endpoint was added with.")
-    })?;
+    let secret = Secret::parse(secret.expose_secret())
+        .map_err(|error| CliError::new(format!("Invalid secret: {error}."), "Use the endpoint's secret."))?;
     let Some(exec) = args.exec else {
-        return Err(CliError::new("Nothing to run was named.", "Name it with --exec 'COMMAND'."));
+        return Err(CliError::new("No build command was given.", "Pass --exec 'COMMAND'."));
     };
     let mut signals = Signals::for_service()?;
     let listener = TcpListener::bind(args.listen).await.map_err(|error| {
         CliError::new(
             format!("Cannot listen on {}: {error}.", args.listen),
-            "Choose another address with --listen; port 0 takes a free one.",
+            "Choose another address with --listen; port 0 picks a free port.",
         )
     })?;
     let connected = connect_with(&globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX).await?;
@@ -176,7 +145,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         timeout: args.timeout.map(|ms| Duration::from_millis(ms.unsigned_abs())),
         log_bytes_max: LOG_BYTES_MAX,
         runner: RunnerCommand::current_exe().map_err(|error| {
-            CliError::new(format!("This program's own file cannot be found: {error}."), "Start it by its full path.")
+            CliError::new(format!("Cannot locate this executable: {error}."), "Start it by its full path.")
         })?,
     };
     let shutdown = CancellationToken::new();
@@ -193,10 +162,10 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
     println!("surehook receives on http://{}", receiver.address());
     let mut ending = std::pin::pin!(receiver.join());
     let ended = tokio::select! {
-        // A part of it has died.
+        // A task panicked.
         ended = &mut ending => ended,
         () = signals.next() => {
-            tracing::info!("stopping: answering what is in flight; builds that run go on");
+            tracing::info!("stopping: finishing in-flight requests; running builds continue");
             shutdown.cancel();
             tokio::select! {
                 ended = ending => ended,
@@ -206,31 +175,34 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
     };
     connected.close().await;
     ended.map_err(|error| {
-        CliError::new(format!("{}.", error_chain(&error)), "Start it again: nothing is lost. Please report this.")
+        CliError::new(
+            format!("{}.", error_chain(&error)),
+            "Restart the receiver; no data was lost. Please report this.",
+        )
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(database: &Database, limit: i64, out: Out) -> Result<(), CliError> {
-    let builds = store::list(database, limit).await?;
-    let now = database_time(database).await?;
-    out.list(&builds, "Nothing was built yet.", || {
+async fn list(app: &App, limit: i64, out: Out) -> Result<(), CliError> {
+    let builds = builds::list(app, PageRequest::first(u32::try_from(limit).unwrap_or_default())).await?.items;
+    let now = time::now(app).await?;
+    out.list(&builds, "There are no builds yet.", || {
         let mut table =
-            table(&["BUILD", "STATE", "EXIT", "REPOSITORY", "REF", "COMMIT", "RECEIVED", "TOOK", "ATTEMPT"]);
+            table(&["BUILD", "STATE", "EXIT", "REPOSITORY", "REF", "COMMIT", "RECEIVED", "DURATION", "ATTEMPT"]);
         for build in &builds {
-            let took = build.duration_ms.map_or("-".into(), |ms| match ms {
+            let duration = build.duration_ms.map_or("-".into(), |ms| match ms {
                 0..1_000 => format!("{ms} ms"),
                 _ => span_words(ms.unsigned_abs() / 1_000),
             });
             table.add_row([
                 build.build_id.to_string(),
                 build.state.clone(),
-                exit_words(build),
+                exit_status(build),
                 cell(build.repository.as_deref().unwrap_or("-"), 40),
                 cell(&build.ref_name, 40),
                 cell(build.commit.as_deref().unwrap_or("-"), 12),
                 when(build.received_at, now),
-                took,
+                duration,
                 build.attempt.to_string(),
             ]);
         }
@@ -238,47 +210,19 @@ async fn list(database: &Database, limit: i64, out: Out) -> Result<(), CliError>
     })
 }
 
-fn exit_words(build: &Build) -> String {
+fn exit_status(build: &Build) -> String {
     match (build.exit_code, build.exit_signal) {
-        _ if build.timed_out => "too long".into(),
+        _ if build.timed_out => "timeout".into(),
         (Some(code), _) => code.to_string(),
         (None, Some(signal)) => format!("signal {signal}"),
         (None, None) => "-".into(),
     }
 }
 
-#[derive(Serialize)]
-struct Logged {
-    #[serde(flatten)]
-    build: Build,
-    /// The end of the log.
-    log_text: String,
-}
-
-async fn log(database: &Database, build_id: i64, out: Out) -> Result<(), CliError> {
-    let Some(build) = store::find(database, build_id).await? else {
-        return Err(CliError::new(format!("There is no build {build_id}."), "List them with: surehook receive list"));
-    };
-    let Some(path) = build.log.clone() else {
-        return Err(CliError::new(format!("Build {build_id} has not begun."), "Look again in a moment."));
-    };
-    let unreadable = |error: std::io::Error| {
-        CliError::new(
-            format!("The log of build {build_id}, {}, cannot be read: {error}.", path.display()),
-            "It lies on the machine of the receiver, readable for the account that runs it.",
-        )
-    };
-    let mut file = File::open(&path).map_err(unreadable)?;
-    if !out.is_json() {
-        return out.copy(&mut file).map_err(unreadable);
+async fn log(app: &App, build_id: i64, out: Out) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.one(&builds::show(app, build_id).await?, String::new);
     }
-    let length = file.metadata().map_err(unreadable)?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(JSON_LOG_BYTES_MAX))).map_err(unreadable)?;
-    let mut bytes = Vec::new();
-    file.take(JSON_LOG_BYTES_MAX).read_to_end(&mut bytes).map_err(unreadable)?;
-    let logged = Logged { build, log_text: String::from_utf8_lossy(&bytes).into_owned() };
-    out.one(&logged, String::new)
+    let (_, mut log) = builds::open_log(app, build_id).await?;
+    out.copy(&mut log).map_err(|error| CliError::new(format!("Cannot print the log of build {build_id}: {error}."), ""))
 }
-
-/// A log may have a gigabyte; in JSON it is cut to its last MiB.
-const JSON_LOG_BYTES_MAX: u64 = 1 << 20;

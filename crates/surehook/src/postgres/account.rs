@@ -25,14 +25,16 @@ pub(super) struct Account {
 
 /// Returns `None` if the current user runs the server. `data` need not exist yet.
 pub(super) fn choose(data: &Path, cluster: &Path) -> Result<Option<Account>, EmbeddedError> {
-    let us = rustix::process::geteuid().as_raw();
+    let current_user = rustix::process::geteuid().as_raw();
     let owner_of = |path: &Path| std::fs::symlink_metadata(path).ok().map(|found| (found.uid(), found.gid()));
-    if us != 0 {
+    if current_user != 0 {
         // PostgreSQL requires ownership of the cluster. The data directory only has to be writable.
         let writable = |path: &Path| rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
         return match (owner_of(cluster), owner_of(data)) {
-            (Some((owner, _)), _) if owner != us => Err(EmbeddedError::NotOurs { path: cluster.to_owned(), owner }),
-            (None, Some((owner, _))) if owner != us && !writable(data) => {
+            (Some((owner, _)), _) if owner != current_user => {
+                Err(EmbeddedError::NotOurs { path: cluster.to_owned(), owner })
+            }
+            (None, Some((owner, _))) if owner != current_user && !writable(data) => {
                 Err(EmbeddedError::NotOurs { path: data.to_owned(), owner })
             }
             _ => Ok(None),
@@ -40,18 +42,18 @@ pub(super) fn choose(data: &Path, cluster: &Path) -> Result<Option<Account>, Emb
     }
     match owner_of(cluster) {
         Some((0, _)) => {
-            let account = usual()?.name;
+            let account = default_account()?.name;
             Err(EmbeddedError::ClusterOfRoot { cluster: cluster.to_owned(), account })
         }
         Some((user, group)) => Ok(Some(of_user(user, group))),
         None => match owner_of(data) {
             Some((user, group)) if user != 0 => Ok(Some(of_user(user, group))),
-            _ => usual().map(Some),
+            _ => default_account().map(Some),
         },
     }
 }
 
-fn usual() -> Result<Account, EmbeddedError> {
+fn default_account() -> Result<Account, EmbeddedError> {
     let known = accounts();
     let named = |name| known.iter().find(|account| account.name == name && account.user != 0).cloned();
     named("postgres").or_else(|| named("nobody")).ok_or(EmbeddedError::NoAccount)
@@ -74,15 +76,15 @@ fn accounts() -> Vec<Account> {
 
 impl Account {
     /// Checks that this account can enter `directory`. The error names the first ancestor that blocks it.
-    pub(super) fn can_pass(&self, folder: &Path) -> Result<(), EmbeddedError> {
+    pub(super) fn check_access(&self, directory: &Path) -> Result<(), EmbeddedError> {
         // Modes, ACLs and mount options all matter, so try it in a shell that runs as the account.
-        let ask = r#"for folder; do cd "$folder" 2>/dev/null || exit 1; printf .; done"#;
-        let mut way: Vec<PathBuf> = folder.ancestors().map(Path::to_owned).collect();
-        way.reverse();
+        let script = r#"for folder; do cd "$folder" 2>/dev/null || exit 1; printf .; done"#;
+        let mut ancestors: Vec<PathBuf> = directory.ancestors().map(Path::to_owned).collect();
+        ancestors.reverse();
         let shell = Path::new("/bin/sh");
-        let answer = Command::new(shell)
-            .args(["-c", ask, "sh"])
-            .args(&way)
+        let output = Command::new(shell)
+            .args(["-c", script, "sh"])
+            .args(&ancestors)
             .env_clear()
             .current_dir("/")
             .uid(self.user)
@@ -90,7 +92,7 @@ impl Account {
             .stdin(Stdio::null())
             .output()
             .map_err(|source| EmbeddedError::Program { program: shell.to_owned(), source })?;
-        match way.get(answer.stdout.len()) {
+        match ancestors.get(output.stdout.len()) {
             None => Ok(()),
             Some(closed) => Err(EmbeddedError::NotPassable { folder: closed.clone(), account: self.name.clone() }),
         }

@@ -14,17 +14,17 @@ const VERSION_MIN: u32 = 15;
 /// Where packages install versions side by side: a parent directory, and the prefix of each version's subdirectory.
 const PACKAGES: [(&str, &str); 2] = [("/usr/lib/postgresql", ""), ("/usr", "pgsql-")];
 
-/// A folder with the programs of one version.
+/// A directory with the programs of one version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Binaries {
     version: u32,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Binaries {
     /// The path of a program.
     pub(super) fn program(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     /// The newest supported version, for a new cluster.
@@ -39,7 +39,7 @@ impl Binaries {
     /// Every installation of a client program, oldest first. Client packages have no server beside it.
     pub(super) fn having(program: &str) -> Vec<Self> {
         let mut found: Vec<Self> =
-            Self::folders().into_iter().filter_map(|folder| Self::of_program(folder, program)).collect();
+            Self::directories().into_iter().filter_map(|directory| Self::of_program(directory, program)).collect();
         found.sort_by_key(|binaries| binaries.version);
         found
     }
@@ -66,42 +66,43 @@ impl Binaries {
 
     /// All server installations, those in `PATH` first.
     fn find() -> Vec<Self> {
-        let servers = Self::folders().into_iter().filter(|folder| folder.join("initdb").is_file());
-        servers.filter_map(|folder| Self::of_program(folder, "postgres")).collect()
+        let servers = Self::directories().into_iter().filter(|directory| directory.join("initdb").is_file());
+        servers.filter_map(|directory| Self::of_program(directory, "postgres")).collect()
     }
 
-    fn folders() -> Vec<PathBuf> {
+    fn directories() -> Vec<PathBuf> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut folders: Vec<PathBuf> = std::env::split_paths(&path).filter(|folder| folder.is_absolute()).collect();
-        folders.extend(configured());
-        folders.extend(PACKAGES.iter().flat_map(|(above, prefix)| packaged(Path::new(above), prefix)));
+        let mut directories: Vec<PathBuf> =
+            std::env::split_paths(&path).filter(|directory| directory.is_absolute()).collect();
+        directories.extend(configured());
+        directories.extend(PACKAGES.iter().flat_map(|(parent, prefix)| packaged(Path::new(parent), prefix)));
         let mut seen = Vec::new();
-        for folder in folders {
-            if !seen.contains(&folder) {
-                seen.push(folder);
+        for directory in directories {
+            if !seen.contains(&directory) {
+                seen.push(directory);
             }
         }
         seen
     }
 
-    fn of_program(folder: PathBuf, program: &str) -> Option<Self> {
+    fn of_program(directory: PathBuf, program: &str) -> Option<Self> {
         // Debian's wrapper chooses a version from the environment. The programs that it wraps are found directly.
-        if folder.join(program).canonicalize().ok()?.ends_with("pg_wrapper") {
+        if directory.join(program).canonicalize().ok()?.ends_with("pg_wrapper") {
             return None;
         }
-        let said = ask(&folder.join(program), "--version")?;
+        let output = output_of(&directory.join(program), "--version")?;
         // "postgres (PostgreSQL) 15.18 (Debian …)", "… 17devel"
-        let number: String = said.split_whitespace().nth(2)?.chars().take_while(char::is_ascii_digit).collect();
-        Some(Self { version: number.parse().ok()?, folder })
+        let number: String = output.split_whitespace().nth(2)?.chars().take_while(char::is_ascii_digit).collect();
+        Some(Self { version: number.parse().ok()?, directory })
     }
 }
 
 fn configured() -> Option<PathBuf> {
-    Some(PathBuf::from(ask(Path::new("pg_config"), "--bindir")?.trim()))
+    Some(PathBuf::from(output_of(Path::new("pg_config"), "--bindir")?.trim()))
 }
 
-fn packaged(above: &Path, prefix: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(above).into_iter().flatten().flatten();
+fn packaged(parent: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(parent).into_iter().flatten().flatten();
     let of_version = entries.filter(|entry| {
         let name = entry.file_name();
         name.to_str().and_then(|name| name.strip_prefix(prefix)).is_some_and(|rest| rest.parse::<u32>().is_ok())
@@ -109,9 +110,9 @@ fn packaged(above: &Path, prefix: &str) -> Vec<PathBuf> {
     of_version.map(|entry| entry.path().join("bin")).collect()
 }
 
-fn ask(program: &Path, question: &str) -> Option<String> {
-    let answer = Command::new(program).arg(question).stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
-    answer.status.success().then(|| String::from_utf8_lossy(&answer.stdout).into_owned())
+fn output_of(program: &Path, argument: &str) -> Option<String> {
+    let output = Command::new(program).arg(argument).stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn versions(found: &[Binaries]) -> Vec<u32> {

@@ -12,13 +12,13 @@ pub(super) const USER: &str = "surehook";
 
 /// The result of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Look {
+pub(super) enum Readiness {
     /// The server accepts connections.
     Ready,
     /// The server is starting or absent.
     NotYet,
     /// The server is shutting down and waiting for clients to disconnect.
-    Ending,
+    ShuttingDown,
 }
 
 /// The connection string of a database, for tokio-postgres.
@@ -28,28 +28,28 @@ pub(super) fn url(socket: &Path, database: &str) -> String {
 }
 
 /// Whether the server accepts connections.
-pub(super) async fn answers(socket: &Path) -> bool {
-    look(socket).await == Look::Ready
+pub(super) async fn is_ready(socket: &Path) -> bool {
+    probe(socket).await == Readiness::Ready
 }
 
 /// Tries to connect.
-pub(super) async fn look(socket: &Path) -> Look {
+pub(super) async fn probe(socket: &Path) -> Readiness {
     match connect(socket, "postgres", async |_| Ok(())).await {
-        Ok(()) => Look::Ready,
+        Ok(()) => Readiness::Ready,
         // Startup and shutdown share SQLSTATE 57P03. The message differs, and we set `lc_messages=C`.
         Err(error) if error.as_db_error().is_some_and(|error| error.message().contains("shutting down")) => {
-            Look::Ending
+            Readiness::ShuttingDown
         }
-        Err(error) if error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS) => Look::Ready,
-        Err(_) => Look::NotYet,
+        Err(error) if error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS) => Readiness::Ready,
+        Err(_) => Readiness::NotYet,
     }
 }
 
 /// Creates the database if it is missing. Safe to call concurrently.
 pub(super) async fn ensure(socket: &Path, database: &str) -> Result<(), EmbeddedError> {
     let made = connect(socket, "postgres", async |client| {
-        let there = client.query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database]).await?;
-        if there.is_some() {
+        let existing = client.query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database]).await?;
+        if existing.is_some() {
             return Ok(());
         }
         let statement = format!("CREATE DATABASE {database} ENCODING 'UTF8' TEMPLATE template0");
@@ -97,9 +97,9 @@ mod tests {
 
     #[test]
     fn a_url_survives_spaces_and_quotes() {
-        let folder = Path::new(r"/tmp/it's a \folder");
-        let config: Config = url(folder, "surehook").parse().unwrap();
-        assert_eq!(config.get_hosts(), [tokio_postgres::config::Host::Unix(folder.to_owned())]);
+        let directory = Path::new(r"/tmp/it's a \folder");
+        let config: Config = url(directory, "surehook").parse().unwrap();
+        assert_eq!(config.get_hosts(), [tokio_postgres::config::Host::Unix(directory.to_owned())]);
         assert_eq!((config.get_user(), config.get_dbname()), (Some("surehook"), Some("surehook")));
     }
 }

@@ -8,7 +8,7 @@ pub enum EmbeddedError {
     /// No supported version is installed.
     #[error(
         "PostgreSQL 15 or later is not installed{}; install it (on Debian and Ubuntu: apt-get install postgresql), or use an external server with --database-url",
-        in_words(.found)
+        version_list(.found)
     )]
     NotInstalled {
         /// The versions that were found.
@@ -25,7 +25,7 @@ pub enum EmbeddedError {
     /// The cluster needs a version that is not installed.
     #[error(
         "the data in {} was created by PostgreSQL {wanted}, which is not installed{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted})",
-        .cluster.display(), in_words(.found)
+        .cluster.display(), version_list(.found)
     )]
     OtherVersion {
         /// The cluster.
@@ -38,7 +38,7 @@ pub enum EmbeddedError {
     /// `PG_VERSION` is invalid or unsupported.
     #[error("{} is not a supported PostgreSQL cluster (PG_VERSION is {version:?}); move it away to start with an empty one", .cluster.display())]
     NoCluster {
-        /// The folder.
+        /// The directory.
         cluster: PathBuf,
         /// The content of the file.
         version: String,
@@ -173,7 +173,7 @@ impl EmbeddedError {
     }
 }
 
-fn in_words(versions: &[u32]) -> String {
+fn version_list(versions: &[u32]) -> String {
     match versions {
         [] => String::new(),
         _ => format!(" (found: {})", versions.iter().map(u32::to_string).collect::<Vec<_>>().join(", ")),

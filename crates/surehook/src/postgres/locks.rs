@@ -7,11 +7,11 @@ use rustix::{
     io::Errno,
 };
 
-use super::{EmbeddedError, folders::Folders};
+use super::{EmbeddedError, layout::Layout};
 
 /// The result of trying a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Take {
+pub(super) enum LockAttempt {
     /// This handle holds it, possibly from before.
     Taken,
     /// Another handle holds it.
@@ -23,21 +23,21 @@ pub(super) enum Take {
 pub(super) struct Locks {
     supervisor: File,
     users: File,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Locks {
-    pub(super) fn open(folders: &Folders) -> Result<Self, EmbeddedError> {
-        let [supervisor, users] = folders.lock_files();
+    pub(super) fn open(layout: &Layout) -> Result<Self, EmbeddedError> {
+        let [supervisor, users] = layout.lock_files();
         Ok(Self {
-            supervisor: folders.open(&supervisor)?,
-            users: folders.open(&users)?,
-            folder: folders.data().to_owned(),
+            supervisor: layout.open(&supervisor)?,
+            users: layout.open(&users)?,
+            directory: layout.data().to_owned(),
         })
     }
 
     /// Tries to become the supervisor, which starts and stops the server.
-    pub(super) fn supervise(&self) -> Result<Take, EmbeddedError> {
+    pub(super) fn supervise(&self) -> Result<LockAttempt, EmbeddedError> {
         self.take(&self.supervisor, FlockOperation::NonBlockingLockExclusive)
     }
 
@@ -47,12 +47,12 @@ impl Locks {
     }
 
     /// Tries to register as a user. Not possible while another process is stopping the server.
-    pub(super) fn use_it(&self) -> Result<Take, EmbeddedError> {
+    pub(super) fn register_user(&self) -> Result<LockAttempt, EmbeddedError> {
         self.take(&self.users, FlockOperation::NonBlockingLockShared)
     }
 
     /// Tries to exclude all other users, so that none joins during shutdown.
-    pub(super) fn shut_out(&self) -> Result<Take, EmbeddedError> {
+    pub(super) fn exclude_users(&self) -> Result<LockAttempt, EmbeddedError> {
         self.take(&self.users, FlockOperation::NonBlockingLockExclusive)
     }
 
@@ -61,13 +61,13 @@ impl Locks {
         self.take(&self.users, FlockOperation::Unlock).map(|_| ())
     }
 
-    fn take(&self, file: &File, operation: FlockOperation) -> Result<Take, EmbeddedError> {
+    fn take(&self, file: &File, operation: FlockOperation) -> Result<LockAttempt, EmbeddedError> {
         loop {
             return match flock(file, operation) {
-                Ok(()) => Ok(Take::Taken),
-                Err(Errno::WOULDBLOCK) => Ok(Take::HeldByOther),
+                Ok(()) => Ok(LockAttempt::Taken),
+                Err(Errno::WOULDBLOCK) => Ok(LockAttempt::HeldByOther),
                 Err(Errno::INTR) => continue,
-                Err(error) => Err(EmbeddedError::file("lock files in", &self.folder)(error.into())),
+                Err(error) => Err(EmbeddedError::file("lock files in", &self.directory)(error.into())),
             };
         }
     }

@@ -20,11 +20,11 @@ mod binaries;
 mod database;
 pub mod dump;
 mod error;
-mod folders;
-mod keeper;
+mod layout;
 mod locks;
 mod processes;
 mod server;
+mod supervision;
 
 use std::{
     path::Path,
@@ -37,9 +37,9 @@ use tokio_util::sync::CancellationToken;
 
 pub use error::EmbeddedError;
 
-use folders::Folders;
-use keeper::{Keeper, Part};
-use locks::{Locks, Take};
+use layout::Layout;
+use locks::{LockAttempt, Locks};
+use supervision::{Duty, Supervision};
 
 /// How long [`open`] waits for a server that another process is starting or stopping.
 const OPEN_WITHIN: Duration = Duration::from_secs(90);
@@ -67,7 +67,7 @@ impl Role {
 #[derive(Debug)]
 pub struct Embedded {
     url: String,
-    keeper: Arc<Mutex<Keeper>>,
+    supervision: Arc<Mutex<Supervision>>,
     stop: CancellationToken,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -78,22 +78,22 @@ pub struct Embedded {
 /// The server accepts connections at [`Embedded::url`] until [`Embedded::stop`]. After an error, a server that no other
 /// handle uses is stopped. Safe to call concurrently, within and across processes.
 pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
-    let folders = Folders::prepare(data)?;
-    let locks = Locks::open(&folders)?;
-    let mut keeper = Keeper::new(folders, locks);
-    let opened = bring_up_or_join(&mut keeper, role).await;
+    let layout = Layout::prepare(data)?;
+    let locks = Locks::open(&layout)?;
+    let mut supervision = Supervision::new(layout, locks);
+    let opened = bring_up_or_join(&mut supervision, role).await;
     let url = match opened {
         Ok(url) => url,
         Err(error) => {
-            if let Err(left) = keeper.leave().await {
+            if let Err(left) = supervision.leave().await {
                 tracing::warn!(error = &left as &dyn std::error::Error, "cannot stop PostgreSQL");
             }
             return Err(error);
         }
     };
-    let (keeper, stop) = (Arc::new(Mutex::new(keeper)), CancellationToken::new());
-    let task = keeper::start(Arc::clone(&keeper), stop.clone());
-    Ok(Embedded { url, keeper, stop, task: Mutex::new(Some(task)) })
+    let (supervision, stop) = (Arc::new(Mutex::new(supervision)), CancellationToken::new());
+    let task = supervision::start(Arc::clone(&supervision), stop.clone());
+    Ok(Embedded { url, supervision, stop, task: Mutex::new(Some(task)) })
 }
 
 /// Whether `data` certainly has no cluster. If it cannot be inspected, [`open`] reports why.
@@ -101,25 +101,25 @@ pub(crate) fn is_absent(data: &Path) -> bool {
     matches!(data.join("postgres").try_exists(), Ok(false))
 }
 
-async fn bring_up_or_join(keeper: &mut Keeper, role: Role) -> Result<String, EmbeddedError> {
+async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<String, EmbeddedError> {
     let deadline = Instant::now() + OPEN_WITHIN;
     let socket = loop {
-        if keeper.take_part()? == Part::Supervisor {
-            break keeper.bring_up().await?;
+        if supervision.try_supervise()? == Duty::Supervisor {
+            break supervision.bring_up().await?;
         }
         // Only the user lock guarantees that the server stays up.
-        if keeper.locks().use_it()? == Take::Taken {
-            if let Some(socket) = keeper.folders().recorded_socket()
-                && database::answers(&socket).await
+        if supervision.locks().register_user()? == LockAttempt::Taken {
+            if let Some(socket) = supervision.layout().recorded_socket()
+                && database::is_ready(&socket).await
             {
                 break socket;
             }
-            keeper.locks().stop_using()?;
+            supervision.locks().stop_using()?;
         }
         if Instant::now() > deadline {
-            return Err(EmbeddedError::Silent { data: keeper.folders().data().to_owned(), waited: OPEN_WITHIN });
+            return Err(EmbeddedError::Silent { data: supervision.layout().data().to_owned(), waited: OPEN_WITHIN });
         }
-        between_looks().await;
+        poll_delay().await;
     };
     database::ensure(&socket, role.database()).await?;
     Ok(database::url(&socket, role.database()))
@@ -139,7 +139,7 @@ impl Embedded {
             // A panic in the task has already been logged.
             let _ = task.await;
         }
-        self.keeper.lock().await.leave().await
+        self.supervision.lock().await.leave().await
     }
 }
 
@@ -151,6 +151,6 @@ impl Drop for Embedded {
 }
 
 /// The delay between polls of a lock, a process or a starting server.
-async fn between_looks() {
+async fn poll_delay() {
     tokio::time::sleep(Duration::from_millis(25)).await;
 }

@@ -31,20 +31,21 @@ pub(super) fn running(cluster: &Path) -> Running {
 /// The socket directory recorded in `postmaster.pid`.
 pub(super) fn socket_of_running(cluster: &Path) -> Option<std::path::PathBuf> {
     let text = std::fs::read_to_string(cluster.join("postmaster.pid")).ok()?;
-    let folder = text.lines().nth(4)?.trim();
-    folder.starts_with('/').then(|| folder.into())
+    let directory = text.lines().nth(4)?.trim();
+    directory.starts_with('/').then(|| directory.into())
 }
 
 /// Whether this is a PostgreSQL process whose working directory is the cluster.
 pub(super) fn belongs(pid: Pid, cluster: &Path) -> bool {
     let process = Path::new("/proc").join(pid.as_raw_nonzero().to_string());
-    let is_cluster = |folder: std::fs::Metadata| {
-        std::fs::metadata(cluster).is_ok_and(|cluster| (folder.dev(), folder.ino()) == (cluster.dev(), cluster.ino()))
+    let is_cluster = |directory: std::fs::Metadata| {
+        std::fs::metadata(cluster)
+            .is_ok_and(|cluster| (directory.dev(), directory.ino()) == (cluster.dev(), cluster.ino()))
     };
     match std::fs::metadata(process.join("cwd")) {
         // After an upgrade of the package the link reads "…/postgres (deleted)".
-        Ok(folder) => {
-            is_cluster(folder) && std::fs::read_link(process.join("exe")).is_ok_and(|program| is_postgres(&program))
+        Ok(directory) => {
+            is_cluster(directory) && std::fs::read_link(process.join("exe")).is_ok_and(|program| is_postgres(&program))
         }
         // In a container, root may be unable to inspect other users' processes. The postmaster's command line
         // identifies it too.

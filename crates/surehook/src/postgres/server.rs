@@ -12,17 +12,18 @@ use std::{
 use rustix::process::{Pid, Signal};
 
 use super::{
-    EmbeddedError, between_looks,
+    EmbeddedError,
     binaries::Binaries,
-    database::{self, Look, USER},
-    folders::Folders,
+    database::{self, Readiness, USER},
+    layout::Layout,
+    poll_delay,
     processes::{self, Running},
 };
 
 /// How long a killed server's processes may delay startup.
 const LEFTOVERS_WITHIN: Duration = Duration::from_secs(30);
 /// Orphans get SIGQUIT for this long, then SIGKILL.
-const ORPHANS_ASKED_FOR: Duration = Duration::from_secs(3);
+const ORPHAN_GRACE: Duration = Duration::from_secs(3);
 /// Crash recovery replays the WAL since the last checkpoint, which is up to about 1 GB.
 const READY_WITHIN: Duration = Duration::from_secs(300);
 /// How long a fast shutdown may take before it becomes an immediate one.
@@ -30,8 +31,8 @@ const FAST_WITHIN: Duration = Duration::from_secs(30);
 const IMMEDIATE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Log messages which show that startup failed only because an earlier server's processes were still exiting.
-const IN_THE_WAY: [&str; 2] = ["lock file \"", "pre-existing shared memory block"];
-const LAST_WORDS_BYTES_MAX: u64 = 4000;
+const RETRYABLE_ERRORS: [&str; 2] = ["lock file \"", "pre-existing shared memory block"];
+const LOG_TAIL_BYTES_MAX: u64 = 4000;
 
 /// Appended to a new cluster's `postgresql.conf`.
 const CONFIGURATION: &str = "
@@ -50,7 +51,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn lives(&mut self, cluster: &Path) -> bool {
+    pub(super) fn is_running(&mut self, cluster: &Path) -> bool {
         match &mut self.child {
             Some(child) => matches!(child.try_wait(), Ok(None)),
             None => processes::belongs(self.pid, cluster),
@@ -60,10 +61,10 @@ impl Server {
 
 /// Initializes the cluster if needed, starts or adopts its server, and returns the socket directory. `slot` is set
 /// before the server is ready, so that a caller that cancels can stop it.
-pub(super) async fn bring_up(folders: &Folders, slot: &mut Option<Server>) -> Result<PathBuf, EmbeddedError> {
-    let cluster = folders.cluster();
-    let binaries = if cluster.exists() { Binaries::of_cluster(&cluster)? } else { create(folders).await? };
-    let begun = Instant::now();
+pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Result<PathBuf, EmbeddedError> {
+    let cluster = layout.cluster();
+    let binaries = if cluster.exists() { Binaries::of_cluster(&cluster)? } else { create(layout).await? };
+    let started_at = Instant::now();
     loop {
         match processes::running(&cluster) {
             Running::SingleUser(pid) => {
@@ -76,40 +77,42 @@ pub(super) async fn bring_up(folders: &Folders, slot: &mut Option<Server>) -> Re
                 }
                 // A postmaster that is just starting has not written it yet.
                 if let Some(socket) = processes::socket_of_running(&cluster)
-                    && until_ready(folders, slot, &socket).await? == Started::Ready
+                    && until_ready(layout, slot, &socket).await? == Started::Ready
                 {
-                    folders.record_socket(&socket)?;
+                    layout.record_socket(&socket)?;
                     return Ok(socket);
                 }
             }
-            Running::Nobody if end_orphans(&cluster, begun.elapsed())? == Orphans::None => {
-                let socket = folders.socket()?;
-                folders.remove_traces(&socket);
-                let (log, before) = folders.open_log()?;
-                *slot = Some(spawn(folders, &binaries, &socket, log)?);
-                if until_ready(folders, slot, &socket).await? == Started::Ready {
+            Running::Nobody if kill_orphans(&cluster, started_at.elapsed())? == Orphans::None => {
+                let socket = layout.socket()?;
+                layout.remove_stale_files(&socket);
+                let (log, before) = layout.open_log()?;
+                *slot = Some(spawn(layout, &binaries, &socket, log)?);
+                if until_ready(layout, slot, &socket).await? == Started::Ready {
                     return Ok(socket);
                 }
-                let words = last_words(&folders.log(), before);
-                if begun.elapsed() > LEFTOVERS_WITHIN || !IN_THE_WAY.iter().any(|known| words.contains(known)) {
-                    return Err(EmbeddedError::Start { cluster, log: folders.log(), words });
+                let words = log_tail(&layout.log(), before);
+                if started_at.elapsed() > LEFTOVERS_WITHIN
+                    || !RETRYABLE_ERRORS.iter().any(|known| words.contains(known))
+                {
+                    return Err(EmbeddedError::Start { cluster, log: layout.log(), words });
                 }
             }
             Running::Nobody => {}
         }
-        if begun.elapsed() > LEFTOVERS_WITHIN + READY_WITHIN {
-            return Err(EmbeddedError::NotReady { cluster, log: folders.log(), waited: begun.elapsed() });
+        if started_at.elapsed() > LEFTOVERS_WITHIN + READY_WITHIN {
+            return Err(EmbeddedError::NotReady { cluster, log: layout.log(), waited: started_at.elapsed() });
         }
-        between_looks().await;
+        poll_delay().await;
     }
 }
 
-async fn create(folders: &Folders) -> Result<Binaries, EmbeddedError> {
+async fn create(layout: &Layout) -> Result<Binaries, EmbeddedError> {
     let binaries = Binaries::newest()?;
-    let made = folders.new_cluster()?;
-    tracing::info!(data = %folders.data().display(), "initializing a PostgreSQL cluster");
+    let made = layout.new_cluster()?;
+    tracing::info!(data = %layout.data().display(), "initializing a PostgreSQL cluster");
     let program = binaries.program("initdb");
-    let mut initdb = command(folders, &program);
+    let mut initdb = command(layout, &program);
     initdb
         .args(["--encoding=UTF8", "--locale=C", "--auth=trust"])
         .arg(format!("--username={USER}"))
@@ -119,34 +122,34 @@ async fn create(folders: &Folders) -> Result<Binaries, EmbeddedError> {
     let output = output.map_err(|source| EmbeddedError::Program { program, source })?;
     if !output.status.success() {
         let output = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        return Err(EmbeddedError::Initialise { cluster: folders.cluster(), output });
+        return Err(EmbeddedError::Initialise { cluster: layout.cluster(), output });
     }
-    folders.append(&made.join("postgresql.conf"), CONFIGURATION)?;
-    folders.keep_cluster(&made)?;
+    layout.append(&made.join("postgresql.conf"), CONFIGURATION)?;
+    layout.install_cluster(&made)?;
     Ok(binaries)
 }
 
-fn spawn(folders: &Folders, binaries: &Binaries, socket: &Path, log: std::fs::File) -> Result<Server, EmbeddedError> {
+fn spawn(layout: &Layout, binaries: &Binaries, socket: &Path, log: std::fs::File) -> Result<Server, EmbeddedError> {
     let program = binaries.program("postgres");
-    let mut postgres = command(folders, &program);
-    postgres.arg("-D").arg(folders.cluster()).arg("-k").arg(socket);
+    let mut postgres = command(layout, &program);
+    postgres.arg("-D").arg(layout.cluster()).arg("-k").arg(socket);
     postgres.args(["-c", "listen_addresses=", "-c", "port=5432", "-c", "unix_socket_permissions=0700"]);
     // Startup errors are read from the log.
     postgres.args(["-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C"]);
     postgres.args(["-c", "cluster_name=surehook"]);
     // A separate process group keeps Ctrl-C from stopping the server before surehook has finished.
     postgres.process_group(0);
-    let errors = log.try_clone().map_err(EmbeddedError::file("share", folders.log()))?;
+    let errors = log.try_clone().map_err(EmbeddedError::file("share", layout.log()))?;
     let child = postgres.stdout(log).stderr(errors).spawn();
     let child = child.map_err(|source| EmbeddedError::Program { program, source })?;
     Ok(Server { pid: Pid::from_child(&child), child: Some(child) })
 }
 
-fn command(folders: &Folders, program: &Path) -> Command {
+fn command(layout: &Layout, program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("LC_ALL", "C");
     command.current_dir("/").stdin(Stdio::null());
-    if let Some(account) = folders.account() {
+    if let Some(account) = layout.account() {
         // The standard library also drops root's supplementary groups.
         command.uid(account.user).gid(account.group);
     }
@@ -159,27 +162,27 @@ enum Started {
     Ended,
 }
 
-async fn until_ready(folders: &Folders, slot: &mut Option<Server>, socket: &Path) -> Result<Started, EmbeddedError> {
-    let (cluster, begun, mut hurried) = (folders.cluster(), Instant::now(), false);
+async fn until_ready(layout: &Layout, slot: &mut Option<Server>, socket: &Path) -> Result<Started, EmbeddedError> {
+    let (cluster, started_at, mut hurried) = (layout.cluster(), Instant::now(), false);
     while let Some(server) = slot {
-        let look = database::look(socket).await;
-        if !server.lives(&cluster) {
+        let probe = database::probe(socket).await;
+        if !server.is_running(&cluster) {
             *slot = None;
             break;
         }
-        match look {
-            Look::Ready => return Ok(Started::Ready),
+        match probe {
+            Readiness::Ready => return Ok(Started::Ready),
             // A smart shutdown could wait for clients forever, so make it a fast one.
-            Look::Ending if !hurried => {
+            Readiness::ShuttingDown if !hurried => {
                 processes::signal(server.pid, Signal::INT);
                 hurried = true;
             }
-            Look::Ending | Look::NotYet => {}
+            Readiness::ShuttingDown | Readiness::NotYet => {}
         }
-        if begun.elapsed() > READY_WITHIN {
-            return Err(EmbeddedError::NotReady { cluster, log: folders.log(), waited: READY_WITHIN });
+        if started_at.elapsed() > READY_WITHIN {
+            return Err(EmbeddedError::NotReady { cluster, log: layout.log(), waited: READY_WITHIN });
         }
-        between_looks().await;
+        poll_delay().await;
     }
     Ok(Started::Ended)
 }
@@ -192,7 +195,7 @@ enum Orphans {
 
 /// Terminates the backends of a killed postmaster. Their shared memory is lost, and the next server recovers from the
 /// WAL.
-fn end_orphans(cluster: &Path, since: Duration) -> Result<Orphans, EmbeddedError> {
+fn kill_orphans(cluster: &Path, since: Duration) -> Result<Orphans, EmbeddedError> {
     let orphans = processes::of_cluster(cluster);
     if orphans.is_empty() {
         return Ok(Orphans::None);
@@ -202,7 +205,7 @@ fn end_orphans(cluster: &Path, since: Duration) -> Result<Orphans, EmbeddedError
         let pids = orphans.iter().map(|pid| pid.as_raw_nonzero().get()).collect();
         return Err(EmbeddedError::Orphans { cluster: cluster.to_owned(), pids });
     }
-    let kind = if since < ORPHANS_ASKED_FOR { Signal::QUIT } else { Signal::KILL };
+    let kind = if since < ORPHAN_GRACE { Signal::QUIT } else { Signal::KILL };
     for orphan in orphans {
         processes::signal(orphan, kind);
     }
@@ -210,23 +213,23 @@ fn end_orphans(cluster: &Path, since: Duration) -> Result<Orphans, EmbeddedError
 }
 
 /// Stops the cluster's server if it is running, whichever process started it.
-pub(super) async fn end(folders: &Folders, slot: &mut Option<Server>) -> Result<(), EmbeddedError> {
-    let cluster = folders.cluster();
+pub(super) async fn stop(layout: &Layout, slot: &mut Option<Server>) -> Result<(), EmbeddedError> {
+    let cluster = layout.cluster();
     let mut server = match (slot.take(), processes::running(&cluster)) {
         (Some(server), _) => server,
         (None, Running::Postmaster(pid)) => Server { pid, child: None },
         (None, _) => return Ok(()),
     };
-    for (signal, patience) in [(Signal::INT, FAST_WITHIN), (Signal::QUIT, IMMEDIATE_WITHIN)] {
-        if server.lives(&cluster) {
+    for (signal, timeout) in [(Signal::INT, FAST_WITHIN), (Signal::QUIT, IMMEDIATE_WITHIN)] {
+        if server.is_running(&cluster) {
             processes::signal(server.pid, signal);
         }
-        let begun = Instant::now();
-        while begun.elapsed() < patience {
-            if !server.lives(&cluster) {
+        let started_at = Instant::now();
+        while started_at.elapsed() < timeout {
+            if !server.is_running(&cluster) {
                 return Ok(());
             }
-            between_looks().await;
+            poll_delay().await;
         }
         tracing::warn!(pid = server.pid.as_raw_nonzero().get(), ?signal, "timed out waiting for PostgreSQL to stop");
     }
@@ -236,8 +239,8 @@ pub(super) async fn end(folders: &Folders, slot: &mut Option<Server>) -> Result<
 }
 
 /// Requests a shutdown without waiting. A server that has just started may not have written its pid file yet.
-pub(super) fn ask_to_end(folders: &Folders, started: Option<&Server>) {
-    match (started.filter(|server| server.child.is_some()), processes::running(&folders.cluster())) {
+pub(super) fn request_stop(layout: &Layout, started: Option<&Server>) {
+    match (started.filter(|server| server.child.is_some()), processes::running(&layout.cluster())) {
         (Some(Server { pid, .. }), _) => processes::signal(*pid, Signal::INT),
         (None, Running::Postmaster(pid)) => processes::signal(pid, Signal::INT),
         (None, _) => {}
@@ -245,10 +248,10 @@ pub(super) fn ask_to_end(folders: &Folders, started: Option<&Server>) {
 }
 
 /// The end of the log, starting no earlier than the offset `before`.
-fn last_words(log: &Path, before: u64) -> String {
+fn log_tail(log: &Path, before: u64) -> String {
     let read = || {
         let mut file = std::fs::File::open(log)?;
-        let from = before.max(file.metadata()?.len().saturating_sub(LAST_WORDS_BYTES_MAX));
+        let from = before.max(file.metadata()?.len().saturating_sub(LOG_TAIL_BYTES_MAX));
         file.seek(SeekFrom::Start(from))?;
         let mut words = Vec::new();
         file.read_to_end(&mut words)?;

@@ -45,32 +45,32 @@ pub(super) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
 async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     if head.method != Method::POST {
-        let mut answer = refuse(StatusCode::METHOD_NOT_ALLOWED, "the method must be POST");
-        answer.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
-        return answer;
+        let mut response = reject(StatusCode::METHOD_NOT_ALLOWED, "the method must be POST");
+        response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+        return response;
     }
     // Bounds the bodies in memory.
     let Ok(_permit) = shared.requests.acquire().await else {
-        return away("the receiver is shutting down");
+        return unavailable("the receiver is shutting down");
     };
     let body = match tokio::time::timeout(BODY_TIMEOUT, read(body, shared.body_bytes_max)).await {
         Ok(Read::Whole(body)) => body,
         Ok(Read::TooLong) => {
             let reason = format!("the body is longer than {} bytes", shared.body_bytes_max);
-            return refuse(StatusCode::PAYLOAD_TOO_LARGE, &reason);
+            return reject(StatusCode::PAYLOAD_TOO_LARGE, &reason);
         }
-        Ok(Read::Broken) => return refuse(StatusCode::BAD_REQUEST, "the body is incomplete"),
-        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
+        Ok(Read::Broken) => return reject(StatusCode::BAD_REQUEST, "the body is incomplete"),
+        Err(_) => return reject(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
     };
     if !is_json(&head.headers) {
-        return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/json");
+        return reject(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/json");
     }
     let headers = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
     let verified = match shared.verifier.verify(headers, &body, now_s()) {
         Ok(verified) => verified,
         Err(reason) => {
             tracing::warn!(%reason, "delivery rejected");
-            return refuse(StatusCode::UNAUTHORIZED, &reason.to_string());
+            return reject(StatusCode::UNAUTHORIZED, &reason.to_string());
         }
     };
     match Push::parse(&body) {
@@ -84,13 +84,13 @@ async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Respons
                     "delivery skipped"
                 );
                 // A success, so that the sender neither retries it nor holds back later pushes.
-                answer(StatusCode::OK, json!({ "status": "skipped", "reason": reason }))
+                respond(StatusCode::OK, json!({ "status": "skipped", "reason": reason }))
             }
         },
-        Err(_) if is_ping(&head.headers, &body) => answer(StatusCode::OK, json!({ "status": "pong" })),
+        Err(_) if is_ping(&head.headers, &body) => respond(StatusCode::OK, json!({ "status": "pong" })),
         Err(error) => {
             tracing::warn!(webhook_id = verified.webhook_id, %error, "delivery rejected: invalid payload");
-            refuse(StatusCode::BAD_REQUEST, &error.to_string())
+            reject(StatusCode::BAD_REQUEST, &error.to_string())
         }
     }
 }
@@ -130,7 +130,7 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
                 );
             }
             point("receive.answering");
-            answer(StatusCode::ACCEPTED, json!({ "status": "accepted", "build": build_id }))
+            respond(StatusCode::ACCEPTED, json!({ "status": "accepted", "build": build_id }))
         }
         Ok(Ok(Recorded::Seen { build_id, same_body })) => {
             let message = if same_body {
@@ -140,7 +140,7 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
             };
             tracing::info!(webhook_id, build_id, same_body, "duplicate delivery ignored");
             let body = json!({ "status": "seen", "build": build_id, "same_body": same_body, "message": message });
-            ([(X_WEBHOOK_DUPLICATE, "true")], answer(StatusCode::CONFLICT, body)).into_response()
+            ([(X_WEBHOOK_DUPLICATE, "true")], respond(StatusCode::CONFLICT, body)).into_response()
         }
         // A read-only, full or locked database is temporary, so ask for a retry.
         Ok(Err(error)) if !error.is_about_values() => {
@@ -149,15 +149,15 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
                 error = &error as &dyn std::error::Error,
                 "cannot record a delivery; asking the sender to retry"
             );
-            away("the receiver cannot record deliveries now")
+            unavailable("the receiver cannot record deliveries now")
         }
         Ok(Err(error)) => {
             tracing::error!(webhook_id, error = &error as &dyn std::error::Error, "cannot record a delivery");
-            refuse(StatusCode::INTERNAL_SERVER_ERROR, "the delivery cannot be recorded")
+            reject(StatusCode::INTERNAL_SERVER_ERROR, "the delivery cannot be recorded")
         }
         Err(_) => {
             tracing::warn!(webhook_id, "timed out recording a delivery");
-            away("the receiver cannot record deliveries now")
+            unavailable("the receiver cannot record deliveries now")
         }
     }
 }
@@ -216,16 +216,16 @@ fn now_s() -> i64 {
     i64::try_from(since_1970.as_secs()).unwrap_or(i64::MAX)
 }
 
-fn answer(status: StatusCode, body: serde_json::Value) -> Response {
+fn respond(status: StatusCode, body: serde_json::Value) -> Response {
     (status, Json(body)).into_response()
 }
 
-fn refuse(status: StatusCode, reason: &str) -> Response {
-    answer(status, json!({ "status": "refused", "error": reason }))
+fn reject(status: StatusCode, reason: &str) -> Response {
+    respond(status, json!({ "status": "refused", "error": reason }))
 }
 
-fn away(reason: &str) -> Response {
-    let mut answer = refuse(StatusCode::SERVICE_UNAVAILABLE, reason);
-    answer.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
-    answer
+fn unavailable(reason: &str) -> Response {
+    let mut response = reject(StatusCode::SERVICE_UNAVAILABLE, reason);
+    response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S));
+    response
 }

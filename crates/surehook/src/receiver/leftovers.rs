@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 /// Kills every process of the run except the caller. Repeats until none is found, up to a limit.
 #[cfg(target_os = "linux")]
-pub(super) fn end_all(run_key: Uuid) {
+pub(super) fn kill_all(run_key: Uuid) {
     use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
     const ROUNDS_MAX: u32 = 200;
@@ -38,4 +38,4 @@ pub(super) fn end_all(run_key: Uuid) {
 
 /// Other systems have no `/proc` to search.
 #[cfg(not(target_os = "linux"))]
-pub(super) fn end_all(_run_key: Uuid) {}
+pub(super) fn kill_all(_run_key: Uuid) {}

@@ -4,7 +4,7 @@
 //! supervisor starts a limited number of queued builds, one per repository at a time. Each runs under a [`runner`]
 //! process that outlives the receiver.
 
-mod folder;
+mod directory;
 mod http;
 mod leftovers;
 mod push;
@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use self::folder::{Locking, create_private, lock_file};
+use self::directory::{Locking, create_private, lock_file};
 use self::runner::RunnerCommand;
 use crate::model::filter::RefFilter;
 
@@ -138,7 +138,7 @@ impl Receiver {
         shutdown: CancellationToken,
     ) -> Result<Self, ReceiverError> {
         let address = settings.listener.local_addr().map_err(ReceiverError::Address)?;
-        let (root, lock, receiver_id) = open_folder(&settings.data_dir)?;
+        let (root, lock, receiver_id) = open_directory(&settings.data_dir)?;
         migrate(&settings.database, "inbox", self::store::INBOX).await?;
         let elsewhere = store::elsewhere(&settings.database, receiver_id).await?;
         if !elsewhere.is_empty() {
@@ -192,7 +192,7 @@ impl Receiver {
 }
 
 /// Creates and locks `<data>/receive`, and reads or creates the receiver's id.
-fn open_folder(data_dir: &Path) -> Result<(PathBuf, File, Uuid), ReceiverError> {
+fn open_directory(data_dir: &Path) -> Result<(PathBuf, File, Uuid), ReceiverError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
         move |source| ReceiverError::Folder { path, source }

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_push_is_refused() {
+    fn invalid_payloads_are_rejected() {
         for bad in [
             &b""[..],
             b"null",

@@ -19,17 +19,17 @@ use rustix::process::{Pid, Signal};
 use surehook_outbox::crash::point;
 use uuid::Uuid;
 
-use super::folder::{BuildFolder, RunResult};
+use super::directory::{BuildDirectory, RunResult};
 use super::leftovers;
 
 /// The time between SIGTERM and SIGKILL.
 const TERMINATE_GRACE: Duration = Duration::from_secs(10);
 /// How often the log's size is checked.
-const LOG_LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOG_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay between attempts to write the result to a full disk.
-const RESULT_AGAIN: Duration = Duration::from_secs(1);
-/// See [`hesitate`].
-const SHUTDOWN_HESITATION: Duration = Duration::from_millis(500);
+const RESULT_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// See [`await_possible_shutdown`].
+const SHUTDOWN_WAIT: Duration = Duration::from_millis(500);
 
 /// The environment variable that identifies a build's processes.
 pub(super) const RUN_KEY: &str = "SUREHOOK_RUN_KEY";
@@ -59,9 +59,9 @@ impl RunnerCommand {
 /// The arguments of the hidden subcommand `receive-runner`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RunnerArgs {
-    /// The folder of the build.
-    #[arg(long)]
-    folder: PathBuf,
+    /// The directory of the build.
+    #[arg(long = "folder")]
+    directory: PathBuf,
     /// Identifies the build in its result.
     #[arg(long)]
     run_key: Uuid,
@@ -82,7 +82,7 @@ pub struct RunnerArgs {
 /// The inputs of one build attempt.
 #[derive(Debug)]
 pub(super) struct Start<'b> {
-    pub(super) folder: &'b BuildFolder,
+    pub(super) directory: &'b BuildDirectory,
     pub(super) run_key: Uuid,
     pub(super) attempt: i32,
     pub(super) payload: &'b [u8],
@@ -97,12 +97,12 @@ pub(super) struct Start<'b> {
 /// The command inherits the receiver's environment except `SUREHOOK_*`, which may contain secrets.
 pub(super) fn start(runner: &RunnerCommand, start: Start<'_>, lock: File) -> io::Result<tokio::process::Child> {
     if start.attempt > 1 {
-        leftovers::end_all(start.run_key);
+        leftovers::kill_all(start.run_key);
     }
-    let log = start.folder.prepare(start.attempt, start.payload)?;
+    let log = start.directory.prepare(start.attempt, start.payload)?;
     let mut command = Command::new(&runner.program);
     command.args(&runner.arguments);
-    command.arg("--folder").arg(start.folder.path());
+    command.arg("--folder").arg(start.directory.path());
     command.arg(format!("--run-key={}", start.run_key)).arg(format!("--attempt={}", start.attempt));
     if let Some(timeout) = start.timeout {
         command.arg(format!("--timeout-ms={}", timeout.as_millis()));
@@ -126,7 +126,7 @@ pub fn main(args: RunnerArgs) -> ExitCode {
     match run(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&format!("cannot run the build: {error}"));
+            log_line(&format!("cannot run the build: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -135,13 +135,13 @@ pub fn main(args: RunnerArgs) -> ExitCode {
 fn run(args: &RunnerArgs) -> io::Result<()> {
     // A new session shields the build from the terminal's SIGHUP and Ctrl-C. This fails only in a session leader.
     let _ = rustix::process::setsid();
-    let folder = BuildFolder::new(&args.folder);
-    demand_lock(&folder)?;
+    let directory = BuildDirectory::new(&args.directory);
+    require_lock(&directory)?;
     if args.attempt > 1 {
-        say(&format!("attempt {}: the previous runner exited without a result", args.attempt));
+        log_line(&format!("attempt {}: the previous runner exited without a result", args.attempt));
     }
     point("runner.begun");
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut result = RunResult {
         run_key: args.run_key,
         attempt: args.attempt,
@@ -152,48 +152,48 @@ fn run(args: &RunnerArgs) -> io::Result<()> {
         note: None,
     };
     let mut command = Command::new("sh");
-    command.arg("-c").arg(&args.exec).stdin(File::open(folder.payload())?).process_group(0);
+    command.arg("-c").arg(&args.exec).stdin(File::open(directory.payload())?).process_group(0);
     match command.spawn() {
         Ok(child) => {
-            let end = supervise(child, args, &folder)?;
+            let end = supervise(child, args, &directory)?;
             result.exit_code = end.status.code();
             result.exit_signal = end.status.signal();
             result.timed_out = end.reason == Some(EndReason::Timeout);
             result.note = end.reason.map(|reason| reason.note(args));
         }
         Err(error) if error.kind() == ErrorKind::NotFound || error.kind() == ErrorKind::ArgumentListTooLong => {
-            say(&format!("cannot start sh: {error}"));
+            log_line(&format!("cannot start sh: {error}"));
             result.exit_code = Some(127);
             result.note = Some(format!("cannot start sh: {error}"));
         }
         // Other errors, such as a full process table, are temporary. Without a result the build runs again.
         Err(error) => return Err(error),
     }
-    result.duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+    result.duration_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
     if result.note.is_none() {
-        hesitate(result.exit_signal);
+        await_possible_shutdown(result.exit_signal);
     }
     point("runner.command_ended");
     // Wait for disk space, because without a result the build would run again.
-    while let Err(error) = folder.write_result(&result) {
+    while let Err(error) = directory.write_result(&result) {
         if !matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
             return Err(error);
         }
-        std::thread::sleep(RESULT_AGAIN);
+        std::thread::sleep(RESULT_RETRY_DELAY);
     }
     point("runner.result_left");
     Ok(())
 }
 
 /// Writes to the build's log. Errors are ignored, because the disk may be full.
-fn say(words: &str) {
-    let _ = writeln!(io::stderr(), "surehook: {words}");
+fn log_line(message: &str) {
+    let _ = writeln!(io::stderr(), "surehook: {message}");
 }
 
 /// Checks that standard input is the build's lock file, which rules out a runner started by hand.
-fn demand_lock(folder: &BuildFolder) -> io::Result<()> {
+fn require_lock(directory: &BuildDirectory) -> io::Result<()> {
     let given = rustix::fs::fstat(io::stdin().as_fd())?;
-    let wanted = rustix::fs::stat(folder.lock_path())?;
+    let wanted = rustix::fs::stat(directory.lock_path())?;
     if (given.st_dev, given.st_ino) != (wanted.st_dev, wanted.st_ino) {
         return Err(io::Error::other("only `surehook receive` can start a runner"));
     }
@@ -223,7 +223,7 @@ struct End {
 }
 
 /// Waits for the command, and terminates it if it exceeds the timeout or the log limit.
-fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFolder) -> io::Result<End> {
+fn supervise(mut child: std::process::Child, args: &RunnerArgs, directory: &BuildDirectory) -> io::Result<End> {
     let group = Pid::from_child(&child);
     let deadline = args.timeout_ms.map(|timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
     let (ended, end) = mpsc::channel();
@@ -233,8 +233,8 @@ fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFo
         let mut force_at: Option<Instant> = None;
         loop {
             let now = Instant::now();
-            let next_look = [deadline.filter(|_| reason.is_none()), force_at, Some(now + LOG_LOOK_EVERY)];
-            let wait = next_look.into_iter().flatten().min().map_or(LOG_LOOK_EVERY, |at| at.duration_since(now));
+            let next_poll = [deadline.filter(|_| reason.is_none()), force_at, Some(now + LOG_POLL_INTERVAL)];
+            let wait = next_poll.into_iter().flatten().min().map_or(LOG_POLL_INTERVAL, |at| at.duration_since(now));
             match end.recv_timeout(wait) {
                 Ok(status) => return Ok(End { status: status?, reason }),
                 Err(RecvTimeoutError::Disconnected) => {
@@ -243,21 +243,21 @@ fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFo
                 Err(RecvTimeoutError::Timeout) => {}
             }
             if force_at.is_some_and(|at| at <= Instant::now()) {
-                leftovers::end_all(args.run_key);
+                leftovers::kill_all(args.run_key);
                 let _ = rustix::process::kill_process_group(group, Signal::KILL);
                 force_at = Some(Instant::now() + TERMINATE_GRACE);
             }
             if reason.is_none() {
                 reason = if deadline.is_some_and(|at| at <= Instant::now()) {
                     Some(EndReason::Timeout)
-                } else if std::fs::metadata(folder.log()).is_ok_and(|log| log.len() > args.log_bytes_max) {
+                } else if std::fs::metadata(directory.log()).is_ok_and(|log| log.len() > args.log_bytes_max) {
                     Some(EndReason::LogTooLong)
                 } else {
                     None
                 };
                 if let Some(reason) = reason {
                     let _ = rustix::process::kill_process_group(group, Signal::TERM);
-                    say(&reason.note(args));
+                    log_line(&reason.note(args));
                     force_at = Some(Instant::now() + TERMINATE_GRACE);
                 }
             }
@@ -267,9 +267,9 @@ fn supervise(mut child: std::process::Child, args: &RunnerArgs, folder: &BuildFo
 
 /// A system shutdown signals the command and the runner at about the same time, and the interrupted build must run
 /// again. So the runner waits briefly for its own signal before it records a signalled command as finished.
-fn hesitate(exit_signal: Option<i32>) {
+fn await_possible_shutdown(exit_signal: Option<i32>) {
     let from_outside = [Signal::TERM, Signal::KILL, Signal::HUP, Signal::INT, Signal::QUIT];
     if exit_signal.is_some_and(|number| from_outside.iter().any(|signal| signal.as_raw() == number)) {
-        std::thread::sleep(SHUTDOWN_HESITATION);
+        std::thread::sleep(SHUTDOWN_WAIT);
     }
 }

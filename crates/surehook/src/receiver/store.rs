@@ -131,8 +131,8 @@ pub async fn claim(
     builds: &Path,
 ) -> Result<Option<RunningBuild>, DatabaseError> {
     let session = database.session().await?;
-    let folder = builds.join("").into_os_string().into_vec();
-    let row = session.query_opt(CLAIM, &[&receiver_id, &folder]).await?;
+    let directory = builds.join("").into_os_string().into_vec();
+    let row = session.query_opt(CLAIM, &[&receiver_id, &directory]).await?;
     Ok(row.as_ref().map(RunningBuild::read))
 }
 
@@ -283,7 +283,7 @@ pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<C
 }
 
 /// A build and its outcome.
-#[derive(Clone, Debug, serde::Serialize)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 pub struct Build {
     /// Its number.
     pub build_id: i64,
@@ -323,6 +323,7 @@ pub struct Build {
     /// An explanation of the outcome.
     pub note: Option<String>,
     /// The path of its log on the receiver's machine, once it has started.
+    #[schema(value_type = Option<String>)]
     pub log: Option<PathBuf>,
 }
 
@@ -331,7 +332,7 @@ const BUILD_COLUMNS: &str = "build_id, state, exit_code, exit_signal, timed_out,
 
 impl Build {
     fn read(row: &Row) -> Self {
-        let folder: Option<Vec<u8>> = row.get(18);
+        let directory: Option<Vec<u8>> = row.get(18);
         Self {
             build_id: row.get(0),
             state: row.get(1),
@@ -351,16 +352,22 @@ impl Build {
             finished_at: row.get(15),
             duration_ms: row.get(16),
             note: row.get(17),
-            log: folder.map(|folder| PathBuf::from(OsString::from_vec(folder)).join("log")),
+            log: directory.map(|directory| PathBuf::from(OsString::from_vec(directory)).join("log")),
         }
     }
 }
 
 /// The newest builds first, at most `limit`.
 pub async fn list(database: &Database, limit: i64) -> Result<Vec<Build>, DatabaseError> {
+    list_before(database, i64::MAX, limit).await
+}
+
+/// Like [`list`], for builds with a number below `before`.
+pub(crate) async fn list_before(database: &Database, before: i64, limit: i64) -> Result<Vec<Build>, DatabaseError> {
     let session = database.session().await?;
-    let statement = format!("SELECT {BUILD_COLUMNS} FROM inbox_builds ORDER BY build_id DESC LIMIT $1");
-    Ok(session.query(&statement, &[&limit]).await?.iter().map(Build::read).collect())
+    let statement =
+        format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id < $2 ORDER BY build_id DESC LIMIT $1");
+    Ok(session.query(&statement, &[&limit, &before]).await?.iter().map(Build::read).collect())
 }
 
 /// One build by its number.

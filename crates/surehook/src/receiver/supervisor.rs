@@ -13,7 +13,7 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 
 use super::Shared;
-use super::folder::{BuildFolder, Locking, RunResult};
+use super::directory::{BuildDirectory, Locking, RunResult};
 use super::push::Push;
 use super::runner;
 use crate::receiver::store::{self, Changed, Exit, Outcome, RunningBuild};
@@ -21,9 +21,9 @@ use crate::receiver::store::{self, Changed, Exit, Outcome, RunningBuild};
 /// A build that loses this many runners is abandoned, because it may be killing them.
 const ATTEMPTS_MAX: i32 = 5;
 /// How often the queue is polled without a notification.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often an adopted runner's lock is polled.
-const LOCK_LOOK_EVERY: Duration = Duration::from_millis(100);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often to check for unmonitored builds. A claim that timed out may still commit much later.
 const ADOPT_EVERY: Duration = Duration::from_secs(10);
 /// The delay before retrying a failed system call or statement.
@@ -33,22 +33,22 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs until shutdown; then returns at once and leaves the runners running.
 pub(super) async fn supervise(shared: Arc<Shared>) {
-    let mut followed = HashSet::new();
+    let mut monitored = HashSet::new();
     let mut tasks: JoinSet<i64> = JoinSet::new();
     let (mut adoption_due, mut adopted_at) = (true, Instant::now());
     while !shared.shutdown.is_cancelled() {
         // Register before polling, so that a build queued meanwhile is not missed.
         let queued = shared.queued.notified();
         if adoption_due || adopted_at.elapsed() > ADOPT_EVERY {
-            adoption_due = adopt(&shared, &mut followed, &mut tasks).await.is_err();
+            adoption_due = adopt(&shared, &mut monitored, &mut tasks).await.is_err();
             adopted_at = Instant::now();
         }
         while !adoption_due && tasks.len() < shared.jobs && !shared.shutdown.is_cancelled() {
             match claim(&shared).await {
                 Claim::Taken(build) => {
                     point("run.taken");
-                    followed.insert(build.build_id);
-                    tasks.spawn(follow(Arc::clone(&shared), build, Begin::Start));
+                    monitored.insert(build.build_id);
+                    tasks.spawn(monitor(Arc::clone(&shared), build, Begin::Start));
                 }
                 Claim::NothingToTake => break,
                 // The claim may have committed although its response was lost.
@@ -58,17 +58,17 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
         tokio::select! {
             () = shared.shutdown.cancelled() => {}
             () = queued => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
             Some(ended) = tasks.join_next() => match ended {
                 Ok(build_id) => {
-                    followed.remove(&build_id);
+                    monitored.remove(&build_id);
                 }
                 Err(error) => {
                     // The affected build is unknown, so adopt all of them again.
                     tracing::error!(%error, "a build monitor panicked; adopting running builds again");
                     tasks.abort_all();
                     while tasks.join_next().await.is_some() {}
-                    followed.clear();
+                    monitored.clear();
                     adoption_due = true;
                 }
             },
@@ -79,11 +79,11 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
 
 async fn adopt(
     shared: &Arc<Shared>,
-    followed: &mut HashSet<i64>,
+    monitored: &mut HashSet<i64>,
     tasks: &mut JoinSet<i64>,
 ) -> Result<(), DatabaseError> {
-    let look = tokio::time::timeout(STATEMENT_TIMEOUT, store::running(&shared.database, shared.receiver_id));
-    let builds = match look.await {
+    let query = tokio::time::timeout(STATEMENT_TIMEOUT, store::running(&shared.database, shared.receiver_id));
+    let builds = match query.await {
         Ok(Ok(builds)) => builds,
         Ok(Err(error)) => {
             tracing::warn!(error = &error as &dyn std::error::Error, "cannot list running builds; will retry");
@@ -92,9 +92,9 @@ async fn adopt(
         Err(_) => return Err(DatabaseError::Unsuitable("a database query timed out".into())),
     };
     for build in builds {
-        if followed.insert(build.build_id) {
+        if monitored.insert(build.build_id) {
             tracing::info!(build_id = build.build_id, attempt = build.attempt, "adopting a running build");
-            tasks.spawn(follow(Arc::clone(shared), build, Begin::Adopt));
+            tasks.spawn(monitor(Arc::clone(shared), build, Begin::Adopt));
         }
     }
     Ok(())
@@ -131,19 +131,19 @@ enum Begin {
 }
 
 /// Monitors a build until it finishes or the receiver shuts down, and returns its number.
-async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i64 {
-    let folder = BuildFolder::new(shared.builds.join(build.build_id.to_string()));
+async fn monitor(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i64 {
+    let directory = BuildDirectory::new(shared.builds.join(build.build_id.to_string()));
     let mut child = None;
     let mut start = begin == Begin::Start;
-    while let Some(lock) = wait_for_lock(&shared, &folder, child.take()).await {
+    while let Some(lock) = wait_for_lock(&shared, &directory, child.take()).await {
         if !start {
-            match folder.read_result(build.run_key) {
+            match directory.read_result(build.run_key) {
                 Ok(Some((result, ended_ago))) => {
                     point("run.result_found");
                     record_end(&shared, &build, result, ended_ago).await;
                     break;
                 }
-                Ok(None) => match count_vanished(&shared, &mut build).await {
+                Ok(None) => match handle_missing_result(&shared, &mut build).await {
                     Next::Start => start = true,
                     Next::Leave => break,
                 },
@@ -154,7 +154,7 @@ async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i
                 }
             }
         }
-        match start_runner(&shared, &build, &folder, lock).await {
+        match start_runner(&shared, &build, &directory, lock).await {
             Ok(started) => {
                 tracing::info!(build_id = build.build_id, attempt = build.attempt, "build started");
                 point("run.started");
@@ -171,7 +171,7 @@ async fn follow(shared: Arc<Shared>, mut build: RunningBuild, begin: Begin) -> i
 }
 
 /// Waits for the runner to exit and takes its lock. Returns `None` at shutdown.
-async fn wait_for_lock(shared: &Shared, folder: &BuildFolder, child: Option<Child>) -> Option<std::fs::File> {
+async fn wait_for_lock(shared: &Shared, directory: &BuildDirectory, child: Option<Child>) -> Option<std::fs::File> {
     if let Some(mut child) = child {
         tokio::select! {
             _ = child.wait() => {}
@@ -179,11 +179,11 @@ async fn wait_for_lock(shared: &Shared, folder: &BuildFolder, child: Option<Chil
         }
     }
     while !shared.shutdown.is_cancelled() {
-        match folder.lock() {
+        match directory.lock() {
             Ok(Locking::Held(lock)) => return Some(lock),
-            Ok(Locking::HeldByOther) => pause(shared, LOCK_LOOK_EVERY).await,
+            Ok(Locking::HeldByOther) => pause(shared, LOCK_POLL_INTERVAL).await,
             Err(error) => {
-                tracing::error!(folder = %folder.path().display(), %error, "cannot lock a build's directory");
+                tracing::error!(folder = %directory.path().display(), %error, "cannot lock a build's directory");
                 pause(shared, PAUSE).await;
             }
         }
@@ -194,7 +194,7 @@ async fn wait_for_lock(shared: &Shared, folder: &BuildFolder, child: Option<Chil
 async fn start_runner(
     shared: &Arc<Shared>,
     build: &RunningBuild,
-    folder: &BuildFolder,
+    directory: &BuildDirectory,
     lock: std::fs::File,
 ) -> std::io::Result<Child> {
     let mut environment = match Push::parse(&build.payload) {
@@ -208,13 +208,13 @@ async fn start_runner(
     environment.extend([
         ("SUREHOOK_WEBHOOK_ID", build.webhook_id.clone().into()),
         ("SUREHOOK_BUILD", build.build_id.to_string().into()),
-        ("SUREHOOK_BUILD_FOLDER", folder.work().into()),
+        ("SUREHOOK_BUILD_FOLDER", directory.work().into()),
         ("SUREHOOK_ATTEMPT", build.attempt.to_string().into()),
     ]);
-    let (shared, build, folder) = (Arc::clone(shared), build.clone(), folder.clone());
+    let (shared, build, directory) = (Arc::clone(shared), build.clone(), directory.clone());
     let started = tokio::task::spawn_blocking(move || {
         let start = runner::Start {
-            folder: &folder,
+            directory: &directory,
             run_key: build.run_key,
             attempt: build.attempt,
             payload: &build.payload,
@@ -234,18 +234,18 @@ enum Next {
 }
 
 /// Handles a runner that exited without a result: restarts the build, up to the attempt limit.
-async fn count_vanished(shared: &Shared, build: &mut RunningBuild) -> Next {
+async fn handle_missing_result(shared: &Shared, build: &mut RunningBuild) -> Next {
     if build.attempt >= ATTEMPTS_MAX {
         tracing::error!(build_id = build.build_id, "build lost: its runner died {ATTEMPTS_MAX} times");
         let note = format!("abandoned after its runner exited without a result {ATTEMPTS_MAX} times");
-        until_done(shared, || store::lose(&shared.database, build.build_id, &note)).await;
+        retry_statement(shared, || store::lose(&shared.database, build.build_id, &note)).await;
         return Next::Leave;
     }
     // Back off, in case the cause is temporary.
     pause(shared, PAUSE * (1 << (build.attempt - 1).clamp(0, 4))).await;
     let attempt = build.attempt + 1;
     tracing::warn!(build_id = build.build_id, attempt, "a runner exited without a result; restarting the build");
-    match until_done(shared, || store::run_again(&shared.database, build.build_id, attempt)).await {
+    match retry_statement(shared, || store::run_again(&shared.database, build.build_id, attempt)).await {
         Some(Changed::Done) => {
             build.attempt = attempt;
             Next::Start
@@ -273,12 +273,12 @@ async fn record_end(shared: &Shared, build: &RunningBuild, result: RunResult, en
         ended_ago,
         note: result.note,
     };
-    until_done(shared, || store::finish(&shared.database, build.build_id, &outcome)).await;
+    retry_statement(shared, || store::finish(&shared.database, build.build_id, &outcome)).await;
     point("run.recorded");
 }
 
 /// Retries a statement until it succeeds. Returns `None` at shutdown; the next start repeats the work.
-async fn until_done<T, F>(shared: &Shared, mut statement: impl FnMut() -> F) -> Option<T>
+async fn retry_statement<T, F>(shared: &Shared, mut statement: impl FnMut() -> F) -> Option<T>
 where
     F: Future<Output = Result<T, DatabaseError>>,
 {

@@ -16,8 +16,8 @@ use uuid::Uuid;
 /// `sun_path` holds 108 bytes, including the terminating NUL.
 const PATH_BYTES_MAX: usize = 107;
 /// How long a notification waits for space in a busy server's queue.
-const RING_WAIT_MAX: Duration = Duration::from_millis(200);
-const RING_AGAIN: Duration = Duration::from_millis(10);
+const SEND_WAIT_MAX: Duration = Duration::from_millis(200);
+const SEND_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The path of a storage's hook socket. Hooks contain this path, so it must not change across restarts.
 ///
@@ -48,10 +48,10 @@ impl Bell {
     /// Binds the socket, replacing any that an earlier process left.
     pub fn hang(path: &Path) -> io::Result<Self> {
         let shared = geteuid().is_root();
-        if let Some(folder) = path.parent() {
-            make_folder(folder, shared)?;
+        if let Some(directory) = path.parent() {
+            prepare_directory(directory, shared)?;
             if shared {
-                remove_dead_bells(folder);
+                remove_stale_sockets(directory);
             }
         }
         // Bind under a temporary name, so that the socket appears with its final permissions.
@@ -94,11 +94,11 @@ pub fn ring(socket: &Path, repository_id: Uuid) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
     let text = repository_id.to_string();
-    let end = Instant::now() + RING_WAIT_MAX;
+    let end = Instant::now() + SEND_WAIT_MAX;
     loop {
         match sender.send_to(text.as_bytes(), socket) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && Instant::now() < end => {
-                std::thread::sleep(RING_AGAIN);
+                std::thread::sleep(SEND_RETRY_DELAY);
             }
             outcome => return outcome.map(drop),
         }
@@ -111,27 +111,27 @@ pub fn parse_ring(bytes: &[u8]) -> Option<Uuid> {
 }
 
 /// Creates the socket's directory if needed, and checks that other users cannot write to it.
-fn make_folder(folder: &Path, shared: bool) -> io::Result<()> {
-    if !folder.exists() {
+fn prepare_directory(directory: &Path, shared: bool) -> io::Result<()> {
+    if !directory.exists() {
         let mode = if shared { 0o755 } else { 0o700 };
-        match std::fs::DirBuilder::new().mode(mode).create(folder) {
+        match std::fs::DirBuilder::new().mode(mode).create(directory) {
             // Override the umask.
-            Ok(()) => std::fs::set_permissions(folder, std::fs::Permissions::from_mode(mode))?,
+            Ok(()) => std::fs::set_permissions(directory, std::fs::Permissions::from_mode(mode))?,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error),
         }
     }
-    let found = std::fs::symlink_metadata(folder)?;
+    let found = std::fs::symlink_metadata(directory)?;
     let writable_by_all = found.mode() & 0o002 != 0;
-    if found.is_dir() && (!folder.starts_with("/tmp") || found.uid() == geteuid().as_raw()) && !writable_by_all {
+    if found.is_dir() && (!directory.starts_with("/tmp") || found.uid() == geteuid().as_raw()) && !writable_by_all {
         return Ok(());
     }
-    Err(io::Error::other(format!("{} must be a directory that other users cannot write to", folder.display())))
+    Err(io::Error::other(format!("{} must be a directory that other users cannot write to", directory.display())))
 }
 
 /// Removes the sockets of killed servers, which may never restart. Failures are harmless.
-fn remove_dead_bells(folder: &Path) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+fn remove_stale_sockets(directory: &Path) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.extension().is_some_and(|extension| extension == "bell") {
             let listened_to = UnixDatagram::unbound().and_then(|caller| caller.connect(&path));
@@ -154,9 +154,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ring_arrives_and_nobody_is_waited_for() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("bell");
+    fn notifications_arrive_and_never_block() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("bell");
         let id = Uuid::from_u128(7);
         assert!(ring(&path, id).is_err());
         let first = Bell::hang(&path).unwrap();

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use gix::ObjectId;
 use jiff::Timestamp;
-use serde::Serialize;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
@@ -13,14 +12,13 @@ use super::repositories::{COLUMNS, Repository, from_row};
 use crate::model::cursor::Place;
 
 /// A deleted repository that has not been purged.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub(crate) struct Deleted {
     pub(crate) repository_id: Uuid,
     pub(crate) name: String,
     pub(crate) storage_id: Uuid,
     pub(crate) deleted_at: Timestamp,
     pub(crate) purge_after: Timestamp,
-    #[serde(skip)]
     pub(crate) is_expired: bool,
 }
 

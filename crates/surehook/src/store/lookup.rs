@@ -5,6 +5,8 @@ use serde::Serialize;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
+use super::repositories::{COLUMNS, Repository, from_row};
+
 /// The id of the repository that has this name, or else of the newest one that had it.
 pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uuid>, DatabaseError> {
     let session = database.session().await?;
@@ -28,6 +30,18 @@ pub async fn repository_names(database: &Database) -> Result<Vec<(Uuid, String)>
         )
         .await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Up to `limit` repositories whose names sort after `name`, except deleted and detached ones.
+pub(crate) async fn repositories_after(
+    database: &Database,
+    name: &str,
+    limit: i64,
+) -> Result<Vec<Repository>, DatabaseError> {
+    let sql = format!(
+        "SELECT {COLUMNS} FROM repositories WHERE state NOT IN ('deleted', 'detached') AND name > $1 ORDER BY name LIMIT $2"
+    );
+    database.session().await?.query(&sql, &[&name, &limit]).await?.iter().map(from_row).collect()
 }
 
 /// A repository whose creation or deletion was interrupted.
@@ -115,43 +129,21 @@ pub struct Health {
     pub now: Timestamp,
 }
 
-/// Reads it in one statement. A read: may be repeated.
+/// Reads a consistent snapshot.
 pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
-    let session = database.session().await?;
-    let row = session
-        .query_one(
-            "SELECT current_setting('server_version') AS server_version,
-                    (SELECT max(name) FROM surehook_migrations) AS schema_version,
-                    ARRAY(SELECT name FROM endpoints WHERE state = 'paused' ORDER BY name LIMIT 100) AS endpoints_paused,
-                    (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead_letters,
-                    (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL)
-                      + (SELECT count(*) FROM outbox_staged_events) AS pending,
-                    (SELECT least(min(d.created_at), (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1))
-                       FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE ready_at IS NOT NULL LIMIT 10000) AS l
-                       JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
-                    (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity') AS lanes_blocked,
-                    (SELECT count(*)::integer FROM generate_series(1, 8) AS w
-                      WHERE to_regclass('outbox_deliveries' || to_char(date_trunc('week', now() AT TIME ZONE 'UTC') + w * interval '1 week',
-                                                                      '_IYYY\"w\"IW')) IS NOT NULL) AS weeks_ahead,
-                    (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '15 s') AS workers,
-                    (SELECT coalesce(extract(epoch FROM max(clock_timestamp() - xact_start)), 0)::float8 FROM pg_stat_activity
-                      WHERE datname = current_database() AND pid <> pg_backend_pid()) AS oldest_transaction_s,
-                    clock_timestamp() AS now",
-            &[],
-        )
-        .await?;
+    let health = surehook_outbox::store::diagnostics::health(database).await?;
     Ok(Health {
-        server_version: row.try_get("server_version")?,
-        schema_version: row.try_get("schema_version")?,
-        endpoints_paused: row.try_get("endpoints_paused")?,
-        dead_letters: row.try_get("dead_letters")?,
-        pending: row.try_get("pending")?,
-        oldest_pending_at: row.try_get("oldest_pending_at")?,
-        lanes_blocked: row.try_get("lanes_blocked")?,
-        weeks_ahead: row.try_get("weeks_ahead")?,
-        workers: row.try_get("workers")?,
-        oldest_transaction_s: row.try_get("oldest_transaction_s")?,
-        now: row.try_get("now")?,
+        server_version: health.server_version,
+        schema_version: health.schema_version,
+        endpoints_paused: health.endpoints_paused,
+        dead_letters: health.dead_letters,
+        pending: health.pending,
+        oldest_pending_at: health.oldest_pending_at,
+        lanes_blocked: health.lanes_blocked,
+        weeks_ahead: health.weeks_ahead,
+        workers: health.workers,
+        oldest_transaction_s: health.oldest_transaction_s,
+        now: health.now,
     })
 }
 

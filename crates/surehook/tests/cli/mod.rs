@@ -188,13 +188,13 @@ async fn repositories() {
     assert_eq!(repo(&["create", "--object-format", "sha256", "b"])["object_format"], "sha256");
     let fails = |arguments: &[&str]| world.fails(&[&["repo", "--data", data_text], arguments].concat());
     assert!(fails(&["create", "team/app"]).0.contains("already"));
-    assert!(fails(&["create", "../x"]).0.contains("no name"));
+    assert!(fails(&["create", "../x"]).0.contains("not a valid"));
     assert_eq!(fails(&["show", "team/ap"]).1, "Did you mean team/app?");
     assert_eq!(std::fs::read_dir(data.join("repositories/.new")).unwrap().count(), 0, "nothing is left over");
 
     let elsewhere = data.join("elsewhere");
     let (problem, _) = world.fails(&["repo", "delete", "team/app", "--data", elsewhere.to_str().unwrap()]);
-    assert!(problem.contains("does not lie in"), "{problem}");
+    assert!(problem.contains("is not in"), "{problem}");
     assert_eq!(repo(&["delete", "team/app"])["state"], "deleted");
     assert!(!data.join("repositories/team/app.git").exists());
     assert_eq!(repo(&["create", "team/app"])["state"], "active", "the name is free again");
@@ -207,7 +207,7 @@ async fn repositories() {
 async fn builds_of_the_receiver() {
     let world = world().await;
     assert_eq!(world.json(&["receive", "list"]), serde_json::json!([]));
-    assert!(world.text(&["receive", "list", "--limit", "3"]).contains("Nothing was built"));
+    assert!(world.text(&["receive", "list", "--limit", "3"]).contains("no builds yet"));
     assert!(world.fails(&["receive", "log", "17"]).0.contains("no build 17"));
     assert_eq!(world.run(&["receive", "--secret", "s", "list"]).status.code(), Some(2));
 }
@@ -237,7 +237,7 @@ async fn doctor_says_what_is_wrong_and_what_to_do() {
 #[tokio::test]
 async fn doctor_names_who_holds_old_weeks() {
     let world = world().await;
-    assert!(world.text(&["doctor"]).contains("ok    retention: 0 old weeks are held"));
+    assert!(world.text(&["doctor"]).contains("ok    retention: 0 expired partitions are still needed"));
     world.text(&["endpoint", "add", "ci", "--url", "https://ci.example.com/", "--repo", "*"]);
     let pins = "INSERT INTO outbox_retention_pins (starts_at, ends_at, why, endpoint_id, found)
                 SELECT '2026-01-05 00:00Z', '2026-01-12 00:00Z', why, endpoint_id, 2 FROM endpoints, unnest(ARRAY['undelivered', 'dead_letter']) AS why";
@@ -245,10 +245,10 @@ async fn doctor_names_who_holds_old_weeks() {
     world.client.batch_execute("UPDATE outbox_retention SET published_days = 9").await.unwrap();
     let text = world.text(&["doctor"]);
     for words in [
-        "ok    retention: 1 old week is held, kept for 9 days",
-        "warn  retention: the week from 2026-01-05 stays: 2 dead letters of ci",
+        "ok    retention: 1 expired partition is still needed; events are kept for 9 days",
+        "warn  retention: the partition for the week of 2026-01-05 is kept: ci has 2 dead letters",
         "surehook dlq replay --endpoint ci",
-        "2 lanes are not empty for ci",
+        "ci has pending deliveries in 2 lanes",
     ] {
         assert!(text.contains(words), "{words}: {text}");
     }
@@ -256,7 +256,7 @@ async fn doctor_names_who_holds_old_weeks() {
     let week =
         "CREATE TABLE old PARTITION OF outbox_bodies FOR VALUES FROM ('2025-12-29 00:00Z') TO ('2026-01-05 00:00Z')";
     world.client.batch_execute(week).await.unwrap();
-    assert!(world.text(&["doctor"]).contains("warn  retention: rows that should be gone are late by"));
+    assert!(world.text(&["doctor"]).contains("warn  retention: removal of expired rows is late by"));
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ async fn asked_for_it_what_was_there_is_told_as_created() {
     let there = Elsewhere::new().await;
     let (bare, work, first) = there.with_a_commit("app.git").await;
     work.ok(["push", "--quiet", "origin", "main:refs/tags/v1"]).await;
-    let imported = there.import(&bare, &["--announce"]);
+    let imported = there.import(&bare, &["--send-existing"]);
     assert_eq!((&imported["refs"], &imported["events"]), (&2.into(), &2.into()));
     let expected = ["refs/heads/main", "refs/tags/v1"].map(|name| (name.into(), zeros(), first.clone()));
     let mut told = there.told("app").await;
@@ -103,9 +103,9 @@ async fn a_hook_that_is_there_stays_and_one_more_line_makes_it_ring() {
     assert_eq!(std::fs::read_to_string(&hook).unwrap(), text);
     assert_eq!(imported["hook_path"], hook.canonicalize().unwrap().to_str().unwrap());
     let doctor = || there.world.json(&["doctor"]).to_string();
-    assert!(doctor().contains("no post-receive hook rings for it"));
+    assert!(doctor().contains("no post-receive hook notifies"));
     script(&hooks, "post-receive", &format!("{text}{}\n", imported["hook_line"].as_str().unwrap()));
-    assert!(!doctor().contains("no post-receive hook rings for it"));
+    assert!(!doctor().contains("no post-receive hook notifies"));
     let _server = there.serve_without_scan();
     let second = work.commit("a", "2").await;
     work.ok(["push", "--quiet", "origin", "main"]).await;

@@ -21,7 +21,7 @@ async fn plumbing_in_the_folder_itself() {
     let second = work.commit("a", "2").await;
     // The hook is missing for this one.
     std::fs::remove_file(bare.path().join("hooks/post-receive")).unwrap();
-    assert!(there.world.json(&["doctor"]).to_string().contains("no post-receive hook rings for it"));
+    assert!(there.world.json(&["doctor"]).to_string().contains("no post-receive hook notifies"));
     work.ok(["push", "--quiet", "origin", "main"]).await;
     let mut expected = vec![step("refs/heads/main", &first, &second)];
     assert_eq!(there.told_in_time("app", 1).await, expected);
@@ -122,7 +122,7 @@ async fn locks_of_others_are_named_and_left_alone() {
     work.ok(["push", "--quiet", "origin", "main"]).await;
     assert_eq!(there.told_in_time("app", 1).await, [step("refs/heads/main", &first, &second)]);
     let doctor = there.world.json(&["doctor"]).to_string();
-    assert!(doctor.contains("other.lock") && doctor.contains("removes nothing in a repository"), "{doctor}");
+    assert!(doctor.contains("other.lock") && doctor.contains("never removed automatically"), "{doctor}");
     assert!(lock.exists());
     // No settings of upkeep either, and no lock of ours.
     assert!(!bare.path().join("surehook.lock").exists());

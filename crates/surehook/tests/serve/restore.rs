@@ -289,8 +289,8 @@ async fn what_is_no_backup_is_not_restored_and_what_is_there_is_not_overwritten(
         assert!(output.status.code() == Some(1) && said.contains(words), "{arguments:?}: {said}");
     };
     let half = half.to_str().unwrap();
-    fails(&["restore", half], "is no backup");
-    fails(&["backup", half], "is there already");
+    fails(&["restore", half], "is not a backup");
+    fails(&["backup", half], "already exists");
     let whole = world.backup("whole");
     let elsewhere = world.data().join("elsewhere");
     fails(&["restore", whole.to_str().unwrap(), "--data", elsewhere.to_str().unwrap()], "The database is not empty");

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use secrecy::{ExposeSecret, SecretString};
 
+use crate::app::wording::shell_quote;
 use crate::cli::CliError;
 
 /// The build script in the demo's commit.
@@ -38,7 +39,7 @@ impl Login {
         written.map_err(|error| {
             CliError::new(format!("Cannot write {}: {error}.", file.display()), "Choose another directory with --data.")
         })?;
-        let helper = format!("store --file={}", quoted(file));
+        let helper = format!("store --file={}", shell_quote(file));
         Ok(Self { url: format!("http://demo@{server}/{name}.git"), helper })
     }
 }
@@ -49,7 +50,7 @@ pub(super) fn build_command(login: &Login) -> String {
     format!(
         "set -eu\ncd \"$SUREHOOK_BUILD_FOLDER\"\nrm -rf checkout\ngit -c credential.helper= -c {} clone --quiet '{}' checkout\ncd checkout\n\
          git checkout --quiet \"$SUREHOOK_COMMIT\"\nsh ./build.sh\n",
-        quoted(Path::new(&helper)),
+        shell_quote(Path::new(&helper)),
         login.url
     )
 }
@@ -105,19 +106,12 @@ async fn git(work: &Path, arguments: &[&str]) -> Result<String, CliError> {
             CliError::new(format!("Cannot run git: {error}."), "Install git (Debian, Ubuntu: apt-get install git).")
         })?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let problem = format!("git {} failed: {}", arguments[0], said.trim().replace('\n', "; "));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let problem = format!("git {} failed: {}", arguments[0], stderr.trim().replace('\n', "; "));
         return Err(CliError::new(
             problem,
             "Check your git configuration, and set SUREHOOK_LOG=info to see the server's log.",
         ));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
-/// Quotes a path for the shell.
-pub(super) fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-".contains(c);
-    if text.chars().all(plain) { text.into_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }

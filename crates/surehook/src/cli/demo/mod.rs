@@ -20,15 +20,16 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::client::Login;
-use super::connect::{connect_receive, connect_service};
+use super::connect::{connect_receive, connect_service, data_dir};
 use super::services::Signals;
 use super::{CliError, Connected, Globals};
+use crate::app::repositories::{self, CreateRepository, RepositorySummary};
+use crate::app::wording::shell_quote;
+use crate::app::{App, ErrorKind};
 use crate::config::file::Config;
-use crate::git::backend::ObjectFormat;
-use crate::git::name::RepoName;
 use crate::receiver::runner::RunnerCommand;
 use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
-use crate::repository::hosted::{HostingError, Storage};
+use crate::repository::hosted::Storage;
 use crate::server::{ServeSettings, Server};
 use crate::store::tokens::{self, NewToken};
 
@@ -43,13 +44,13 @@ pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> 
     let data = globals.data.take().unwrap_or_else(|| crate::config::default_data_dir().join("demo"));
     globals.data = Some(data.clone());
     println!("surehook demo: git push, and the webhook arrives.\n");
-    step("PostgreSQL", &where_database_is(&globals, &data));
+    step("PostgreSQL", &describe_database(&globals, &data));
     let begun = Instant::now();
     let connected = connect_service(&globals, &Config::default().database).await?;
     let receiving = connect_receive(&globals).await?;
     step("", &format!("ready after {:.1} s", begun.elapsed().as_secs_f64()));
     let outcome = tokio::select! {
-        outcome = Demo::play(&connected, &receiving, &data, once) => outcome,
+        outcome = Demo::play(&connected, &receiving, &globals, once) => outcome,
         () = signals.next() => Ok((ExitCode::FAILURE, None)),
     };
     let (code, mut demo) = match outcome {
@@ -72,7 +73,7 @@ pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> 
     Ok(code)
 }
 
-fn where_database_is(globals: &Globals, data: &Path) -> String {
+fn describe_database(globals: &Globals, data: &Path) -> String {
     match &globals.database_url {
         Some(_) => "connecting to --database-url".into(),
         None => format!("starting the embedded server in {}", data.display()),
@@ -93,17 +94,17 @@ impl Demo {
     async fn play(
         connected: &Connected,
         receiving: &Connected,
-        data: &Path,
+        globals: &Globals,
         once: bool,
     ) -> Result<(ExitCode, Option<Self>), CliError> {
-        let database = &connected.database;
+        let (database, data) = (&connected.database, &data_dir(globals));
         let server = start_server(database, data, once).await?;
         step("server", &format!("http://{}", server.address));
-        let storage = Storage::open(data, database).await?;
-        let (name, repository_id) = create_repository(&storage).await?;
+        let app = App::new(database.clone()).with_storage(Storage::open(data, database).await?);
+        let RepositorySummary { name, repository_id, .. } = create_repository(&app).await?;
         let note = Some("demo".to_owned());
         let (token, password) =
-            tokens::create(database, NewToken { note, push: vec![name.to_string()], ..NewToken::default() }).await?;
+            tokens::create(database, NewToken { note, push: vec![name.clone()], ..NewToken::default() }).await?;
         step("repository", &format!("http://{}/{name}.git", server.address));
         let (secret, secret_text) = new_secret()?;
         let work = data.join("work").join(name.as_str());
@@ -113,28 +114,23 @@ impl Demo {
         step("receiver", &format!("http://{}", receiver.address()));
         add_endpoint(database, name.as_str(), repository_id, receiver.address(), secret_text).await?;
         step("endpoint", &format!("{name}: every push to {name} goes to the receiver\n"));
-        let demo = Self {
-            server,
-            receiver: Some(receiver),
-            receiver_stop,
-            endpoint: name.to_string(),
-            token_id: token.token_id,
-        };
+        let demo =
+            Self { server, receiver: Some(receiver), receiver_stop, endpoint: name.clone(), token_id: token.token_id };
 
         let commit = client::commit(&work, &login).await?;
         let pushed_at = database_time(database).await?;
         client::push(&work).await?;
         let accepted_at = database_time(database).await?;
-        let story = timeline::follow(database, &receiving.database, repository_id, BUILD_WITHIN).await?;
-        print!("{}", story.tell(pushed_at, accepted_at, &commit));
-        let built = story.is_built();
+        let progress = timeline::follow(database, &receiving.database, repository_id, BUILD_WITHIN).await?;
+        print!("{}", progress.render(pushed_at, accepted_at, &commit));
+        let built = progress.is_built();
         if built {
             println!("\nThe push was built: one transaction, one webhook, exactly one build.");
         } else {
             println!("\nThe build failed or did not finish. For details, run the demo with SUREHOOK_LOG=info.");
         }
         if !once {
-            println!("\n{}", what_to_type(&work, data));
+            println!("\n{}", next_steps(&work, globals));
         }
         Ok((if built { ExitCode::SUCCESS } else { ExitCode::FAILURE }, Some(demo)))
     }
@@ -171,17 +167,16 @@ async fn start_server(database: &Database, data: &Path, once: bool) -> Result<Se
     Ok(Server::start(settings).await?)
 }
 
-async fn create_repository(storage: &Storage) -> Result<(RepoName, Uuid), CliError> {
+async fn create_repository(app: &App) -> Result<RepositorySummary, CliError> {
     for number in 1u32.. {
-        let text = if number == 1 { "demo".to_owned() } else { format!("demo-{number}") };
-        let name = RepoName::parse(&text).map_err(|error| CliError::new(error.to_string(), "Please report this."))?;
-        match storage.create(&name, ObjectFormat::Sha1).await {
-            Ok(id) => return Ok((name, id)),
-            Err(HostingError::NameTaken(_)) => {}
+        let name = if number == 1 { "demo".to_owned() } else { format!("demo-{number}") };
+        match repositories::create(app, CreateRepository { name, object_format: None }).await {
+            Ok(created) => return Ok(created.value.summary),
+            Err(error) if error.kind == ErrorKind::Conflict => {}
             Err(error) => return Err(error.into()),
         }
     }
-    Err(CliError::new("There are too many demo repositories.", "Delete some with: surehook repo delete NAME"))
+    Err(CliError::new("There are too many demo repositories.", "Choose another directory with --data."))
 }
 
 fn new_secret() -> Result<(Secret, SecretString), CliError> {
@@ -235,17 +230,26 @@ async fn add_endpoint(
     Ok(())
 }
 
-fn step(what: &str, words: &str) {
-    println!("  {what:<12}{words}");
+fn step(label: &str, text: &str) {
+    println!("  {label:<12}{text}");
 }
 
-fn what_to_type(work: &Path, data: &Path) -> String {
-    let (work, data) = (client::quoted(work), client::quoted(data));
+fn next_steps(work: &Path, globals: &Globals) -> String {
+    // The commands run in another terminal and another directory.
+    let absolute = |path: &Path| shell_quote(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
+    let work = absolute(work);
+    let mut options = format!("--data {}", absolute(&data_dir(globals)));
+    if let Some(schema) = &globals.schema {
+        options += &format!(" --schema {}", shell_quote(Path::new(&schema.to_string())));
+    }
+    // The URL is not printed, because it may contain a password.
+    let condition =
+        if globals.database_url.is_some() { ", with SUREHOOK_DATABASE_URL set to this database" } else { "" };
     let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("surehook"));
-    let program = client::quoted(&program);
+    let program = shell_quote(&program);
     format!(
         "Push a commit of your own from another terminal:\n\n    cd {work}\n    git commit --allow-empty -m 'my own push' && git push\n\n\
-         Then inspect the delivery and the build:\n\n    {program} --data {data} delivery list\n    {program} --data {data} receive list\n\n\
+         Then inspect the delivery and the build{condition}:\n\n    {program} {options} delivery list\n    {program} {options} receive list\n\n\
          Press Ctrl-C to stop the demo."
     )
 }

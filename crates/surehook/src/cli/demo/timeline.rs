@@ -10,11 +10,11 @@ use uuid::Uuid;
 use crate::cli::CliError;
 use crate::receiver::store::{self, Build};
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress of the push.
 #[derive(Debug, Default)]
-pub(super) struct Story {
+pub(super) struct Progress {
     event: Option<operate::Event>,
     delivery: Option<operate::Delivery>,
     attempts: Vec<operate::Attempt>,
@@ -27,22 +27,26 @@ pub(super) async fn follow(
     inbox_database: &Database,
     repository_id: Uuid,
     within: Duration,
-) -> Result<Story, CliError> {
+) -> Result<Progress, CliError> {
     let begun = Instant::now();
     loop {
-        let story = look(outbox, inbox_database, repository_id).await?;
-        if story.is_over() || begun.elapsed() > within {
-            return Ok(story);
+        let progress = read_progress(outbox, inbox_database, repository_id).await?;
+        if progress.is_finished() || begun.elapsed() > within {
+            return Ok(progress);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn look(outbox: &Database, inbox_database: &Database, repository_id: Uuid) -> Result<Story, CliError> {
+async fn read_progress(
+    outbox: &Database,
+    inbox_database: &Database,
+    repository_id: Uuid,
+) -> Result<Progress, CliError> {
     let aggregate_id = Some(repository_id.to_string());
     let events =
         operate::list_events(outbox, &EventFilter { aggregate_id, limit: 1, ..EventFilter::default() }).await?;
-    let Some(event) = events.into_iter().next() else { return Ok(Story::default()) };
+    let Some(event) = events.into_iter().next() else { return Ok(Progress::default()) };
     let event_ids = Some(vec![event.event_id]);
     let filter = DeliveryFilter { event_ids, limit: 1, ..DeliveryFilter::default() };
     let delivery = operate::list_deliveries(outbox, &filter).await?.into_iter().next();
@@ -53,39 +57,39 @@ async fn look(outbox: &Database, inbox_database: &Database, repository_id: Uuid)
     let key = delivery.as_ref().map(|delivery| delivery.delivery_id.to_string());
     let build =
         store::list(inbox_database, 20).await?.into_iter().find(|build| Some(&build.webhook_id) == key.as_ref());
-    Ok(Story { event: Some(event), delivery, attempts, build })
+    Ok(Progress { event: Some(event), delivery, attempts, build })
 }
 
-impl Story {
+impl Progress {
     /// Whether the build has finished and the delivery is recorded.
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         let delivered = self.delivery.as_ref().is_some_and(|delivery| delivery.published_at.is_some());
         delivered && self.build.as_ref().is_some_and(|build| build.finished_at.is_some())
     }
 
     /// The build ran and succeeded.
     pub(super) fn is_built(&self) -> bool {
-        self.is_over() && self.build.as_ref().is_some_and(|build| build.exit_code == Some(0))
+        self.is_finished() && self.build.as_ref().is_some_and(|build| build.exit_code == Some(0))
     }
 
     /// Renders the timeline from the start of the push. All times come from the database's clock.
-    pub(super) fn tell(&self, begun: Timestamp, accepted: Timestamp, commit: &str) -> String {
+    pub(super) fn render(&self, begun: Timestamp, accepted: Timestamp, commit: &str) -> String {
         let mut lines: Vec<(f64, String)> = vec![(0.0, "git push started".into())];
         let since = |moment: Timestamp| moment.duration_since(begun).as_secs_f64();
         let short = &commit[..12.min(commit.len())];
         lines.push((since(accepted), format!("push accepted: main is at {short}")));
         if let Some(event) = &self.event {
-            let words = format!("transaction committed: event {} and its delivery", event.event_id);
-            lines.push((since(event.created_at), words));
+            let text = format!("transaction committed: event {} and its delivery", event.event_id);
+            lines.push((since(event.created_at), text));
         }
         for attempt in &self.attempts {
             let key = self.delivery.as_ref().map(|delivery| delivery.delivery_id.to_string()).unwrap_or_default();
             lines.push((since(attempt.started_at), format!("POST, X-Webhook-Id {key}, attempt {}", attempt.attempt)));
-            let answer = match attempt.status_code {
+            let response = match attempt.status_code {
                 Some(code) => format!("receiver responded with {code}"),
                 None => format!("no response: {}", attempt.error.as_deref().unwrap_or("unknown")),
             };
-            lines.push((since(attempt.started_at) + f64::from(attempt.duration_ms) / 1000.0, answer));
+            lines.push((since(attempt.started_at) + f64::from(attempt.duration_ms) / 1000.0, response));
         }
         if let Some(build) = &self.build {
             if let Some(started_at) = build.started_at {
@@ -98,8 +102,8 @@ impl Story {
         }
         // A stable sort keeps simultaneous entries in causal order.
         lines.sort_by(|(a, _), (b, _)| a.total_cmp(b));
-        let told: String = lines.iter().map(|(at, words)| format!("  {:>8.3} s  {words}\n", at.max(0.0))).collect();
-        format!("{told}{}", self.log())
+        let timeline: String = lines.iter().map(|(at, text)| format!("  {:>8.3} s  {text}\n", at.max(0.0))).collect();
+        format!("{timeline}{}", self.log())
     }
 
     /// The first lines of the build's log.

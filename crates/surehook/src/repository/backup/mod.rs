@@ -16,7 +16,7 @@ use crate::git::lock::{self, LOCK_FILE, Locked};
 /// Copied first, in this order.
 const FIRST: [&str; 3] = ["refs", "packed-refs", "logs"];
 /// How long to wait for a repository's maintenance to finish.
-const UPKEEP_WAIT_MAX: Duration = Duration::from_secs(600);
+const MAINTENANCE_WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Totals of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
@@ -34,18 +34,18 @@ pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
     let mut copied = Copied::default();
     // The directory does not exist until the first repository is created.
     let root = from.canonicalize().unwrap_or_else(|_| from.to_owned());
-    let mut folders = vec![(from.to_owned(), to.to_owned())];
-    while let Some((from, to)) = folders.pop() {
+    let mut directories = vec![(from.to_owned(), to.to_owned())];
+    while let Some((from, to)) = directories.pop() {
         fs::create_dir_all(&to)?;
         for entry in entries(&from)? {
             let (path, target) = (entry.path(), to.join(entry.file_name()));
-            if !is_folder(&path, &root) {
+            if !is_directory(&path, &root) {
                 copied.file(&path, &target)?;
             } else if path.join("HEAD").exists() && path.join("objects").is_dir() {
                 copied.repository(path, target).await?;
             } else if !entry.file_name().as_encoded_bytes().starts_with(b".") {
                 // Hidden directories hold repositories that are being created or deleted.
-                folders.push((path, target));
+                directories.push((path, target));
             }
         }
     }
@@ -55,7 +55,7 @@ pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
 
 impl Copied {
     async fn repository(&mut self, from: std::path::PathBuf, to: std::path::PathBuf) -> io::Result<()> {
-        let Locked::Held(lock) = lock::shared(&from, UPKEEP_WAIT_MAX).await? else {
+        let Locked::Held(lock) = lock::shared(&from, MAINTENANCE_WAIT_MAX).await? else {
             return Err(io::Error::new(
                 ErrorKind::ResourceBusy,
                 format!("timed out waiting for maintenance of {}", from.display()),
@@ -75,7 +75,7 @@ impl Copied {
                     copied.any(&root, &entry.path(), &to.join(name))?;
                 }
             }
-            end_lines(&to.join("logs"))?;
+            truncate_partial_lines(&to.join("logs"))?;
             copied.repositories += 1;
             io::Result::Ok(copied)
         })
@@ -86,7 +86,7 @@ impl Copied {
 
     /// Copies a file or a directory tree, if it exists.
     fn any(&mut self, root: &Path, from: &Path, to: &Path) -> io::Result<()> {
-        if !is_folder(from, root) {
+        if !is_directory(from, root) {
             return self.file(from, to);
         }
         fs::create_dir_all(to)?;
@@ -123,7 +123,7 @@ impl Copied {
 
 /// Whether `path` is a directory or a link to one outside `root`, such as on another volume. A link to a directory that
 /// is copied anyway stays a link.
-fn is_folder(path: &Path, root: &Path) -> bool {
+fn is_directory(path: &Path, root: &Path) -> bool {
     match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_symlink() => path
             .canonicalize()
@@ -132,8 +132,8 @@ fn is_folder(path: &Path, root: &Path) -> bool {
     }
 }
 
-fn entries(folder: &Path) -> io::Result<Vec<DirEntry>> {
-    match fs::read_dir(folder) {
+fn entries(directory: &Path) -> io::Result<Vec<DirEntry>> {
+    match fs::read_dir(directory) {
         Ok(entries) => entries.collect(),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),
@@ -141,9 +141,9 @@ fn entries(folder: &Path) -> io::Result<Vec<DirEntry>> {
 }
 
 /// Truncates a partially written last line of each reflog, because git would append to it.
-fn end_lines(log: &Path) -> io::Result<()> {
+fn truncate_partial_lines(log: &Path) -> io::Result<()> {
     if log.is_dir() {
-        return entries(log)?.iter().try_for_each(|entry| end_lines(&entry.path()));
+        return entries(log)?.iter().try_for_each(|entry| truncate_partial_lines(&entry.path()));
     }
     let Ok(bytes) = fs::read(log) else { return Ok(()) };
     let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
@@ -161,8 +161,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_has_whole_lines_no_locks_and_nothing_half_made() {
-        let folder = tempfile::tempdir().unwrap();
-        let (from, to) = (folder.path().join("from"), folder.path().join("to"));
+        let directory = tempfile::tempdir().unwrap();
+        let (from, to) = (directory.path().join("from"), directory.path().join("to"));
         let repository = from.join("group/app.git");
         for name in ["objects/ab", "refs/heads", "logs/refs/heads"] {
             fs::create_dir_all(repository.join(name)).unwrap();
@@ -179,7 +179,7 @@ mod tests {
             fs::write(repository.join(name), text).unwrap();
         }
         fs::write(from.join("storage-id"), "id\n").unwrap();
-        let elsewhere = folder.path().join("another volume");
+        let elsewhere = directory.path().join("another volume");
         fs::rename(&repository, &elsewhere).unwrap();
         std::os::unix::fs::symlink(&elsewhere, &repository).unwrap();
         std::os::unix::fs::symlink(".", from.join("group/current")).unwrap();

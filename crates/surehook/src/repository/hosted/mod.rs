@@ -29,6 +29,9 @@ use crate::git::name::RepoName;
 use crate::git::owner;
 use crate::store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
 
+/// The storage's location within a data directory.
+pub(crate) const STORAGE_DIRECTORY: &str = "repositories";
+
 /// Why a repository could not be created or deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum HostingError {
@@ -94,20 +97,20 @@ impl Storage {
     /// If a storage is registered at this path but the directory is missing, empty or unknown, its volume is probably
     /// not mounted. Nothing is then created or registered, and [`Self::check`] fails until the storage is back.
     pub async fn open(data: &Path, database: &Database) -> Result<Self, HostingError> {
-        let root = data.join("repositories");
+        let root = data.join(STORAGE_DIRECTORY);
         let unusable = |source: std::io::Error| HostingError::Folder { path: root.clone(), source };
         let node = crate::config::node_name();
         let expected_at = root.canonicalize().or_else(|_| {
             let parent = data.canonicalize().or_else(|_| std::path::absolute(data));
-            parent.map(|parent| parent.join("repositories"))
+            parent.map(|parent| parent.join(STORAGE_DIRECTORY))
         });
         let expected_at = expected_at.map_err(unusable)?;
         let expected = repositories::storage_at(database, &node, expected_at.as_os_str().as_bytes()).await?;
         if let Some(storage_id) = expected
             && storage::check(&expected_at, storage_id).is_err()
         {
-            let there = storage::read_id(&expected_at).ok().flatten();
-            let is_moved_here = match there {
+            let found_id = storage::read_id(&expected_at).ok().flatten();
+            let is_moved_here = match found_id {
                 Some(id) => repositories::knows_storage(database, id).await?,
                 None => false,
             };
@@ -229,7 +232,7 @@ impl Storage {
         }
         let leftovers = self.hosted.leftovers().await?;
         for new in leftovers.new {
-            finished.created += usize::from(passed_over(new.id(), self.finish_creation(new).await)?);
+            finished.created += usize::from(log_disk_error(new.id(), self.finish_creation(new).await)?);
         }
         for gone in &leftovers.gone {
             let erased = async {
@@ -237,7 +240,7 @@ impl Storage {
                 repositories::mark_deleted(&self.database, gone.id()).await?;
                 Ok(true)
             };
-            finished.deleted += usize::from(passed_over(gone.id(), erased.await)?);
+            finished.deleted += usize::from(log_disk_error(gone.id(), erased.await)?);
         }
         for row in repositories::list_of_storage(&self.database, self.storage_id).await? {
             match row.state {
@@ -253,7 +256,7 @@ impl Storage {
                 }
                 RepositoryState::Deleting => {
                     let removed = self.remove(&row).await.map(|()| true);
-                    finished.deleted += usize::from(passed_over(row.repository_id, removed)?);
+                    finished.deleted += usize::from(log_disk_error(row.repository_id, removed)?);
                 }
                 _ => {}
             }
@@ -276,7 +279,7 @@ impl Storage {
 }
 
 /// Logs a disk error, so that one repository does not keep the others from being served.
-fn passed_over(id: Uuid, done: Result<bool, HostingError>) -> Result<bool, HostingError> {
+fn log_disk_error(id: Uuid, done: Result<bool, HostingError>) -> Result<bool, HostingError> {
     match done {
         Err(HostingError::Disk(error)) => {
             let error = &error as &dyn std::error::Error;

@@ -5,8 +5,8 @@
 //! arrives. Any step can be killed safely, because git writes new packs and refs before it removes old ones. Imported
 //! repositories are not maintained.
 
-mod give_way;
 mod plan;
+mod preemption;
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -29,8 +29,8 @@ use crate::git::stale;
 pub use crate::model::maintenance::{Ended, Task};
 use crate::store::announce::read_refs;
 use crate::store::repositories::{self, Origin, Repository, RepositoryState};
-pub use give_way::GiveWay;
 pub use plan::STAMP_FILE;
+pub use preemption::GiveWay;
 
 /// Called after each maintenance task.
 pub type Observer = Arc<dyn Fn(Task, Ended) + Send + Sync>;
@@ -55,7 +55,7 @@ pub struct Upkeep {
 
 /// Why a maintenance task failed.
 #[derive(Debug, thiserror::Error)]
-enum UpkeepError {
+enum TaskError {
     #[error(transparent)]
     Git(#[from] GitError),
     #[error(transparent)]
@@ -86,18 +86,18 @@ impl Upkeep {
     pub async fn turn(&self) -> Result<(), DatabaseError> {
         for repository in repositories::list_of_storage(&self.database, self.storage_id).await? {
             if repository.origin == Origin::Hosted && repository.state == RepositoryState::Active {
-                self.keep_up(&repository).await;
+                self.maintain(&repository).await;
             }
         }
         Ok(())
     }
 
-    async fn keep_up(&self, repository: &Repository) {
+    async fn maintain(&self, repository: &Repository) {
         let git_dir = repository.git_dir(&self.storage_root);
-        let (id, looked) = (repository.repository_id, git_dir.clone());
+        let (id, path) = (repository.repository_id, git_dir.clone());
         // Another repository may be at this path. Capture reports that.
-        let is_itself = tokio::task::spawn_blocking(move || folder::open(&looked, id).is_ok()).await;
-        if !is_itself.unwrap_or(false) {
+        let has_expected_id = tokio::task::spawn_blocking(move || folder::open(&path, id).is_ok()).await;
+        if !has_expected_id.unwrap_or(false) {
             return;
         }
         if let Err(error) = stale::clean(&git_dir).await {
@@ -115,22 +115,22 @@ impl Upkeep {
             return;
         }
         match lock::exclusive_now(&git_dir) {
-            Ok(Locked::Held(alone)) => self.work(repository, &git_dir, &tasks, &alone).await,
+            Ok(Locked::Held(exclusive_lock)) => self.work(repository, &git_dir, &tasks, &exclusive_lock).await,
             // A push is running. The next pass retries.
             Ok(Locked::Busy) => {}
             Err(error) => {
-                tracing::warn!(repository = %repository.name, %error, "cannot lock the repository for maintenance")
+                tracing::warn!(repository = %repository.name, %error, "cannot lock the repository for maintenance");
             }
         }
     }
 
-    async fn work(&self, repository: &Repository, git_dir: &Path, tasks: &[Task], alone: &OwnedFd) {
+    async fn work(&self, repository: &Repository, git_dir: &Path, tasks: &[Task], exclusive_lock: &OwnedFd) {
         let working = self.give_way.begin(repository.repository_id);
-        if let Err(error) = stale::clean_temporary(git_dir, alone) {
+        if let Err(error) = stale::clean_temporary(git_dir, exclusive_lock) {
             tracing::warn!(repository = %repository.name, %error, "cannot remove stale git locks and temporary files");
         }
         for task in tasks {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let outcome = self.task(repository, git_dir, *task, working.asked()).await;
             let ended = match &outcome {
                 Ok(ended) => *ended,
@@ -138,7 +138,7 @@ impl Upkeep {
             };
             (self.observer)(*task, ended);
             let (name, task) = (&repository.name, task.as_str());
-            let duration_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let duration_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
             match outcome {
                 Ok(Ended::Done) => tracing::info!(repository = %name, task, duration_ms, "maintenance finished"),
                 Ok(_) => {
@@ -160,7 +160,7 @@ impl Upkeep {
         git_dir: &Path,
         task: Task,
         asked: &CancellationToken,
-    ) -> Result<Ended, UpkeepError> {
+    ) -> Result<Ended, TaskError> {
         let unreachable_days = self.config.unreachable_days;
         let commands = match task {
             Task::TrimLogs => return self.trim_logs(repository, git_dir, asked).await,
@@ -192,7 +192,7 @@ impl Upkeep {
         repository: &Repository,
         git_dir: &Path,
         asked: &CancellationToken,
-    ) -> Result<Ended, UpkeepError> {
+    ) -> Result<Ended, TaskError> {
         let older_than_s =
             database_time(&self.database).await?.as_second() - i64::from(self.config.log_days) * 24 * 60 * 60;
         let session = self.database.session().await?;
@@ -201,16 +201,16 @@ impl Upkeep {
         let kind = if repository.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 };
         let (git_dir, asked) = (git_dir.to_path_buf(), asked.clone());
         let (bytes, ended) = blocking(move || {
-            let told = rows
+            let captured = rows
                 .iter()
                 .filter(|(_, row)| !row.cursor.value.is_null())
                 .filter_map(|(name, row)| Some((name.as_slice(), Told::Before(row.cursor.place?))));
             let mut bytes = 0;
-            for (name, told) in told.chain([(b"HEAD".as_slice(), Told::All)]) {
+            for (name, captured) in captured.chain([(b"HEAD".as_slice(), Told::All)]) {
                 if asked.is_cancelled() {
                     return Ok((bytes, Ended::GaveWay));
                 }
-                if let Trimmed::Bytes(gone) = trim::trim(&git_dir, name, told, older_than_s, kind)? {
+                if let Trimmed::Bytes(gone) = trim::trim(&git_dir, name, captured, older_than_s, kind)? {
                     bytes += gone;
                 }
             }

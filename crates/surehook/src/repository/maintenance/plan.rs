@@ -12,7 +12,7 @@ use crate::model::maintenance::Task;
 /// The modification time of this file records the last full repack.
 pub const STAMP_FILE: &str = "surehook-upkeep";
 /// Object ids are uniformly distributed, so one of the 256 directories is a fair sample.
-const SAMPLE_FOLDER: &str = "objects/17";
+const SAMPLE_DIRECTORY: &str = "objects/17";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A repository's file counts.
@@ -25,7 +25,7 @@ pub(super) struct Counts {
     /// Loose objects, estimated from a sample.
     pub loose_objects: usize,
     /// The time since the last full repack, if there was one.
-    pub whole_ago: Option<Duration>,
+    pub since_full_repack: Option<Duration>,
     /// Whether objects have been added since, or are waiting to expire.
     pub changed_since: bool,
 }
@@ -33,7 +33,7 @@ pub(super) struct Counts {
 /// Counts files. A repository without a stamp gets one now, so its first full repack comes after a whole interval.
 pub(super) fn count(git_dir: &Path) -> io::Result<Counts> {
     let stamp = git_dir.join(STAMP_FILE);
-    let whole_at = match fs::metadata(&stamp) {
+    let repacked_at = match fs::metadata(&stamp) {
         Ok(found) => Some(found.modified()?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             set_stamp(git_dir)?;
@@ -53,9 +53,9 @@ pub(super) fn count(git_dir: &Path) -> io::Result<Counts> {
     Ok(Counts {
         loose_refs: count_files(&git_dir.join("refs"))?,
         packs,
-        loose_objects: read_dir(&git_dir.join(SAMPLE_FOLDER))?.count() * 256,
-        whole_ago: whole_at.and_then(|at| at.elapsed().ok()),
-        changed_since: has_cruft || whole_at.is_none_or(|at| newest.is_some_and(|newest| newest > at)),
+        loose_objects: read_dir(&git_dir.join(SAMPLE_DIRECTORY))?.count() * 256,
+        since_full_repack: repacked_at.and_then(|at| at.elapsed().ok()),
+        changed_since: has_cruft || repacked_at.is_none_or(|at| newest.is_some_and(|newest| newest > at)),
     })
 }
 
@@ -89,7 +89,7 @@ pub(super) fn renew_packs(git_dir: &Path) -> io::Result<()> {
 /// The tasks that are due, in execution order.
 pub(super) fn plan(counts: &Counts, config: &UpkeepConfig) -> Vec<Task> {
     let whole_every = DAY * u32::from(config.whole_every_days);
-    let whole = counts.changed_since && counts.whole_ago.is_some_and(|ago| ago >= whole_every);
+    let whole = counts.changed_since && counts.since_full_repack.is_some_and(|ago| ago >= whole_every);
     let many = counts.packs > config.packs_max || counts.loose_objects > config.loose_objects_max;
     let mut tasks = Vec::new();
     if whole {
@@ -118,9 +118,9 @@ fn newest_change(objects: &Path) -> io::Result<Option<SystemTime>> {
     Ok(newest)
 }
 
-fn count_files(folder: &Path) -> io::Result<usize> {
+fn count_files(directory: &Path) -> io::Result<usize> {
     let mut count = 0;
-    for entry in read_dir(folder)? {
+    for entry in read_dir(directory)? {
         let entry = entry?;
         count += if entry.file_type()?.is_dir() { count_files(&entry.path())? } else { 1 };
     }
@@ -128,8 +128,8 @@ fn count_files(folder: &Path) -> io::Result<usize> {
 }
 
 /// Lists a directory. A missing one is empty.
-fn read_dir(folder: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
-    match fs::read_dir(folder) {
+fn read_dir(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
+    match fs::read_dir(directory) {
         Ok(entries) => Ok(Some(entries).into_iter().flatten()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None.into_iter().flatten()),
         Err(error) => Err(error),
@@ -143,21 +143,26 @@ mod tests {
     #[test]
     fn thresholds() {
         let config = UpkeepConfig::default();
-        let tidy =
-            Counts { loose_refs: 1000, packs: 50, loose_objects: 6700, whole_ago: Some(DAY), changed_since: true };
+        let tidy = Counts {
+            loose_refs: 1000,
+            packs: 50,
+            loose_objects: 6700,
+            since_full_repack: Some(DAY),
+            changed_since: true,
+        };
         assert_eq!(plan(&tidy, &config), []);
         assert_eq!(plan(&Counts { loose_refs: 1001, ..tidy }, &config), [Task::PackRefs]);
         assert_eq!(plan(&Counts { packs: 51, ..tidy }, &config), [Task::Repack]);
         assert_eq!(plan(&Counts { loose_objects: 6701, ..tidy }, &config), [Task::Repack]);
-        let due = Counts { whole_ago: Some(DAY * 7), packs: 51, ..tidy };
+        let due = Counts { since_full_repack: Some(DAY * 7), packs: 51, ..tidy };
         assert_eq!(plan(&due, &config), [Task::TrimLogs, Task::RepackAll]);
         assert_eq!(plan(&Counts { changed_since: false, packs: 1, ..due }, &config), []);
     }
 
     #[test]
-    fn what_lies_there_is_counted() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path();
+    fn files_are_counted() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
         for name in ["refs/heads/team", "objects/pack", "objects/17"] {
             fs::create_dir_all(path.join(name)).unwrap();
         }
@@ -167,9 +172,12 @@ mod tests {
             fs::write(path.join(name), "").unwrap();
         }
         let counts = count(path).unwrap();
-        assert_eq!((counts.loose_refs, counts.packs, counts.loose_objects, counts.whole_ago), (2, 1, 256, None));
+        assert_eq!(
+            (counts.loose_refs, counts.packs, counts.loose_objects, counts.since_full_repack),
+            (2, 1, 256, None)
+        );
         fs::File::open(path.join(STAMP_FILE)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
         let counts = count(path).unwrap();
-        assert!(counts.whole_ago.is_some_and(|ago| ago > DAY * 7) && counts.changed_since);
+        assert!(counts.since_full_repack.is_some_and(|ago| ago > DAY * 7) && counts.changed_since);
     }
 }

@@ -43,7 +43,7 @@ async fn a_refused_rename_changes_nothing() {
     test.create("app");
     test.world.run(&["repo", "create", "taken"]);
     std::fs::create_dir(test.directory("stray")).unwrap();
-    for (name, reason) in [("taken", "already"), ("stray", "already exists"), ("../outside", "no name")] {
+    for (name, reason) in [("taken", "already"), ("stray", "already exists"), ("../outside", "not a valid")] {
         assert_contains(&test.stderr(1, &["repo", "rename", "app", name]), reason);
     }
     let commit = test.push(&test.url("app")).await;

@@ -8,19 +8,19 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     EmbeddedError,
-    folders::Folders,
-    locks::{Locks, Take},
+    layout::Layout,
+    locks::{LockAttempt, Locks},
     server::{self, Server},
 };
 
 /// How often the supervisor checks the server, and other processes check the supervisor.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest delay between attempts to start the server.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// A handle's responsibility for the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum Duty {
     /// Starts, monitors and stops it.
     Supervisor,
     /// Uses it, and takes over if the supervisor exits.
@@ -29,22 +29,22 @@ pub(super) enum Part {
 
 /// The supervision state of one handle.
 #[derive(Debug)]
-pub(super) struct Keeper {
-    folders: Folders,
+pub(super) struct Supervision {
+    layout: Layout,
     locks: Locks,
-    part: Part,
+    duty: Duty,
     server: Option<Server>,
-    /// [`Keeper::leave`] has been called, successfully or not.
+    /// [`Supervision::leave`] has been called, successfully or not.
     has_left: bool,
 }
 
-impl Keeper {
-    pub(super) fn new(folders: Folders, locks: Locks) -> Self {
-        Self { folders, locks, part: Part::Joined, server: None, has_left: false }
+impl Supervision {
+    pub(super) fn new(layout: Layout, locks: Locks) -> Self {
+        Self { layout, locks, duty: Duty::Joined, server: None, has_left: false }
     }
 
-    pub(super) fn folders(&self) -> &Folders {
-        &self.folders
+    pub(super) fn layout(&self) -> &Layout {
+        &self.layout
     }
 
     pub(super) fn locks(&self) -> &Locks {
@@ -52,41 +52,41 @@ impl Keeper {
     }
 
     /// Becomes the supervisor if there is none.
-    pub(super) fn take_part(&mut self) -> Result<Part, EmbeddedError> {
-        if self.part == Part::Joined && self.locks.supervise()? == Take::Taken {
-            self.part = Part::Supervisor;
+    pub(super) fn try_supervise(&mut self) -> Result<Duty, EmbeddedError> {
+        if self.duty == Duty::Joined && self.locks.supervise()? == LockAttempt::Taken {
+            self.duty = Duty::Supervisor;
         }
-        Ok(self.part)
+        Ok(self.duty)
     }
 
     /// Starts or adopts the server, and returns its socket directory. Only the supervisor calls this.
     pub(super) async fn bring_up(&mut self) -> Result<PathBuf, EmbeddedError> {
-        while self.locks.use_it()? == Take::HeldByOther {
+        while self.locks.register_user()? == LockAttempt::HeldByOther {
             // Only the supervisor stops the server, so the other holder is only probing and will release the lock.
-            super::between_looks().await;
+            super::poll_delay().await;
         }
-        server::bring_up(&self.folders, &mut self.server).await
+        server::bring_up(&self.layout, &mut self.server).await
     }
 
     /// Restarts the server if it has exited, or takes over if the supervisor has.
-    async fn look(&mut self) -> Result<(), EmbeddedError> {
-        match self.part {
-            Part::Supervisor => {
-                if self.server.as_mut().is_some_and(|server| server.lives(&self.folders.cluster())) {
+    async fn poll(&mut self) -> Result<(), EmbeddedError> {
+        match self.duty {
+            Duty::Supervisor => {
+                if self.server.as_mut().is_some_and(|server| server.is_running(&self.layout.cluster())) {
                     return Ok(());
                 }
-                tracing::warn!(data = %self.folders.data().display(), "PostgreSQL exited; restarting it");
+                tracing::warn!(data = %self.layout.data().display(), "PostgreSQL exited; restarting it");
                 self.server = None;
             }
-            Part::Joined => {
-                if self.take_part()? == Part::Joined {
+            Duty::Joined => {
+                if self.try_supervise()? == Duty::Joined {
                     return Ok(());
                 }
-                tracing::info!(data = %self.folders.data().display(), "PostgreSQL's supervisor exited; taking over");
+                tracing::info!(data = %self.layout.data().display(), "PostgreSQL's supervisor exited; taking over");
             }
         }
         self.bring_up().await?;
-        tracing::info!(data = %self.folders.data().display(), "PostgreSQL is running");
+        tracing::info!(data = %self.layout.data().display(), "PostgreSQL is running");
         Ok(())
     }
 
@@ -100,19 +100,19 @@ impl Keeper {
             return Ok(());
         }
         self.locks.stop_using()?;
-        while self.locks.supervise()? == Take::Taken {
-            self.part = Part::Joined;
-            if self.locks.shut_out()? == Take::Taken {
-                let ended = server::end(&self.folders, &mut self.server).await;
+        while self.locks.supervise()? == LockAttempt::Taken {
+            self.duty = Duty::Joined;
+            if self.locks.exclude_users()? == LockAttempt::Taken {
+                let ended = server::stop(&self.layout, &mut self.server).await;
                 if ended.is_ok() {
-                    self.folders.remove_socket();
+                    self.layout.remove_socket();
                 }
                 self.locks.stop_using()?;
                 self.locks.stop_supervising()?;
                 return ended;
             }
             self.locks.stop_supervising()?;
-            if self.locks.shut_out()? == Take::HeldByOther {
+            if self.locks.exclude_users()? == LockAttempt::HeldByOther {
                 break;
             }
             self.locks.stop_using()?;
@@ -121,13 +121,14 @@ impl Keeper {
         Ok(())
     }
 
-    /// Like [`Keeper::leave`], without waiting for the shutdown.
-    fn leave_at_once(&self) {
+    /// Like [`Supervision::leave`], without waiting for the shutdown.
+    fn leave_without_waiting(&self) {
         let last = || {
             self.locks.stop_using()?;
-            let last = self.locks.supervise()? == Take::Taken && self.locks.shut_out()? == Take::Taken;
+            let last =
+                self.locks.supervise()? == LockAttempt::Taken && self.locks.exclude_users()? == LockAttempt::Taken;
             if last {
-                server::ask_to_end(&self.folders, self.server.as_ref());
+                server::request_stop(&self.layout, self.server.as_ref());
             }
             self.locks.stop_using()?;
             self.locks.stop_supervising()
@@ -138,28 +139,28 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
-    /// Best-effort cleanup if [`Keeper::leave`] was not called.
+impl Drop for Supervision {
+    /// Best-effort cleanup if [`Supervision::leave`] was not called.
     fn drop(&mut self) {
         if !self.has_left {
-            self.leave_at_once();
+            self.leave_without_waiting();
         }
     }
 }
 
 /// Starts the monitoring task, which runs until `stop` is cancelled.
-pub(super) fn start(keeper: Arc<Mutex<Keeper>>, stop: CancellationToken) -> JoinHandle<()> {
+pub(super) fn start(supervision: Arc<Mutex<Supervision>>, stop: CancellationToken) -> JoinHandle<()> {
     tokio::spawn(async move {
-        stop.run_until_cancelled(keep(keeper)).await;
+        stop.run_until_cancelled(monitor(supervision)).await;
     })
 }
 
-async fn keep(keeper: Arc<Mutex<Keeper>>) {
-    let mut pause = LOOK_EVERY;
+async fn monitor(supervision: Arc<Mutex<Supervision>>) {
+    let mut pause = POLL_INTERVAL;
     loop {
         tokio::time::sleep(pause).await;
-        pause = match keeper.lock().await.look().await {
-            Ok(()) => LOOK_EVERY,
+        pause = match supervision.lock().await.poll().await {
+            Ok(()) => POLL_INTERVAL,
             Err(error) => {
                 let again_in = (pause * 2).min(PAUSE_MAX);
                 tracing::error!(

@@ -39,14 +39,14 @@ pub(super) enum Locking {
     HeldByOther,
 }
 
-/// The folder of one build.
+/// The directory of one build.
 #[derive(Clone, Debug)]
-pub(super) struct BuildFolder {
+pub(super) struct BuildDirectory {
     path: PathBuf,
 }
 
-impl BuildFolder {
-    /// The folder at `path`, which need not exist yet.
+impl BuildDirectory {
+    /// The directory at `path`, which need not exist yet.
     pub(super) fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
     }

@@ -6,9 +6,9 @@
 //! <data>/postgres.new-…/      a cluster being initialized
 //! <data>/postgres.lock        held by the supervisor
 //! <data>/postgres.users       share-locked by every process that uses the server
-//! <data>/postgres.socket      names the folder of the socket
+//! <data>/postgres.socket      names the directory of the socket
 //! <data>/postgres.log(.old)   the server's log
-//! /run or /tmp/surehook-…/    the socket's folder: short, because a socket's path has at most 107 bytes
+//! /run or /tmp/surehook-…/    the socket's directory: short, because a socket's path has at most 107 bytes
 //! ```
 //!
 //! Root writes beside the cluster, not inside it, and does not follow links, so that the server's account cannot
@@ -35,12 +35,12 @@ const SOCKET_PREFIX: &str = "surehook-";
 
 /// The paths in one data directory, and the account that runs its server.
 #[derive(Clone, Debug)]
-pub(super) struct Folders {
+pub(super) struct Layout {
     data: PathBuf,
     account: Option<Account>,
 }
 
-impl Folders {
+impl Layout {
     /// Creates the data directory if needed, and checks that the server can reach it.
     pub(super) fn prepare(data: &Path) -> Result<Self, EmbeddedError> {
         let absolute = std::path::absolute(data).map_err(EmbeddedError::file("find", data))?;
@@ -51,7 +51,7 @@ impl Folders {
         // Resolve links, so that all processes agree on the path.
         let data = absolute.canonicalize().map_err(EmbeddedError::file("find", &absolute))?;
         if let Some(account) = &account {
-            account.can_pass(&data)?;
+            account.check_access(&data)?;
         }
         Ok(Self { data, account })
     }
@@ -82,7 +82,7 @@ impl Folders {
         let mut options = OpenOptions::new();
         options.create(true).append(true).read(true).mode(0o600).custom_flags(no_follow());
         let file = options.open(path).map_err(EmbeddedError::file("open", path))?;
-        if let (Some(account), true) = (&self.account, self.data_of_account()) {
+        if let (Some(account), true) = (&self.account, self.account_owns_data()) {
             // Files that root creates must stay usable by the directory's owner.
             let owner = file.metadata().map_err(EmbeddedError::file("inspect", path))?.uid();
             if owner == 0 {
@@ -93,7 +93,7 @@ impl Folders {
         Ok(file)
     }
 
-    fn data_of_account(&self) -> bool {
+    fn account_owns_data(&self) -> bool {
         let owner = std::fs::metadata(&self.data).map(|found| found.uid());
         owner.ok() == self.account.as_ref().map(|account| account.user)
     }
@@ -119,7 +119,7 @@ impl Folders {
         for entry in entries.flatten().filter(|entry| entry.file_name().as_bytes().starts_with(prefix.as_bytes())) {
             std::fs::remove_dir_all(entry.path()).map_err(EmbeddedError::file("remove", entry.path()))?;
         }
-        self.private_folder(prefix, &self.data)
+        self.private_directory(prefix, &self.data)
     }
 
     /// Appends to an existing file and syncs it.
@@ -133,9 +133,9 @@ impl Folders {
     }
 
     /// Moves an initialized cluster into place.
-    pub(super) fn keep_cluster(&self, made: &Path) -> Result<(), EmbeddedError> {
+    pub(super) fn install_cluster(&self, made: &Path) -> Result<(), EmbeddedError> {
         std::fs::rename(made, self.cluster()).map_err(EmbeddedError::file("rename", made))?;
-        let synced = File::open(&self.data).and_then(|folder| folder.sync_all());
+        let synced = File::open(&self.data).and_then(|directory| directory.sync_all());
         synced.map_err(EmbeddedError::file("write", &self.data))
     }
 
@@ -148,13 +148,13 @@ impl Folders {
             return Ok(recorded);
         }
         // Services may have a private /tmp, but they share /run.
-        let above = if self.account.is_some() && Path::new("/run").is_dir() { "/run" } else { "/tmp" };
-        let folder = self.private_folder(SOCKET_PREFIX, Path::new(above))?;
-        self.record_socket(&folder)?;
-        Ok(folder)
+        let parent = if self.account.is_some() && Path::new("/run").is_dir() { "/run" } else { "/tmp" };
+        let directory = self.private_directory(SOCKET_PREFIX, Path::new(parent))?;
+        self.record_socket(&directory)?;
+        Ok(directory)
     }
 
-    /// The socket's folder as it was last recorded.
+    /// The socket's directory as it was last recorded.
     pub(super) fn recorded_socket(&self) -> Option<PathBuf> {
         let bytes = std::fs::read(self.data.join("postgres.socket")).ok()?;
         let path = PathBuf::from(OsString::from_vec(bytes.strip_suffix(b"\n")?.to_vec()));
@@ -162,13 +162,13 @@ impl Folders {
     }
 
     /// Records the socket's directory atomically.
-    pub(super) fn record_socket(&self, folder: &Path) -> Result<(), EmbeddedError> {
+    pub(super) fn record_socket(&self, directory: &Path) -> Result<(), EmbeddedError> {
         let path = self.data.join("postgres.socket");
         let write = || {
             let mut file = tempfile::Builder::new().prefix("postgres.socket-").tempfile_in(&self.data)?;
-            file.write_all(folder.as_os_str().as_bytes())?;
+            file.write_all(directory.as_os_str().as_bytes())?;
             file.write_all(b"\n")?;
-            if let (Some(account), true) = (&self.account, self.data_of_account()) {
+            if let (Some(account), true) = (&self.account, self.account_owns_data()) {
                 std::os::unix::fs::fchown(file.as_file(), Some(account.user), Some(account.group))?;
             }
             file.persist(&path).map_err(|error| error.error)?;
@@ -179,47 +179,47 @@ impl Folders {
 
     /// Removes the socket's directory after shutdown. Failures are harmless.
     pub(super) fn remove_socket(&self) {
-        if let Some(folder) = self.recorded_socket()
-            && self.is_private(&folder)
+        if let Some(directory) = self.recorded_socket()
+            && self.is_private(&directory)
         {
-            remove_socket_files(&folder);
-            let _ = std::fs::remove_dir(&folder);
+            remove_socket_files(&directory);
+            let _ = std::fs::remove_dir(&directory);
             let _ = std::fs::remove_file(self.data.join("postgres.socket"));
         }
     }
 
     /// Removes a dead server's pid and socket files, because PostgreSQL refuses to start if the pid has been reused.
     /// Call this only when no process of the cluster is running.
-    pub(super) fn remove_traces(&self, socket: &Path) {
+    pub(super) fn remove_stale_files(&self, socket: &Path) {
         let _ = std::fs::remove_file(self.cluster().join("postmaster.pid"));
         remove_socket_files(socket);
     }
 
     /// Checks the owner and mode too, because anyone can create a directory with this name in /tmp.
-    fn is_private(&self, folder: &Path) -> bool {
-        let named = folder.file_name().is_some_and(|name| name.as_bytes().starts_with(SOCKET_PREFIX.as_bytes()));
+    fn is_private(&self, directory: &Path) -> bool {
+        let named = directory.file_name().is_some_and(|name| name.as_bytes().starts_with(SOCKET_PREFIX.as_bytes()));
         let user = self.account.as_ref().map_or_else(|| rustix::process::geteuid().as_raw(), |account| account.user);
         let private = |found: std::fs::Metadata| found.is_dir() && found.uid() == user && found.mode() & 0o777 == 0o700;
-        named && std::fs::symlink_metadata(folder).is_ok_and(private)
+        named && std::fs::symlink_metadata(directory).is_ok_and(private)
     }
 
     /// Creates a directory that only the server's account can enter.
-    fn private_folder(&self, prefix: &str, above: &Path) -> Result<PathBuf, EmbeddedError> {
+    fn private_directory(&self, prefix: &str, parent: &Path) -> Result<PathBuf, EmbeddedError> {
         let mut builder = tempfile::Builder::new();
-        let made = builder.prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(above);
-        let folder = made.map_err(EmbeddedError::file("create a directory in", above))?.keep();
+        let made = builder.prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
+        let directory = made.map_err(EmbeddedError::file("create a directory in", parent))?.keep();
         if let Some(account) = &self.account {
-            chown(&folder, Some(account.user), Some(account.group))
-                .map_err(EmbeddedError::file("change the owner of", &folder))?;
+            chown(&directory, Some(account.user), Some(account.group))
+                .map_err(EmbeddedError::file("change the owner of", &directory))?;
         }
-        Ok(folder)
+        Ok(directory)
     }
 }
 
 fn make_data(data: &Path, account: Option<&Account>) -> Result<(), EmbeddedError> {
     let make = || {
-        if let Some(above) = data.parent() {
-            std::fs::create_dir_all(above)?;
+        if let Some(parent) = data.parent() {
+            std::fs::create_dir_all(parent)?;
         }
         match DirBuilder::new().mode(0o700).create(data) {
             // Another surehook was faster.
@@ -235,9 +235,9 @@ fn make_data(data: &Path, account: Option<&Account>) -> Result<(), EmbeddedError
     make().map_err(EmbeddedError::file("create the data directory", data))
 }
 
-fn remove_socket_files(folder: &Path) {
+fn remove_socket_files(directory: &Path) {
     for name in [".s.PGSQL.5432", ".s.PGSQL.5432.lock"].map(OsStr::new) {
-        let _ = std::fs::remove_file(folder.join(name));
+        let _ = std::fs::remove_file(directory.join(name));
     }
 }
 

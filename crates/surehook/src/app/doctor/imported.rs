@@ -1,0 +1,81 @@
+//! Checks an imported repository's hook, reflogs and permissions.
+
+use std::path::{Path, PathBuf};
+
+use super::Finding;
+use crate::app::wording::shell_quote;
+use crate::git::command::{Git, GitSettings};
+use crate::git::imported::{keeps_logs, rings};
+use crate::store::repositories::Repository;
+
+/// Directory entries inspected per repository.
+const ENTRIES_MAX: usize = 100_000;
+/// Unreadable files reported per repository. Any others probably have the same cause.
+const NAMED_MAX: usize = 3;
+
+pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    // An alert already reports a missing repository.
+    if !git_dir.join("config").is_file() {
+        return findings;
+    }
+    let mut warn = |found: &str, advice: &str| {
+        findings.push(Finding::warn("imported", format!("{}: {found}", repository.name), advice));
+    };
+    let git = Git::new(GitSettings::default());
+    if !rings(&git, git_dir, repository.repository_id).await {
+        let hook = git_dir.join("hooks/post-receive");
+        warn(
+            "no post-receive hook notifies the server, so webhooks wait for the periodic scan",
+            &format!("Add the line that the import printed to {}, or detach and import again.", hook.display()),
+        );
+    }
+    if !keeps_logs(&git, git_dir).await {
+        warn(
+            "git does not log every change of a ref, so consecutive pushes may be merged into one event",
+            &format!("Run: git --git-dir={} config core.logAllRefUpdates always", shell_quote(git_dir)),
+        );
+    }
+    for path in unreadable(git_dir) {
+        warn(
+            &format!("{} cannot be read, so its ref updates send no webhooks", path.display()),
+            "Give the server's user read access, or run the server as the repository's owner or as root.",
+        );
+    }
+    findings
+}
+
+/// The refs, reflogs and directories that this user cannot read.
+fn unreadable(git_dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let mut directories = vec![git_dir.join("refs"), git_dir.join("logs")];
+    let mut entries_left = ENTRIES_MAX;
+    while let Some(directory) = directories.pop() {
+        let entries = match std::fs::read_dir(&directory) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            Err(_) => {
+                found.push(directory);
+                continue;
+            }
+        };
+        for entry in entries.flatten() {
+            entries_left = entries_left.saturating_sub(1);
+            if entries_left == 0 || found.len() >= NAMED_MAX {
+                return found;
+            }
+            match entry.file_type() {
+                Ok(kind) if kind.is_dir() => directories.push(entry.path()),
+                Ok(kind) if kind.is_file() => {
+                    if let Err(error) = std::fs::File::open(entry.path())
+                        && error.kind() != std::io::ErrorKind::NotFound
+                    {
+                        found.push(entry.path());
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    found
+}

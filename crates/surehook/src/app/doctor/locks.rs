@@ -1,0 +1,53 @@
+//! Finds lock files that a killed git process may have left.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::Finding;
+use crate::git::stale;
+use crate::store::repositories::{Origin, Repository};
+
+/// A lock younger than this may belong to a running git process.
+const AGE: Duration = Duration::from_secs(60);
+
+pub(super) fn check(repository: &Repository, git_dir: &Path) -> Vec<Finding> {
+    let cleanup = match repository.origin {
+        Origin::Hosted => "A running server removes stale locks from hosted repositories.",
+        Origin::Imported => "Locks in imported repositories are never removed automatically.",
+    };
+    let finding = |lock: &PathBuf| {
+        let found = format!("{} is older than a minute and blocks its ref in {}", lock.display(), repository.name);
+        Finding::warn("lock", found, format!("Delete it if no git process is using the repository. {cleanup}"))
+    };
+    stale_locks(git_dir).iter().map(finding).collect()
+}
+
+/// The old lock files of refs and the config. Unreadable directories are skipped.
+fn stale_locks(git_dir: &Path) -> Vec<PathBuf> {
+    let mut locks = stale::ref_locks(git_dir).unwrap_or_default();
+    locks.push(git_dir.join("config.lock"));
+    locks.retain(|path| stale::is_older(path, AGE));
+    locks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_locks_of_refs_are_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let heads = directory.path().join("refs/heads/team");
+        std::fs::create_dir_all(&heads).unwrap();
+        let old = std::fs::File::create(heads.join("main.lock")).unwrap();
+        std::fs::File::create(heads.join("young.lock")).unwrap();
+        std::fs::File::create(heads.join("main")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        let packed = std::fs::File::create(directory.path().join("packed-refs.lock")).unwrap();
+        for file in [old, packed] {
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        let found = stale_locks(directory.path());
+        assert_eq!(found, [directory.path().join("packed-refs.lock"), heads.join("main.lock")]);
+        assert!(stale_locks(&directory.path().join("none")).is_empty());
+    }
+}

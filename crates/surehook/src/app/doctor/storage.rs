@@ -1,0 +1,67 @@
+//! Checks the data directory, the registered storages and their repositories.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use surehook_outbox::Database;
+
+use super::{Finding, Level, imported, locks};
+use crate::app::storage::StorageAccess;
+use crate::app::wording::count;
+use crate::app::{App, AppError};
+use crate::capture::storage::read_id;
+use crate::store::installation;
+use crate::store::lookup::{self, Storage, Unfinished};
+use crate::store::repositories::{self, Origin};
+
+pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+    let database = &app.database;
+    let mut findings = Vec::from_iter(check_data_directory(app).await);
+    for (name, node) in installation::unserved_repositories(database).await? {
+        let found = format!("no server is known to host {name}, which is in a data directory on {node}");
+        let advice = "Start or upgrade the server for that directory, or delete the repository there.";
+        findings.push(Finding::warn("repository", found, advice));
+    }
+    for Unfinished { name, state } in lookup::unfinished_repositories(database).await? {
+        let found = format!("{name} has been in the state {state} for over 10 minutes");
+        let advice = format!("Restart its server to finish this. If it was imported: surehook repo detach {name}");
+        findings.push(Finding::warn("repository", found, advice));
+    }
+    for storage in lookup::storages(database).await? {
+        findings.extend(check_storage(database, &storage).await?);
+    }
+    Ok(findings)
+}
+
+async fn check_data_directory(app: &App) -> Option<Finding> {
+    let Some(StorageAccess::DataDirectory(data)) = &app.storage else { return None };
+    let error = app.require_registered_storage().await.err()?;
+    // A machine that only runs workers has an empty data directory.
+    let result = if data.exists() { Level::Warn } else { Level::Fail };
+    Some(Finding { result, ..Finding::of_error("data directory", error) })
+}
+
+async fn check_storage(database: &Database, storage: &Storage) -> Result<Vec<Finding>, AppError> {
+    let root = Path::new(OsStr::from_bytes(&storage.root));
+    let contents = count(storage.repositories, "repository", "repositories");
+    let found = format!("{} on {} holds {contents}", root.display(), storage.node);
+    if storage.node != crate::config::node_name() {
+        return Ok(vec![Finding::ok("storage", format!("{found}; not checked from this machine"))]);
+    }
+    if read_id(root).ok().flatten() != Some(storage.storage_id) {
+        let found = format!("{found}, but the directory is missing, unreadable or replaced");
+        let advice =
+            "Check that its volume is mounted. Until then, its repositories are not served and send no webhooks.";
+        return Ok(vec![Finding::fail("storage", found, advice)]);
+    }
+    let mut findings = vec![Finding::ok("storage", found)];
+    for repository in repositories::list_of_storage(database, storage.storage_id).await? {
+        let git_dir = repository.git_dir(root);
+        findings.extend(locks::check(&repository, &git_dir));
+        if repository.origin == Origin::Imported && repository.state.is_followed() {
+            findings.extend(imported::check(&repository, &git_dir).await);
+        }
+    }
+    Ok(findings)
+}

@@ -1,0 +1,140 @@
+//! Imports and detaches repositories that another program hosts.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::lifecycle::drain;
+use super::{find, lost_by_rename, orphaned_endpoints};
+use crate::app::wording::count;
+use crate::app::{App, AppError, WithWarnings};
+use crate::capture::announce::Baseline;
+use crate::git::imported::Hook;
+use crate::repository::imported::{ImportError, Imported, Importer};
+use crate::store::repositories::{Origin, RepositoryState};
+
+/// A bare repository to watch in place.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ImportRepository {
+    /// Its path on the machine that has the storage.
+    #[schema(value_type = String)]
+    pub(crate) path: PathBuf,
+    /// Defaults to the directory name without `.git`.
+    pub(crate) name: Option<String>,
+    /// Record a creation event for each existing ref.
+    #[serde(default)]
+    pub(crate) send_existing: bool,
+}
+
+/// Options for detaching an imported repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DetachRepository {
+    /// Do not wait for running pushes. Their webhooks may be lost.
+    #[serde(default)]
+    pub(crate) force: bool,
+}
+
+/// The result of an import.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ImportReport {
+    pub(crate) repository_id: Uuid,
+    pub(crate) name: String,
+    /// The canonical path.
+    pub(crate) path: String,
+    /// The user who owns the files.
+    pub(crate) owner: String,
+    /// The number of refs found.
+    pub(crate) refs: u64,
+    /// The number of events recorded.
+    pub(crate) events: usize,
+    /// Whether it was imported before, and keeps its id and endpoints.
+    pub(crate) resumed: bool,
+    pub(crate) hook: HookStatus,
+    /// The existing hook that needs `hook_line`.
+    pub(crate) hook_path: Option<String>,
+    /// The shell command to add to that hook.
+    pub(crate) hook_line: Option<String>,
+}
+
+/// The state of the post-receive hook. Without a working hook, pushes wait for the periodic scan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum HookStatus {
+    Installed,
+    /// The repository's owner cannot execute surehook.
+    #[serde(rename = "mute")]
+    NotExecutable,
+    /// Another hook exists and was left unchanged.
+    Foreign,
+}
+
+/// The result of detaching a repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DetachedRepository {
+    pub(crate) name: String,
+    /// Always `detached`.
+    pub(crate) state: String,
+}
+
+/// Starts watching a repository. One that was moved or detached resumes under its earlier id.
+pub(crate) async fn import(app: &App, request: ImportRepository) -> Result<WithWarnings<ImportReport>, AppError> {
+    let storage = app.open_storage().await?;
+    let importer = Importer { storage: &storage, database: &app.database };
+    let baseline = if request.send_existing { Baseline::Told } else { Baseline::Silent };
+    let (imported, resumed) = importer.import_or_resume(&request.path, request.name.as_deref(), baseline).await?;
+    app.wake_workers().await;
+    let name = &imported.name;
+    let mut warnings = Vec::new();
+    if let Some(resumed) = &resumed {
+        warnings.extend(lost_by_rename(app, &resumed.previous_name, name).await?);
+        if resumed.skipped_refs > 0 {
+            let refs = count(resumed.skipped_refs, "ref", "refs");
+            warnings.push(format!("{refs} changed while {name} was detached; no webhooks are sent for that period."));
+        }
+    }
+    warnings.extend(orphaned_endpoints(app, name).await?);
+    Ok(WithWarnings { value: ImportReport::new(imported, resumed.is_some()), warnings })
+}
+
+/// Stops watching a repository and undoes the import's changes to it. Its recorded events are still delivered.
+pub(crate) async fn detach(
+    app: &App,
+    name: &str,
+    request: DetachRepository,
+) -> Result<WithWarnings<DetachedRepository>, AppError> {
+    let repository = find(app, name).await?;
+    if repository.origin != Origin::Imported {
+        return Err(ImportError::NotImported(repository.name).into());
+    }
+    let storage = app.open_storage().await?;
+    let mut warnings = Vec::new();
+    let _drained = drain(&storage, &repository, request.force, &mut warnings).await?;
+    Importer { storage: &storage, database: &app.database }.detach(&repository).await?;
+    warnings.extend(orphaned_endpoints(app, &repository.name).await?);
+    let state = RepositoryState::Detached.as_str().to_owned();
+    Ok(WithWarnings { value: DetachedRepository { name: repository.name, state }, warnings })
+}
+
+impl ImportReport {
+    fn new(imported: Imported, resumed: bool) -> Self {
+        let (hook, hook_path, hook_line) = match imported.hook {
+            Hook::Installed => (HookStatus::Installed, None, None),
+            Hook::Mute { .. } => (HookStatus::NotExecutable, None, None),
+            Hook::Line { hook, line } => (HookStatus::Foreign, Some(hook.to_string_lossy().into_owned()), Some(line)),
+        };
+        Self {
+            repository_id: imported.repository_id,
+            name: imported.name,
+            path: imported.path.to_string_lossy().into_owned(),
+            owner: imported.owner.name(),
+            refs: imported.refs,
+            events: imported.events,
+            resumed,
+            hook,
+            hook_path,
+            hook_line,
+        }
+    }
+}

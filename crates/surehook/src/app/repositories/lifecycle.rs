@@ -1,0 +1,194 @@
+//! Renames, deletes and restores repositories, and confirms mass ref deletions.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::error_chain;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{
+    RepositoryDetails, TrashedRepository, find, lost_by_rename, orphaned_endpoints, parse_name, show, unknown,
+    without_suffix,
+};
+use crate::app::{App, AppError, WithWarnings};
+use crate::capture::announce::Announcer;
+use crate::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
+use crate::store::lifecycle::{self, Deleted};
+use crate::store::repositories::{self, Origin, Repository, RepositoryState};
+
+/// Options for deleting a hosted repository.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeleteRepository {
+    /// Erase its files now. Also applies to a repository that is already in the trash.
+    #[serde(default)]
+    pub(crate) purge: bool,
+    /// Do not wait for running pushes. Their webhooks may be lost.
+    #[serde(default)]
+    pub(crate) force: bool,
+    /// Fail unless the name still refers to this repository.
+    pub(crate) expected_id: Option<Uuid>,
+}
+
+/// The repository that a deletion would affect.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeletionPreview {
+    /// Pass this as `expected_id`.
+    pub(crate) repository_id: Uuid,
+    pub(crate) name: String,
+}
+
+/// The result of deleting a repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeletedRepository {
+    pub(crate) name: String,
+    /// Always `deleted`.
+    pub(crate) state: String,
+    /// It can be restored until this time. Null if its files are gone.
+    pub(crate) purge_after: Option<Timestamp>,
+}
+
+/// The result of confirming the ref deletions of a held repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ConfirmedRepository {
+    pub(crate) name: String,
+    /// Always `active`.
+    pub(crate) state: String,
+    /// The number of events recorded.
+    pub(crate) events: usize,
+}
+
+/// Renames a repository. It keeps its id, endpoints and token grants.
+pub(crate) async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
+    let (repository, new_name) = (find(app, name).await?, parse_name(new_name)?);
+    app.open_storage().await?.rename(&repository, &new_name).await?;
+    let mut warnings = lost_by_rename(app, &repository.name, new_name.as_str()).await?;
+    warnings.extend(orphaned_endpoints(app, new_name.as_str()).await?);
+    Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
+}
+
+/// Identifies the repository that [`delete`] would affect, so that the user can confirm it.
+pub(crate) async fn preview_deletion(app: &App, name: &str, purge: bool) -> Result<DeletionPreview, AppError> {
+    Ok(deletion_target(app, name, purge).await?.0)
+}
+
+/// Moves a repository to the trash, or purges it. Its recorded events are still delivered.
+pub(crate) async fn delete(
+    app: &App,
+    name: &str,
+    request: DeleteRepository,
+) -> Result<WithWarnings<DeletedRepository>, AppError> {
+    let (target, live) = deletion_target(app, name, request.purge).await?;
+    if request.expected_id.is_some_and(|id| id != target.repository_id) {
+        return Err(AppError::conflict(format!("{name} now refers to another repository. Nothing was deleted.")));
+    }
+    let storage = app.open_storage().await?;
+    let mut warnings = Vec::new();
+    let trashed = match live {
+        Some(repository) => {
+            let _drained = drain(&storage, &repository, request.force, &mut warnings).await?;
+            storage.delete(&repository).await?;
+            warnings.extend(orphaned_endpoints(app, &repository.name).await?);
+            find_trashed(app, &repository.repository_id.to_string()).await?
+        }
+        None => find_trashed(app, name).await?,
+    };
+    if request.purge {
+        for deleted in &trashed {
+            storage.purge(deleted).await?;
+        }
+    }
+    let purge_after = trashed.first().filter(|_| !request.purge).map(|deleted| deleted.purge_after);
+    let state = RepositoryState::Deleted.as_str().to_owned();
+    Ok(WithWarnings { value: DeletedRepository { name: target.name, state, purge_after }, warnings })
+}
+
+/// Lists the deleted repositories that can be restored, the most recent first.
+pub(crate) async fn list_trash(app: &App) -> Result<Vec<TrashedRepository>, AppError> {
+    Ok(lifecycle::list_deleted(&app.database).await?.into_iter().map(TrashedRepository::from).collect())
+}
+
+/// Restores a deleted repository. A name selects its most recent deletion.
+pub(crate) async fn undelete(
+    app: &App,
+    name_or_id: &str,
+    new_name: Option<&str>,
+) -> Result<WithWarnings<RepositoryDetails>, AppError> {
+    let Some(deleted) = find_trashed(app, name_or_id).await?.into_iter().next() else {
+        return Err(AppError::not_found(format!("There is no deleted repository {name_or_id} to restore.")).hint(
+            format!("Deleted repositories are kept for {TRASH_DAYS} days. List them with: surehook repo trash"),
+        ));
+    };
+    let new_name = parse_name(new_name.unwrap_or(&deleted.name))?;
+    app.open_storage().await?.undelete(&deleted, &new_name).await.map_err(|error| match error {
+        LifecycleError::Hosting(HostingError::NameTaken(taken)) => {
+            AppError::conflict(format!("Another repository is named {taken}."))
+                .hint(format!("Use a new name: surehook repo undelete {name_or_id} --name {taken}-restored"))
+        }
+        error => error.into(),
+    })?;
+    let warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
+    Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
+}
+
+/// Records the ref deletions for which a repository is held, and makes it active again.
+pub(crate) async fn confirm(app: &App, name: &str) -> Result<ConfirmedRepository, AppError> {
+    let Repository { repository_id, name, state, storage_id, .. } = find(app, name).await?;
+    if state != RepositoryState::Held {
+        return Err(AppError::conflict(format!(
+            "{name} is {}, not held: there is nothing to confirm.",
+            state.as_str()
+        ))
+        .hint(format!("Inspect it with: surehook repo show {name}")));
+    }
+    let storage = app.open_storage().await?;
+    storage.require_local(storage_id, &name)?;
+    let captured = Announcer::of_command(&app.database, &storage.root).confirm_held(repository_id).await;
+    let captured = captured.map_err(|error| {
+        AppError::unavailable(format!("Cannot record the ref deletions in {name}: {}.", error_chain(&error)))
+            .hint("Nothing was confirmed; try again.")
+    })?;
+    app.wake_workers().await;
+    Ok(ConfirmedRepository { name, state: RepositoryState::Active.as_str().to_owned(), events: captured.events })
+}
+
+/// Blocks pushes and captures the last ones. Adds a warning if some may have been missed.
+pub(super) async fn drain(
+    storage: &Storage,
+    repository: &Repository,
+    force: bool,
+    warnings: &mut Vec<String>,
+) -> Result<Drained, AppError> {
+    let running = if force { RunningPushes::Abandon } else { RunningPushes::Await };
+    let drained = storage.drain(repository, running).await?;
+    if let Some(reason) = &drained.uncaptured {
+        warnings.push(format!("the last pushes to {} may not have been recorded: {reason}", repository.name));
+    }
+    Ok(drained)
+}
+
+/// Also returns the repository's row, unless it is already in the trash.
+async fn deletion_target(
+    app: &App,
+    name: &str,
+    purge: bool,
+) -> Result<(DeletionPreview, Option<Repository>), AppError> {
+    let name = without_suffix(name);
+    if let Some(live) = repositories::find_by_name(&app.database, name).await? {
+        if live.origin == Origin::Imported {
+            return Err(HostingError::Imported(live.name).into());
+        }
+        return Ok((DeletionPreview { repository_id: live.repository_id, name: live.name.clone() }, Some(live)));
+    }
+    match find_trashed(app, name).await?.into_iter().next() {
+        Some(Deleted { repository_id, name, .. }) if purge => Ok((DeletionPreview { repository_id, name }, None)),
+        _ => Err(unknown(app, name).await),
+    }
+}
+
+/// The deleted repositories with this name or id, the most recent first.
+async fn find_trashed(app: &App, name_or_id: &str) -> Result<Vec<Deleted>, AppError> {
+    let key = without_suffix(name_or_id);
+    let mut deleted = lifecycle::list_deleted(&app.database).await?;
+    deleted.retain(|deleted| deleted.name == key || key.parse() == Ok(deleted.repository_id));
+    Ok(deleted)
+}

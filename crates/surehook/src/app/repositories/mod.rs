@@ -1,0 +1,148 @@
+//! Creates, lists, shows and configures repositories. These work whether or not a server is running.
+
+mod errors;
+pub(crate) mod import;
+pub(crate) mod lifecycle;
+#[cfg(test)]
+mod tests;
+mod views;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+pub(crate) use self::views::{RepositoryDetails, RepositorySummary, TrashedRepository};
+use super::{App, AppError, Page, PageRequest, WithWarnings};
+use crate::config::urls;
+use crate::git::backend::ObjectFormat;
+use crate::git::name::RepoName;
+use crate::repository::hosted;
+use crate::store::identity::{self, Overrides, RepositoryIdentity};
+use crate::store::repositories::{self, Repository};
+use crate::store::{lookup, scopes};
+
+/// A new hosted repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct CreateRepository {
+    /// Groups are separated by slashes.
+    pub(crate) name: String,
+    /// `sha1` (the default) or `sha256`.
+    pub(crate) object_format: Option<String>,
+}
+
+/// Changes to a repository. Omitted fields keep their values.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct UpdateRepository {
+    /// The branch that clones check out and payloads report.
+    pub(crate) default_branch: Option<String>,
+    /// An empty string restores the default.
+    pub(crate) web_url: Option<String>,
+    /// An empty string restores the default.
+    pub(crate) clone_url: Option<String>,
+    /// An empty string removes it.
+    pub(crate) ssh_url: Option<String>,
+    /// A positive number, or 0 to restore the default.
+    pub(crate) forge_id: Option<i64>,
+}
+
+/// Creates an empty repository.
+pub(crate) async fn create(app: &App, request: CreateRepository) -> Result<WithWarnings<RepositoryDetails>, AppError> {
+    let name = parse_name(&request.name)?;
+    let format = match request.object_format.as_deref() {
+        None | Some("sha1") => ObjectFormat::Sha1,
+        Some("sha256") => ObjectFormat::Sha256,
+        Some(other) => {
+            return Err(AppError::invalid(format!("Unknown object format {other:?}.")).hint("Use sha1 or sha256."));
+        }
+    };
+    app.open_storage().await?.create(&name, format).await?;
+    let warnings = orphaned_endpoints(app, name.as_str()).await?;
+    Ok(WithWarnings { value: show(app, name.as_str()).await?, warnings })
+}
+
+/// Lists repositories by name, except deleted and detached ones.
+pub(crate) async fn list(app: &App, page: PageRequest) -> Result<Page<RepositorySummary>, AppError> {
+    let after: String = page.after()?.unwrap_or_default();
+    let rows = lookup::repositories_after(&app.database, &after, page.rows_to_read()).await?;
+    Ok(page.page(rows, |last| last.name.clone()).map(RepositorySummary::from))
+}
+
+pub(crate) async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> {
+    let repository = find(app, name).await?;
+    let identity = identity::resolve(&app.database.session().await?, repository.repository_id).await?;
+    let Some(RepositoryIdentity { web_url, clone_url, ssh_url, forge_id, .. }) = identity else {
+        return Err(unknown(app, name).await);
+    };
+    let default_branch = hosted::default_branch(&app.database, &repository).await?;
+    Ok(RepositoryDetails { summary: repository.into(), default_branch, web_url, clone_url, ssh_url, forge_id })
+}
+
+/// Applies to later events. Only a change of the default branch needs the storage.
+pub(crate) async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<RepositoryDetails, AppError> {
+    if request.forge_id.is_some_and(i64::is_negative) {
+        return Err(AppError::invalid("The forge id cannot be negative."));
+    }
+    let overrides = Overrides {
+        web_url: parse_url("web", request.web_url, urls::web_url)?,
+        clone_url: parse_url("clone", request.clone_url, urls::clone_url)?,
+        ssh_url: parse_url("SSH", request.ssh_url, urls::ssh_url)?,
+        forge_id: request.forge_id,
+    };
+    let repository = find(app, name).await?;
+    if let Some(branch) = request.default_branch {
+        app.open_storage().await?.set_default_branch(&repository, branch.trim()).await?;
+    }
+    identity::update(&app.database, repository.repository_id, &overrides).await?;
+    show(app, name).await
+}
+
+/// Finds a repository by its name, with or without `.git`.
+pub(super) async fn find(app: &App, name: &str) -> Result<Repository, AppError> {
+    let name = without_suffix(name);
+    match repositories::find_by_name(&app.database, name).await? {
+        Some(repository) => Ok(repository),
+        None => Err(unknown(app, name).await),
+    }
+}
+
+/// The error for a name that no repository has, with a suggestion.
+pub(super) async fn unknown(app: &App, name: &str) -> AppError {
+    let names: Vec<String> = match lookup::repository_names(&app.database).await {
+        Ok(names) => names.into_iter().map(|(_, name)| name).collect(),
+        Err(error) => return error.into(),
+    };
+    let error = AppError::unknown_name("repository", name, &names, "surehook repo list");
+    match RepoName::parse(name) {
+        Ok(name) if names.is_empty() => error.hint(format!("Create it with: surehook repo create {name}")),
+        _ => error,
+    }
+}
+
+fn without_suffix(name: &str) -> &str {
+    name.strip_suffix(".git").unwrap_or(name)
+}
+
+fn parse_name(name: &str) -> Result<RepoName, AppError> {
+    RepoName::parse(name).map_err(|error| {
+        AppError::invalid(format!("{name:?} is not a valid repository name: {error}.")).hint("For example: team/app")
+    })
+}
+
+fn parse_url(
+    kind: &str,
+    url: Option<String>,
+    parse: fn(&str) -> Result<String, String>,
+) -> Result<Option<String>, AppError> {
+    url.as_deref().map(parse).transpose().map_err(|reason| AppError::invalid(format!("Invalid {kind} URL: {reason}.")))
+}
+
+/// Warnings about endpoints that subscribe to a deleted or detached repository with this name.
+async fn orphaned_endpoints(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+    let unmatched = scopes::unmatched_endpoints(&app.database).await?;
+    Ok(unmatched.iter().filter(|endpoint| endpoint.scope == name).map(ToString::to_string).collect())
+}
+
+/// Warnings about endpoints and tokens that cover the old name but not the new one.
+async fn lost_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, AppError> {
+    let lost = scopes::lost_by_rename(&app.database, old, new).await?;
+    Ok(lost.iter().map(|subscriber| format!("{subscriber} covered {old} but does not cover {new}.")).collect())
+}

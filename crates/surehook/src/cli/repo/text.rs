@@ -1,0 +1,85 @@
+//! Renders the results of `surehook repo` as text.
+
+use comfy_table::Table;
+use jiff::Timestamp;
+
+use crate::app::repositories::lifecycle::{ConfirmedRepository, DeletedRepository};
+use crate::app::repositories::{RepositoryDetails, RepositorySummary, TrashedRepository};
+use crate::app::wording::count;
+use crate::cli::output::{cell, properties, table, when, when_or};
+use crate::repository::hosted::TRASH_DAYS;
+
+pub(super) fn created(details: &RepositoryDetails) -> String {
+    let RepositorySummary { name, repository_id, .. } = &details.summary;
+    format!(
+        "Created repository {name} ({repository_id}).\nPush to: {}\n\
+         Create a token for it with: surehook token create --push {name}",
+        details.clone_url
+    )
+}
+
+pub(super) fn renamed(old_name: &str, details: &RepositoryDetails) -> String {
+    format!("Renamed repository {old_name} to {}.\nClone URL: {}", details.summary.name, details.clone_url)
+}
+
+pub(super) fn confirmed(ConfirmedRepository { name, events, .. }: &ConfirmedRepository) -> String {
+    format!("Repository {name} is active again; {} recorded.", count(*events, "event was", "events were"))
+}
+
+pub(super) fn deleted(DeletedRepository { name, purge_after, .. }: &DeletedRepository) -> String {
+    match purge_after {
+        Some(_) => format!(
+            "Deleted repository {name}.\nRestore it within {TRASH_DAYS} days with: surehook repo undelete {name}"
+        ),
+        None => format!("Deleted repository {name} permanently."),
+    }
+}
+
+pub(super) fn list(repositories: &[RepositorySummary], now: Timestamp) -> Table {
+    let mut table = table(&["NAME", "ORIGIN", "STATE", "LAST PUSH", "LAST COMMIT", "EVENTS", "CREATED"]);
+    for repository in repositories {
+        table.add_row([
+            repository.name.clone(),
+            repository.origin.clone(),
+            repository.state.clone(),
+            when_or(repository.last_pushed_at, now, "never"),
+            repository.last_commit_sha.as_deref().map_or("-".into(), |sha| cell(sha, 13)),
+            repository.last_sequence.to_string(),
+            when(repository.created_at, now),
+        ]);
+    }
+    table
+}
+
+pub(super) fn trash(repositories: &[TrashedRepository], now: Timestamp) -> Table {
+    let mut table = table(&["NAME", "ID", "DELETED", "KEPT UNTIL"]);
+    for TrashedRepository { name, repository_id, deleted_at, purge_after, .. } in repositories {
+        table.add_row([name.clone(), repository_id.to_string(), when(*deleted_at, now), when(*purge_after, now)]);
+    }
+    table
+}
+
+pub(super) fn details(details: &RepositoryDetails, now: Timestamp) -> String {
+    let summary = &details.summary;
+    let mut rows = vec![
+        ("name", summary.name.clone()),
+        ("id", summary.repository_id.to_string()),
+        ("state", summary.state.clone()),
+        ("origin", summary.origin.clone()),
+        ("path", cell(&summary.path, 300)),
+        ("default branch", cell(details.default_branch.as_deref().unwrap_or("-"), 300)),
+        ("web URL", details.web_url.clone()),
+        ("clone URL", details.clone_url.clone()),
+        ("SSH URL", details.ssh_url.clone().unwrap_or_else(|| "-".into())),
+        ("forge id", details.forge_id.to_string()),
+        ("object format", summary.object_format.clone()),
+        ("last push", when_or(summary.last_pushed_at, now, "never")),
+        ("last commit", summary.last_commit_sha.clone().unwrap_or_else(|| "-".into())),
+        ("events", summary.last_sequence.to_string()),
+        ("created", when(summary.created_at, now)),
+    ];
+    if let Some(reason) = &summary.state_reason {
+        rows.insert(3, ("reason", reason.clone()));
+    }
+    properties(&rows)
+}

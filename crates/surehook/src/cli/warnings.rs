@@ -1,0 +1,21 @@
+//! Prints results that come with warnings.
+
+use serde::Serialize;
+
+use super::CliError;
+use super::output::Out;
+use crate::app::WithWarnings;
+
+impl Out {
+    /// Prints the warnings to standard error, then the result.
+    pub(super) fn with_warnings<T: Serialize>(
+        self,
+        result: &WithWarnings<T>,
+        text: impl FnOnce(&T) -> String,
+    ) -> Result<(), CliError> {
+        for warning in &result.warnings {
+            eprintln!("warning: {}", crate::telemetry::terminal::escape(warning));
+        }
+        self.one(&result.value, || text(&result.value))
+    }
+}
