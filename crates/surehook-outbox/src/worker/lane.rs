@@ -316,6 +316,10 @@ impl LaneRun {
         let seq = delivery.seq;
         let (ends, stays) = match verdict.next {
             Next::Published => (Some(Ends::Published), None),
+            // The URL changed during this attempt, so the new one has not been tried yet.
+            Next::Retry(_) if self.shared.limiter.has_moved(self.target.endpoint_id, &self.target.url) => {
+                (None, Some(Release::Now))
+            }
             Next::Retry(delay) => (None, Some(Release::After(delay))),
             Next::PauseEndpoint => (None, Some(Release::Now)),
             // A blocking dead letter stays at the head until an operator replays or skips it.

@@ -32,6 +32,9 @@ pub(super) struct Limiter {
 
 #[derive(Debug)]
 struct Limits {
+    /// The URL that these limits were learned from, and the one before it.
+    url: Option<String>,
+    previous_url: Option<String>,
     concurrency: Concurrency,
     active: usize,
     /// The upper bound of the concurrency limit.
@@ -49,6 +52,22 @@ struct Limits {
 impl Limiter {
     pub(super) fn new(start: usize) -> Self {
         Self { start, endpoints: Mutex::default(), room: Notify::new() }
+    }
+
+    /// Records an endpoint's current URL. A new one closes the circuit, because the old one's failures say nothing about it.
+    pub(super) fn track_url(&self, endpoint_id: Uuid, url: &str) {
+        let now = Instant::now();
+        let mut endpoints = self.endpoints();
+        let limits = limits(&mut endpoints, self.start, endpoint_id, now);
+        if limits.url.get_or_insert_with(|| url.to_owned()) != url {
+            limits.previous_url = limits.url.replace(url.to_owned());
+            limits.concurrency = Concurrency::new(self.start, now);
+        }
+    }
+
+    /// Whether the endpoint has moved away from this URL.
+    pub(super) fn has_moved(&self, endpoint_id: Uuid, url: &str) -> bool {
+        self.endpoints().get(&endpoint_id).is_some_and(|limits| limits.previous_url.as_deref() == Some(url))
     }
 
     /// How many more lanes of an endpoint may be claimed now.
@@ -162,6 +181,10 @@ impl Limiter {
         let (grown, change) = {
             let mut endpoints = self.endpoints();
             let limits = limits(&mut endpoints, self.start, target.endpoint_id, now);
+            // Late failures of the old URL must not open the new one's circuit.
+            if limits.previous_url.as_ref() == Some(&target.url) {
+                return None;
+            }
             let (before, limit) = (limits.concurrency.circuit(), limits.concurrency.limit(target.in_flight_max));
             limits.concurrency.record(feedback, limits.active, now);
             if matches!(feedback, Feedback::Success(_)) {
@@ -253,6 +276,8 @@ pub(super) enum CircuitChange {
 
 fn limits(endpoints: &mut HashMap<Uuid, Limits>, start: usize, endpoint_id: Uuid, now: Instant) -> &mut Limits {
     endpoints.entry(endpoint_id).or_insert_with(|| Limits {
+        url: None,
+        previous_url: None,
         concurrency: Concurrency::new(start, now),
         active: 0,
         max: usize::MAX,

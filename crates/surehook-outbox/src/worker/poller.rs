@@ -127,6 +127,7 @@ async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
     let reachable = seen.endpoints.into_iter().filter(|seen| shared.settings.subscribers.can_reach(&seen.target.url));
     for endpoint in reachable {
         let endpoint_id = endpoint.target.endpoint_id;
+        shared.limiter.track_url(endpoint_id, &endpoint.target.url);
         let was = before.endpoints.get(&endpoint_id);
         let target = match was.filter(|was| was.version == endpoint.version) {
             Some(was) => Arc::clone(&was.target),

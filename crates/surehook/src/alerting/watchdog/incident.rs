@@ -138,7 +138,7 @@ impl Incident {
             (Outcome::Accepted, Message::Trigger(_)) => self.remote = Remote::Trigger,
             (Outcome::Accepted, Message::Resolve) => self.remote = Remote::Resolved,
             (Outcome::Failed { uncertain: true, .. }, _) => {
-                (self.remote, self.may_have_arrived) = (Remote::Unknown, true)
+                (self.remote, self.may_have_arrived) = (Remote::Unknown, true);
             }
             (Outcome::Rejected, _) => (self.remote, self.is_rejected) = (Remote::Unknown, true),
             (Outcome::Failed { uncertain: false, .. }, _) => {}
