@@ -40,6 +40,7 @@
 --  24. crates/surehook-outbox/migrations/20261225_linear_fan_out.sql
 --  25. crates/surehook-outbox/migrations/20261225_publish.sql
 --  26. crates/surehook-outbox/migrations/20261226_comments.sql
+--  27. crates/surehook-outbox/migrations/20261226_decisions.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -1163,7 +1164,8 @@ BEGIN
               FROM generate_series(1, n) AS i
              CROSS JOIN LATERAL outbox_subscribed_endpoints(event_types[i], aggregate_ids[i], coalesce(aggregate_names[i], aggregate_ids[i])) AS e
              CROSS JOIN LATERAL jsonb_array_elements_text(CASE
-                       WHEN e.routed THEN coalesce(decisions #> ARRAY[(i - 1)::text, e.endpoint_id::text, 'webhooks'], '[null]')
+                       WHEN e.routed OR (decisions -> (i - 1)) ? e.endpoint_id::text
+                       THEN coalesce(decisions #> ARRAY[(i - 1)::text, e.endpoint_id::text, 'webhooks'], '[null]')
                        WHEN e.format = 'native' THEN jsonb_build_array(event_types[i])
                        WHEN e.format <> ALL (rendered_formats) THEN '[null]'
                        ELSE body_names -> concat(i, ' ', e.format) END) WITH ORDINALITY AS w (webhook_name, nth)

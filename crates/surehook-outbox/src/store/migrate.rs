@@ -72,6 +72,7 @@ pub const OUTBOX: &[Migration] = &[
     Migration { name: "20261225_linear_fan_out", sql: include_str!("../../migrations/20261225_linear_fan_out.sql") },
     Migration { name: PUBLISH, sql: include_str!("../../migrations/20261225_publish.sql") },
     Migration { name: "20261226_comments", sql: include_str!("../../migrations/20261226_comments.sql") },
+    Migration { name: "20261226_decisions", sql: include_str!("../../migrations/20261226_decisions.sql") },
 ];
 
 /// From this migration on, `functions.sql` applies.

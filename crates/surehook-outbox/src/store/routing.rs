@@ -24,6 +24,12 @@ pub trait Router: Send + Sync {
         events: &'a [Event<'a>],
         subscriptions: &'a [Subscription],
     ) -> Decisions<'a>;
+
+    /// The formats that this router renders. [`enqueue_routed`] routes their endpoints even if they have no routing
+    /// settings, because they would otherwise receive nothing.
+    fn formats(&self) -> Vec<&str> {
+        Vec::new()
+    }
 }
 
 /// The future that [`Router::route`] returns.
@@ -91,8 +97,9 @@ async fn route(
 ) -> Result<(Vec<Subscription>, Vec<Vec<Decision>>), DatabaseError> {
     let (event_type, aggregate_id, aggregate_name) = audience(&batch[0]);
     let sql = "SELECT e.endpoint_id, e.format, e.event_types, e.routing::text, now()
-                 FROM outbox_subscribed_endpoints($1, $2, $3) AS s JOIN endpoints AS e USING (endpoint_id) WHERE s.routed";
-    let rows = transaction.query(sql, &[&event_type, &aggregate_id, &aggregate_name]).await?;
+                 FROM outbox_subscribed_endpoints($1, $2, $3) AS s JOIN endpoints AS e USING (endpoint_id)
+                WHERE s.routed OR s.format = ANY ($4)";
+    let rows = transaction.query(sql, &[&event_type, &aggregate_id, &aggregate_name, &router.formats()]).await?;
     let Some(first) = rows.first() else { return Ok(Default::default()) };
     let now = first.try_get("now")?;
     let subscriptions = rows.iter().map(read_subscription).collect::<Result<Vec<_>, _>>()?;

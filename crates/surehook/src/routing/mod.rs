@@ -18,12 +18,17 @@ use uuid::Uuid;
 use self::rule::Rule;
 use self::source::{Identities, Source};
 use crate::model::filter::PushFilter;
+use crate::payload::formats::Format;
 use crate::payload::formats::template::Template;
 
 /// surehook's router for the outbox.
 pub(crate) struct EventRouter;
 
 impl Router for EventRouter {
+    fn formats(&self) -> Vec<&str> {
+        Format::ALL.into_iter().filter(|format| format.is_rendered()).map(Format::as_str).collect()
+    }
+
     fn route<'a>(
         &'a self,
         transaction: &'a Transaction<'_>,
