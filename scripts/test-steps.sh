@@ -44,7 +44,7 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
-            tests/interop/run benches/publish.sh
+            tests/interop/run benches/run
     else
         skip shellcheck shellcheck
     fi
@@ -194,5 +194,5 @@ step_first_run() {
 }
 
 step_benches() {
-    cargo check --locked --quiet --manifest-path benches/peers/Cargo.toml
+    cargo test --locked --quiet --manifest-path benches/peers/Cargo.toml
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// load is what is delivered, as src/load.rs says.
+// load mirrors Load in src/load.rs.
 type load struct {
 	FirstID       int `json:"first_id"`
 	Deliveries    int `json:"deliveries"`

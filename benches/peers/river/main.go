@@ -1,5 +1,4 @@
-// River as a contender: a process that is told what to do by lines of JSON on its input and answers each with one on its
-// output, as src/contender/mod.rs says. It ends with its input.
+// The River contender. It implements the line protocol of src/contender/mod.rs.
 package main
 
 import (
@@ -27,49 +26,56 @@ import (
 )
 
 const (
-	workersMax = 1000
-	// How soon after a fetch the next one may follow: the shortest that River takes makes the latency shortest.
-	fetchCooldown = time.Millisecond
-	sessionsMax   = 10
-	secret        = "0123456789abcdef0123456789abcdef"
+	workersMax          = 1000
+	producerConnections = 16
+	workerConnections   = 10
+	secret              = "0123456789abcdef0123456789abcdef"
 )
 
 type setup struct {
-	socket, database string
-	port, endpoints  int
-	timeout          time.Duration
+	socket, database  string
+	port, endpoints   int
+	timeout, cooldown time.Duration
+	inserters         int
 }
 
 type command struct {
 	Do        string `json:"do"`
 	Load      load   `json:"load"`
 	PerSecond int    `json:"per_second"`
-	Log       string `json:"log"`
+	Seconds   int    `json:"seconds"`
 }
 
-type answer struct {
-	BegunNs int64  `json:"begun_ns"`
-	DoneNs  int64  `json:"done_ns"`
-	Error   string `json:"error,omitempty"`
+type response struct {
+	BegunNs int64   `json:"begun_ns"`
+	DoneNs  int64   `json:"done_ns"`
+	Starts  []start `json:"starts,omitempty"`
+	Error   string  `json:"error,omitempty"`
 }
 
 type contender struct {
-	setup    setup
-	producer *pgxpool.Pool
-	inserter *river.Client[pgx.Tx]
-	workers  *pgxpool.Pool
-	client   *river.Client[pgx.Tx]
+	setup     setup
+	producer  *pgxpool.Pool
+	inserters []*river.Client[pgx.Tx]
+	workers   *pgxpool.Pool
+	client    *river.Client[pgx.Tx]
 }
 
 func main() {
 	var given setup
 	var timeoutMs int
-	flag.StringVar(&given.socket, "socket", "", "the folder of PostgreSQL's socket")
+	flag.StringVar(&given.socket, "socket", "", "the directory of PostgreSQL's socket")
 	flag.StringVar(&given.database, "database", "", "the database")
 	flag.IntVar(&given.port, "port", 0, "the receiver's port")
-	flag.IntVar(&given.endpoints, "endpoints", 0, "how many endpoints there are")
-	flag.IntVar(&timeoutMs, "timeout-ms", 0, "how long a receiver may take")
+	flag.IntVar(&given.endpoints, "endpoints", 0, "the number of endpoints")
+	flag.IntVar(&timeoutMs, "timeout-ms", 0, "the request timeout")
+	batched := flag.Bool("batched", false, "trade latency for throughput")
 	flag.Parse()
+	// A client notifies at most once per cooldown. Rotating through many clients makes every insert notify.
+	given.cooldown, given.inserters = river.FetchCooldownMin, 256
+	if *batched {
+		given.cooldown, given.inserters = 20*time.Millisecond, 1
+	}
 	given.timeout = time.Duration(timeoutMs) * time.Millisecond
 	if err := run(context.Background(), given); err != nil {
 		fmt.Fprintln(os.Stderr, "river:", err)
@@ -78,28 +84,30 @@ func main() {
 }
 
 func run(ctx context.Context, given setup) error {
-	producer, err := connect(ctx, given, "producer", 8)
+	producer, err := connect(ctx, given, "producer", producerConnections)
 	if err != nil {
 		return err
 	}
-	// FetchCooldown also limits how often an inserting client notifies workers; its default is 100 ms.
-	inserter, err := river.NewClient(riverpgxv5.New(producer), &river.Config{FetchCooldown: fetchCooldown})
-	if err != nil {
-		return err
+	system := &contender{setup: given, producer: producer}
+	for range given.inserters {
+		inserter, err := river.NewClient(riverpgxv5.New(producer), &river.Config{FetchCooldown: given.cooldown})
+		if err != nil {
+			return err
+		}
+		system.inserters = append(system.inserters, inserter)
 	}
-	told := &contender{setup: given, producer: producer, inserter: inserter}
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		var next command
 		if err := json.Unmarshal(lines.Bytes(), &next); err != nil {
-			return fmt.Errorf("a command of a contender: %w", err)
+			return fmt.Errorf("invalid command: %w", err)
 		}
-		said := answer{BegunNs: time.Now().UnixNano()}
-		if err := told.obey(ctx, next); err != nil {
-			said.Error = err.Error()
+		result := response{BegunNs: time.Now().UnixNano()}
+		if err := system.execute(ctx, next, &result); err != nil {
+			result.Error = err.Error()
 		}
-		said.DoneNs = time.Now().UnixNano()
-		line, err := json.Marshal(said)
+		result.DoneNs = time.Now().UnixNano()
+		line, err := json.Marshal(result)
 		if err != nil {
 			return err
 		}
@@ -108,18 +116,18 @@ func run(ctx context.Context, given setup) error {
 	return lines.Err()
 }
 
-func connect(ctx context.Context, given setup, name string, sessions int32) (*pgxpool.Pool, error) {
+func connect(ctx context.Context, given setup, name string, connections int32) (*pgxpool.Pool, error) {
 	config, err := pgxpool.ParseConfig(
 		fmt.Sprintf("host=%s user=postgres dbname=%s application_name=%s", given.socket, given.database, name))
 	if err != nil {
 		return nil, err
 	}
-	config.MaxConns = sessions
+	config.MaxConns = connections
 	return pgxpool.NewWithConfig(ctx, config)
 }
 
-func (c *contender) obey(ctx context.Context, told command) error {
-	switch told.Do {
+func (c *contender) execute(ctx context.Context, next command, result *response) (err error) {
+	switch next.Do {
 	case "prepare":
 		migrator, err := rivermigrate.New(riverpgxv5.New(c.producer), nil)
 		if err != nil {
@@ -128,11 +136,15 @@ func (c *contender) obey(ctx context.Context, told command) error {
 		_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
 		return err
 	case "fill":
-		return c.fill(ctx, told.Load)
+		return c.fill(ctx, next.Load)
 	case "start":
 		return c.start(ctx)
 	case "produce":
-		return c.produce(ctx, told.Load, told.PerSecond, told.Log)
+		result.Starts, err = c.produce(ctx, next.Load, next.PerSecond)
+		return err
+	case "saturate":
+		result.Starts, err = c.saturate(ctx, next.Load, next.Seconds)
+		return err
 	case "settle":
 		return c.settle(ctx)
 	case "stop":
@@ -143,7 +155,7 @@ func (c *contender) obey(ctx context.Context, told command) error {
 		c.producer.Close()
 		return nil
 	}
-	return errors.New("there is no command " + told.Do)
+	return errors.New("unknown command " + next.Do)
 }
 
 func (c *contender) fill(ctx context.Context, all load) error {
@@ -152,7 +164,7 @@ func (c *contender) fill(ctx context.Context, all load) error {
 		for n := first; n < min(first+1000, all.Deliveries); n++ {
 			batch = append(batch, river.InsertManyParams{Args: all.item(n).payload(all.PayloadBytes)})
 		}
-		if _, err := c.inserter.InsertManyFast(ctx, batch); err != nil {
+		if _, err := c.inserters[0].InsertManyFast(ctx, batch); err != nil {
 			return err
 		}
 	}
@@ -160,7 +172,7 @@ func (c *contender) fill(ctx context.Context, all load) error {
 }
 
 func (c *contender) start(ctx context.Context) error {
-	pool, err := connect(ctx, c.setup, "worker", sessionsMax)
+	pool, err := connect(ctx, c.setup, "worker", workerConnections)
 	if err != nil {
 		return err
 	}
@@ -168,9 +180,9 @@ func (c *contender) start(ctx context.Context) error {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, newPoster(c.setup))
 	c.client, err = river.NewClient(riverpgxv5.New(pool), &river.Config{
-		FetchCooldown:     fetchCooldown,
+		FetchCooldown:     c.setup.cooldown,
 		FetchPollInterval: 100 * time.Millisecond,
-		// The shortest that it takes: longer than a job may run.
+		// River requires the rescue time to exceed the job timeout.
 		JobTimeout:           c.setup.timeout + time.Second,
 		RescueStuckJobsAfter: c.setup.timeout + 2*time.Second,
 		Queues:               map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: workersMax}},
@@ -180,46 +192,6 @@ func (c *contender) start(ctx context.Context) error {
 		return err
 	}
 	return c.client.Start(ctx)
-}
-
-// An open loop: what is slow does not hold up what comes after it.
-func (c *contender) produce(ctx context.Context, all load, perSecond int, log string) error {
-	type commit struct {
-		id   int
-		ns   int64
-		fail error
-	}
-	commits := make(chan commit, all.Deliveries)
-	begun := time.Now()
-	for n := range all.Deliveries {
-		time.Sleep(time.Until(begun.Add(time.Duration(n) * time.Second / time.Duration(perSecond))))
-		item := all.item(n)
-		go func() {
-			fail := c.enqueue(ctx, item.payload(all.PayloadBytes))
-			commits <- commit{item.id, time.Now().UnixNano(), fail}
-		}()
-	}
-	var lines bytes.Buffer
-	for range all.Deliveries {
-		done := <-commits
-		if done.fail != nil {
-			return done.fail
-		}
-		fmt.Fprintf(&lines, "%d %d\n", done.id, done.ns)
-	}
-	return os.WriteFile(log, lines.Bytes(), 0o600)
-}
-
-func (c *contender) enqueue(ctx context.Context, job deliver) error {
-	transaction, err := c.producer.Begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer transaction.Rollback(ctx)
-	if _, err := c.inserter.InsertTx(ctx, transaction, job, nil); err != nil {
-		return err
-	}
-	return transaction.Commit(ctx)
 }
 
 func (c *contender) settle(ctx context.Context) error {
@@ -270,7 +242,7 @@ func (p *poster) Work(ctx context.Context, job *river.Job[deliver]) error {
 		return err
 	}
 	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("answered %s", response.Status)
+		return fmt.Errorf("the receiver returned %s", response.Status)
 	}
 	return nil
 }

@@ -1,10 +1,10 @@
-//! The processes of a measurement, seen from the one that measures: started, spoken to line by line, ended with the value.
+//! Starts and controls child processes. Dropping a handle kills its process.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
@@ -14,7 +14,7 @@ use crate::clock::now_ns;
 use crate::contender::{self, Setup};
 use crate::sink::{self, Arrival, Mode};
 
-/// A process that answers each line with a line.
+/// A process that writes one response line per command line.
 struct Process {
     name: String,
     child: Child,
@@ -25,22 +25,25 @@ struct Process {
 impl Process {
     fn start(name: &str, mut command: Command) -> Result<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().with_context(|| format!("{name} does not start"))?;
+        let mut child = command.spawn().with_context(|| format!("cannot start {name}"))?;
         let input = child.stdin.take().context("no input")?;
         let output = BufReader::new(child.stdout.take().context("no output")?).lines();
         Ok(Self { name: name.into(), child, input, output })
     }
 
     async fn line(&mut self) -> Result<String> {
-        self.output.next_line().await?.with_context(|| format!("{} has ended; its last words stand above", self.name))
+        self.output.next_line().await?.with_context(|| format!("{} exited; see its output above", self.name))
     }
 
-    async fn ask<A: DeserializeOwned>(&mut self, command: &impl Serialize) -> Result<A> {
+    async fn request<A: DeserializeOwned>(&mut self, command: &impl Serialize) -> Result<A> {
         let mut line = serde_json::to_string(command)?;
         line.push('\n');
-        self.input.write_all(line.as_bytes()).await.with_context(|| format!("{} takes no command", self.name))?;
-        let answer = self.line().await?;
-        serde_json::from_str(&answer).with_context(|| format!("{} said: {answer}", self.name))
+        self.input
+            .write_all(line.as_bytes())
+            .await
+            .with_context(|| format!("cannot send a command to {}", self.name))?;
+        let response = self.line().await?;
+        serde_json::from_str(&response).with_context(|| format!("invalid response from {}: {response}", self.name))
     }
 
     fn id(&self) -> u32 {
@@ -51,8 +54,8 @@ impl Process {
 /// The receiver.
 pub(crate) struct Sink {
     process: Process,
-    folder: tempfile::TempDir,
-    /// Where all its endpoints listen.
+    directory: tempfile::TempDir,
+    /// The port of all endpoints.
     pub(crate) port: u16,
     pub(crate) endpoints: u16,
 }
@@ -63,19 +66,19 @@ impl Sink {
         command.args(["sink", &endpoints.to_string()]);
         let mut process = Process::start("the receiver", command)?;
         let port = process.line().await?.parse()?;
-        Ok(Self { process, folder: tempfile::tempdir()?, port, endpoints })
+        Ok(Self { process, directory: tempfile::tempdir()?, port, endpoints })
     }
 
     pub(crate) fn id(&self) -> u32 {
         self.process.id()
     }
 
-    pub(crate) async fn ask(&mut self, command: &sink::Command) -> Result<sink::Answer> {
-        self.process.ask(command).await
+    pub(crate) async fn request(&mut self, command: &sink::Command) -> Result<sink::Response> {
+        self.process.request(command).await
     }
 
     pub(crate) async fn mode(&mut self, endpoint: u16, mode: Mode) -> Result<()> {
-        self.ask(&sink::Command::Mode(endpoint, mode)).await.map(drop)
+        self.request(&sink::Command::Mode(endpoint, mode)).await.map(drop)
     }
 
     pub(crate) async fn mode_of_all(&mut self, mode: Mode) -> Result<()> {
@@ -86,25 +89,25 @@ impl Sink {
     }
 
     pub(crate) async fn reset(&mut self) -> Result<()> {
-        self.ask(&sink::Command::Reset).await.map(drop)
+        self.request(&sink::Command::Reset).await.map(drop)
     }
 
-    /// Waits until so many different ids were accepted. Gives how many were when it was so, or the time was over.
-    pub(crate) async fn wait(&mut self, accepted: u32, at_most: Duration) -> Result<u32> {
-        let end_ns = now_ns() + u64::try_from(at_most.as_nanos())?;
+    /// Waits until this many distinct ids are accepted, or for the timeout. Returns the number accepted.
+    pub(crate) async fn wait(&mut self, accepted: u32, timeout: Duration) -> Result<u32> {
+        let end_ns = now_ns() + u64::try_from(timeout.as_nanos())?;
         loop {
-            let answer = self.ask(&sink::Command::Stats).await?;
-            if answer.accepted >= accepted || now_ns() > end_ns {
-                return Ok(answer.accepted);
+            let response = self.request(&sink::Command::Stats).await?;
+            if response.accepted >= accepted || now_ns() > end_ns {
+                return Ok(response.accepted);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// All that arrived since the last reset, in the order of arrival.
+    /// The requests since the last reset, in order of arrival.
     pub(crate) async fn arrivals(&mut self) -> Result<Vec<Arrival>> {
-        let path = self.folder.path().join("arrivals");
-        self.ask(&sink::Command::Dump(path.to_str().context("a path that is not UTF-8")?.into())).await?;
+        let path = self.directory.path().join("arrivals");
+        self.request(&sink::Command::Dump(path.to_str().context("the temporary path is not UTF-8")?.into())).await?;
         Ok(Arrival::read_all(&std::fs::read(path)?))
     }
 }
@@ -116,8 +119,12 @@ pub(crate) struct Contender {
 
 impl Contender {
     pub(crate) fn start(name: &str, setup: &Setup, river: Option<&Path>) -> Result<Self> {
-        let mut command = match (name, river) {
-            ("river", Some(program)) => Command::new(program),
+        let mut command = match river {
+            Some(program) if is_river(name) => {
+                let mut command = Command::new(program);
+                command.args((name == "river-batched").then_some("--batched"));
+                command
+            }
             _ => {
                 let mut command = Command::new(std::env::current_exe()?);
                 command.args(["contender", name]);
@@ -134,31 +141,32 @@ impl Contender {
         self.process.id()
     }
 
-    /// Ok: it did what it was told.
-    pub(crate) async fn tell(&mut self, command: &contender::Command) -> Result<contender::Answer> {
-        let answer: contender::Answer = self.process.ask(command).await?;
-        match &answer.error {
+    /// Runs a command to completion.
+    pub(crate) async fn send(&mut self, command: &contender::Command) -> Result<contender::Response> {
+        let response: contender::Response = self.process.request(command).await?;
+        match &response.error {
             Some(error) => bail!("{}: {error}", self.process.name),
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 
-    /// Ends it by SIGKILL and waits until it is gone.
+    /// Sends SIGKILL and waits for the exit.
     pub(crate) async fn kill(mut self) -> Result<()> {
         Ok(self.process.child.kill().await?)
     }
 }
 
-/// Builds River's contender if Go is there. None: it is not.
-pub(crate) async fn build_river() -> Result<Option<PathBuf>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("river");
-    // Beside this program, so where everything that is built lies.
+pub(crate) fn is_river(name: &str) -> bool {
+    name.starts_with("river")
+}
+
+/// Builds the River contender next to this executable.
+pub(crate) async fn build_river() -> Result<PathBuf> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("river");
     let program = std::env::current_exe()?.with_file_name("peers-river");
-    let build = Command::new("go").arg("build").arg("-o").arg(&program).arg(".").current_dir(folder).status().await;
-    match build {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error.into()),
-        Ok(status) if status.success() => Ok(Some(program)),
-        Ok(_) => bail!("River's contender does not build; what go said stands above"),
-    }
+    let build =
+        Command::new("go").args(["build", "-buildvcs=false", "-o"]).arg(&program).current_dir(source).status().await;
+    let status = build.context("cannot run go; install Go, or exclude River with --only")?;
+    ensure!(status.success(), "cannot build the River contender; see the output of go above");
+    Ok(program)
 }

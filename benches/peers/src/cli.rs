@@ -1,15 +1,15 @@
-//! The command line. Parses, and knows the defaults of each scenario.
+//! The command line.
 
 use clap::{Parser, ValueEnum};
 
-use crate::contender::{self, Setup};
+use crate::contender::{self, HANDOVER, Setup};
 
-/// What the program is asked to do by itself.
+/// The subcommands of child processes.
 #[derive(Debug, Parser)]
 pub(crate) enum Hidden {
     /// The receiver.
     Sink { endpoints: u16 },
-    /// One of those who are measured.
+    /// A worker or producer.
     Contender {
         name: String,
         #[command(flatten)]
@@ -17,111 +17,116 @@ pub(crate) enum Hidden {
     },
 }
 
-/// Measures surehook's delivery engine beside other workers over PostgreSQL, on the same server and the same receiver.
+/// Benchmark surehook-outbox against other PostgreSQL job queues.
 ///
-/// It starts a PostgreSQL of its own with default durability and a receiver, runs the contenders in rounds that take turns,
-/// and prints medians (least to greatest in brackets), and surehook's median by that of the best other one.
-/// Leave the machine alone meanwhile: all of it runs on the same processors.
+/// Starts a private PostgreSQL server and a receiver, runs the contenders in turn, and prints medians and ranges as
+/// Markdown. Run it on an idle machine.
 #[derive(Debug, Parser)]
-#[command(name = "peers", after_help = contenders(), max_term_width = 120)]
+#[command(name = "peers", after_help = contenders(), args_override_self = true, max_term_width = 120)]
 pub(crate) struct Options {
-    /// What is measured.
+    /// The scenario to run.
     pub(crate) scenario: Scenario,
-    /// Only these contenders, in this order.
+    /// The contenders to run. The first is compared with the others [default: depends on the scenario]
     #[arg(long, value_delimiter = ',', value_name = "NAME,…", value_parser = known)]
     pub(crate) only: Vec<String>,
-    /// How often each contender runs.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Runs per contender.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rounds: u32,
-    /// How many deliveries; the scenario has a number of its own.
+    /// Size of the backlog [default: depends on the scenario]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) deliveries: Option<u32>,
-    /// On how many lanes; the scenario has a number of its own.
+    /// Number of lanes [default: depends on the scenario]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) lanes: Option<u32>,
-    /// How many events are produced a second; the scenario has a number of its own.
+    /// The smaller number of endpoints in `fan-out`.
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) endpoints: u32,
+    /// Events per second [default: depends on the scenario]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) per_second: Option<u32>,
-    /// For how many seconds events are produced; the scenario has a number of its own.
+    /// Duration of the measurement [default: depends on the scenario]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) seconds: Option<u32>,
-    /// How long the transaction is held, or the endpoint is down.
+    /// Duration of the open transaction in `held`, or of the outage.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) minutes: u32,
     /// The size of each body, in bytes.
     #[arg(long, default_value_t = 1500, value_parser = clap::value_parser!(u32).range(150..=65_536))]
     pub(crate) payload_bytes: u32,
-    /// Give up on a run after so many seconds.
+    /// Seconds to wait for outstanding deliveries.
     #[arg(long, default_value_t = 120)]
-    pub(crate) at_most_s: u64,
-    /// Print the statements that cost most after each run; counting them costs a little.
+    pub(crate) timeout_s: u64,
+    /// Print the costliest SQL statements of each run (adds overhead).
     #[arg(long)]
     pub(crate) statements: bool,
-    /// A setting of PostgreSQL that differs from its default; may be given again.
+    /// Override a PostgreSQL setting (repeatable).
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub(crate) settings: Vec<String>,
-    /// Print JSON.
+    /// Print the figures of every round as JSON.
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// 100,000 deliveries wait, on 1,000 lanes to 10 endpoints: how many a second, from the worker's start
+    /// Commits per second of 16 producers, without a worker
+    Produce,
+    /// End-to-end throughput of 16 producers and a worker
+    Sustained,
+    /// Time to fan one event out to --endpoints endpoints, and to ten times as many
+    FanOut,
+    /// Deliver a backlog of 100,000 on 1,000 lanes to 10 endpoints
     Drain,
-    /// 30,000 wait, and each receiver takes 50 ms
+    /// Deliver a backlog of 30,000 to a receiver that takes 50 ms
     Slow,
-    /// 10,000 lanes of one delivery each
+    /// Deliver a backlog of 10,000 with one delivery per lane
     Many,
-    /// 20,000 wait on a single lane: surehook beside a bare loop that sends one after the other
+    /// Deliver a backlog of 20,000 on one lane
     One,
-    /// 200 events a second, each in a transaction of its own: how long each takes from commit to arrival
+    /// Latency from before BEGIN to arrival, at 200 events per second
     Steady,
-    /// The processor time of a worker that has nothing to do
+    /// CPU time of an idle worker
     Idle,
-    /// As steady, to two endpoints, one of which begins to hang: what becomes of the other's latency
+    /// Latency at a healthy endpoint while another hangs
     NeighbourHangs,
-    /// The same, with one that answers 500
+    /// Latency at a healthy endpoint while another returns 500
     NeighbourFails,
-    /// Of two nodes at work one is killed with 256 requests under way: how soon the other has sent what it held
+    /// Recovery time after one of two workers is killed with at least 256 requests in flight
     Takeover,
-    /// 300 events a second while somebody holds a REPEATABLE READ transaction open (see --minutes)
+    /// Latency at 300 events per second while a REPEATABLE READ transaction stays open
     Held,
-    /// An endpoint is down (see --minutes) while 20,000 deliveries to it wait, then it comes back
+    /// Recovery from an endpoint outage with a backlog of 20,000
     Outage,
-    /// 1,000,000 deliveries wait: what the worker's process holds in memory
+    /// Worker memory with a backlog of 1,000,000
     Memory,
-    /// Time and pages of a claim with 1,000 and 100,000 waiting, and behind 100,000 published
+    /// Claim cost with backlogs of 1,000 and 100,000, and after 100,000 completed deliveries
     Claims,
 }
 
 impl Options {
-    /// Who runs, in this order.
+    /// The contenders named by `--only`, or those of the scenario's defaults that this build has.
     pub(crate) fn contenders(&self) -> Vec<String> {
-        if self.only.is_empty() && self.scenario == Scenario::One {
-            vec!["surehook".into(), "bare".into()]
-        } else if self.only.is_empty() {
-            contender::ALL.iter().filter(|entry| entry.by_default).map(|entry| entry.name.into()).collect()
-        } else {
-            self.only.clone()
-        }
+        let defaults: &[&str] = match self.scenario {
+            _ if !self.only.is_empty() => return self.only.clone(),
+            Scenario::Produce => &["surehook", "insert", "surehook-enqueue", "river-batched", "graphile-256"],
+            Scenario::Sustained => &["surehook", "river", "river-batched", "graphile-256"],
+            Scenario::Steady => &["surehook", HANDOVER, "river", "graphile-256"],
+            Scenario::Drain | Scenario::Many => &["surehook", "surehook-0.1.0", "river", "graphile-256"],
+            Scenario::Slow => &["surehook", "river", "graphile-1000"],
+            Scenario::One => &["surehook", "bare"],
+            Scenario::FanOut | Scenario::Memory => &["surehook"],
+            _ => &["surehook", "river", "graphile-256"],
+        };
+        defaults.iter().filter_map(|name| known(name).ok()).collect()
     }
 }
 
 fn known(name: &str) -> Result<String, String> {
-    if contender::ALL.iter().any(|entry| entry.name == name) {
-        Ok(name.into())
-    } else {
-        let names: Vec<_> = contender::ALL.iter().map(|entry| entry.name).collect();
-        Err(format!("this build has {}", names.join(", ")))
-    }
+    let names: Vec<&str> = contender::ALL.iter().map(|(name, _)| *name).collect();
+    if names.contains(&name) { Ok(name.into()) } else { Err(format!("this build has {}", names.join(", "))) }
 }
 
 fn contenders() -> String {
-    let mut text = String::from("Contenders:\n");
-    for entry in contender::ALL {
-        let rarely = if entry.by_default { "" } else { " (only when named)" };
-        text.push_str(&format!("  {:<15} {}{rarely}\n", entry.name, entry.about));
-    }
-    text
+    let lines: Vec<String> = contender::ALL.iter().map(|(name, about)| format!("  {name:<18} {about}")).collect();
+    format!("Contenders:\n{}", lines.join("\n"))
 }

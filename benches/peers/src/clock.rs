@@ -1,4 +1,4 @@
-//! The time that all processes of a measurement share: this machine's.
+//! The system clock, which all processes of a run share.
 
 use std::time::SystemTime;
 

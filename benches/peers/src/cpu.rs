@@ -1,24 +1,26 @@
-//! How much processor time processes have used, as the kernel counts it (in hundredths of a second).
+//! Reads CPU time and memory use from `/proc`.
 
 use std::time::Duration;
 
-/// Of one process with all its threads; zero if it is gone.
+use anyhow::{Context as _, Result};
+
+/// The CPU time of all threads of a process, or zero if it has exited.
 pub(crate) fn of(process: u32) -> Duration {
     ticks(process).map_or(Duration::ZERO, |ticks| duration(ticks.own))
 }
 
-/// Of a process with its children, those that have ended included.
+/// The CPU time of a process and its children, including those that have exited.
 pub(crate) fn of_family(process: u32) -> Duration {
     let children = std::fs::read_to_string(format!("/proc/{process}/task/{process}/children")).unwrap_or_default();
     let living: Duration = children.split_whitespace().filter_map(|child| child.parse().ok()).map(of).sum();
     living + ticks(process).map_or(Duration::ZERO, |ticks| duration(ticks.own + ticks.ended_children))
 }
 
-/// What a process holds in memory, in bytes; zero if it is gone.
-pub(crate) fn resident_bytes(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()).unwrap_or(0) * 1024
+/// The peak resident memory of a process, in units of 1,000,000 bytes.
+pub(crate) fn peak_resident_mb(process: u32) -> Result<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("the process has exited")?;
+    Ok(line.trim_end_matches("kB").trim().parse::<f64>()? * 1024.0 / 1e6)
 }
 
 struct Ticks {
@@ -28,13 +30,13 @@ struct Ticks {
 
 fn ticks(process: u32) -> Option<Ticks> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The name stands in brackets and may hold anything; the state is the first field after it, the user time the 12th.
+    // The name is in parentheses and can contain spaces. User time is the 12th field after it.
     let fields: Vec<&str> = stat[stat.rfind(')')? + 1..].split_whitespace().collect();
-    let field = |place: usize| fields.get(place)?.parse::<u64>().ok();
+    let field = |index: usize| fields.get(index)?.parse::<u64>().ok();
     Some(Ticks { own: field(11)? + field(12)?, ended_children: field(13)? + field(14)? })
 }
 
-/// Linux counts for user space in hundredths of a second on every machine.
+/// Linux reports CPU time in ticks of 10 ms.
 fn duration(ticks: u64) -> Duration {
     Duration::from_millis(ticks * 10)
 }

@@ -1,11 +1,11 @@
-//! What is delivered: how many, on how many lanes, to how many endpoints, and the bytes of each. Pure.
+//! Describes a workload and generates its payloads.
 
 use serde::{Deserialize, Serialize};
 
 /// A number of deliveries, spread evenly over lanes, and lanes over endpoints.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Load {
-    /// The id of the first; the others follow without a gap.
+    /// Ids are consecutive from this one.
     pub(crate) first_id: u32,
     pub(crate) deliveries: u32,
     pub(crate) lanes: u32,
@@ -22,12 +22,12 @@ pub(crate) struct Item {
     pub(crate) id: u32,
     pub(crate) lane: u32,
     pub(crate) endpoint: u16,
-    /// Its place in its lane, from 0.
+    /// The position in the lane, from 0.
     pub(crate) seq: u32,
 }
 
 impl Load {
-    /// So many on so many lanes, from the first of everything on.
+    /// A load whose ids, lanes and endpoints start at 0.
     pub(crate) fn new(deliveries: u32, lanes: u32, endpoints: u16, payload_bytes: u32) -> Self {
         let payload_bytes = payload_bytes as usize;
         Self { first_id: 0, deliveries, lanes, endpoints, payload_bytes, first_lane: 0, first_endpoint: 0 }
@@ -38,11 +38,11 @@ impl Load {
         self.of_id(self.first_id + n)
     }
 
-    /// The delivery with that id, be it of this load or of another with the same lanes and endpoints.
+    /// The delivery with this id, which may belong to another load with the same lanes and endpoints.
     pub(crate) fn of_id(&self, id: u32) -> Item {
-        let place = id % self.lanes;
-        let endpoint = self.first_endpoint + u16::try_from(place % u32::from(self.endpoints)).unwrap_or(0);
-        Item { id, lane: self.first_lane + place, endpoint, seq: id / self.lanes }
+        let offset = id % self.lanes;
+        let endpoint = self.first_endpoint + u16::try_from(offset % u32::from(self.endpoints)).unwrap_or(0);
+        Item { id, lane: self.first_lane + offset, endpoint, seq: id / self.lanes }
     }
 
     /// All of its deliveries, in the order of their ids.
@@ -52,8 +52,8 @@ impl Load {
 }
 
 impl Item {
-    /// The body: JSON whose first integers are when it was made, endpoint, id, lane and place, in this order also after
-    /// PostgreSQL's jsonb has sorted the keys. The rest is text that does not compress well.
+    /// JSON that starts with the creation time, endpoint, id, lane and position. The keys keep this order in `jsonb`. The
+    /// rest is text that compresses poorly.
     pub(crate) fn payload(&self, made_ns: u64, bytes: usize) -> String {
         let mut text = format!(
             r#"{{"at":{made_ns},"ep":{},"id":{},"ln":{},"sq":{},"text":""#,
@@ -72,7 +72,7 @@ impl Item {
     }
 }
 
-/// What a receiver reads of a body: (endpoint, id, lane, place). None if the body is not one of ours.
+/// Extracts the endpoint, id, lane and position from a payload.
 pub(crate) fn parse(body: &[u8]) -> Option<(u16, u32, u32, u32)> {
     let mut numbers = [0u64; 5];
     let mut bytes = body.iter().copied().peekable();
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn places_in_a_lane_have_no_gap() {
+    fn positions_in_a_lane_have_no_gap() {
         let of_lane_3: Vec<u32> = load().items().filter(|item| item.lane == 3).map(|item| item.seq).collect();
         assert_eq!(of_lane_3, [0, 1, 2, 3, 4]);
     }

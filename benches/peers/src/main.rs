@@ -1,7 +1,6 @@
-//! Measures surehook's delivery engine beside other workers over PostgreSQL: the same server, the same receiver, the same
-//! payload, in rounds that take turns. `cargo run --release -- --help` says what can be measured.
+//! Benchmarks surehook-outbox against other PostgreSQL job queues. `docs/performance.md` describes the method.
 //!
-//! The processes: this one, which measures; one contender at a time; the receiver; PostgreSQL. All end with this one.
+//! This process only coordinates. PostgreSQL, the receiver, workers and producers are its children and exit with it.
 
 mod child;
 mod cli;
@@ -9,7 +8,6 @@ mod clock;
 mod contender;
 mod cpu;
 mod load;
-mod pool;
 mod post;
 mod report;
 mod scenario;
@@ -22,7 +20,7 @@ use clap::Parser as _;
 use crate::cli::{Hidden, Options};
 
 fn main() -> Result<()> {
-    // The processes that this one starts of its own program are asked for by these two words, which no scenario has.
+    // Child processes run this program with one of two hidden subcommands.
     match std::env::args().nth(1).as_deref() {
         Some("sink" | "contender") => match Hidden::parse() {
             Hidden::Sink { endpoints } => sink::main(endpoints),

@@ -1,4 +1,4 @@
-//! How the contenders that bring no HTTP client of their own sign and send: HMAC-SHA256 and hyper-util's pooled client.
+//! Signs and sends requests for contenders without their own HTTP client.
 
 use std::time::Duration;
 
@@ -17,12 +17,11 @@ use crate::sink;
 /// The secret of every endpoint.
 pub(crate) const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
-/// Where an endpoint is.
 pub(crate) fn url(endpoint: u16, port: u16) -> String {
     format!("http://{}:{port}/", sink::address(endpoint))
 }
 
-/// Sends; cloning shares its connections.
+/// Clones share the connection pool.
 #[derive(Clone, Debug)]
 pub(crate) struct Poster {
     client: Client<HttpConnector, Full<Bytes>>,
@@ -38,7 +37,7 @@ impl Poster {
         Self { client, port, deadline }
     }
 
-    /// Ok: it was answered with 2xx within the deadline.
+    /// Succeeds on a 2xx response within the deadline.
     pub(crate) async fn send(&self, endpoint: u16, body: Bytes) -> Result<()> {
         let mut mac = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes())?;
         mac.update(&body);
@@ -55,7 +54,7 @@ impl Poster {
         };
         let status = tokio::time::timeout(self.deadline, exchange).await??;
         if !status.is_success() {
-            bail!("answered {status}");
+            bail!("the receiver returned {status}");
         }
         Ok(())
     }

@@ -1,138 +1,106 @@
-//! Figures of many runs: their medians, how they compare, as a table or as JSON. Pure.
+//! Summarizes the rounds of a scenario as Markdown. The JSON form has the figures of every round.
 
 use std::collections::BTreeMap;
 
-use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
-/// What a figure is and which of two is the better one.
+/// A column of the report.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Metric {
-    /// With its unit last, as in JSON.
+    /// The JSON key, with the unit last.
     pub(crate) name: &'static str,
-    pub(crate) better: Better,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Better {
-    More,
-    Less,
-    /// Only told, never compared.
-    Neither,
+    /// Which direction is better. `None` if contenders are not compared on it.
+    better: Option<&'static str>,
 }
 
 pub(crate) const fn more(name: &'static str) -> Metric {
-    Metric { name, better: Better::More }
+    Metric { name, better: Some("higher") }
 }
 
 pub(crate) const fn less(name: &'static str) -> Metric {
-    Metric { name, better: Better::Less }
+    Metric { name, better: Some("lower") }
 }
 
-pub(crate) const fn told(name: &'static str) -> Metric {
-    Metric { name, better: Better::Neither }
+pub(crate) const fn info(name: &'static str) -> Metric {
+    Metric { name, better: None }
 }
 
-/// The figures of one run.
+/// The figures of one run, by metric name.
 pub(crate) type Figures = BTreeMap<&'static str, f64>;
 
-/// All runs of a scenario.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    pub(crate) scenario: String,
     pub(crate) conditions: BTreeMap<&'static str, String>,
     #[serde(skip)]
-    pub(crate) metrics: Vec<Metric>,
+    pub(crate) metrics: &'static [Metric],
     pub(crate) contenders: Vec<Row>,
-    /// For each compared figure: surehook's median by the best of the others; a ratio of two medians of the same rounds.
-    pub(crate) surehook_by_best: BTreeMap<&'static str, Ratio>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Row {
     pub(crate) contender: String,
-    pub(crate) medians: Figures,
     pub(crate) rounds: Vec<Figures>,
-    /// Why it has no figures, or fewer.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) troubles: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct Ratio {
-    pub(crate) ratio: f64,
-    pub(crate) best: String,
+    pub(crate) problems: Vec<String>,
 }
 
 impl Report {
-    pub(crate) fn new(scenario: &str, metrics: &[Metric], conditions: BTreeMap<&'static str, String>) -> Self {
-        Self {
-            scenario: scenario.into(),
-            conditions,
-            metrics: metrics.to_vec(),
-            contenders: Vec::new(),
-            surehook_by_best: BTreeMap::new(),
+    pub(crate) fn markdown(&self) -> String {
+        let titles: Vec<String> = self.metrics.iter().map(Metric::title).collect();
+        let mut lines =
+            vec![format!("| contender | {} |", titles.join(" | ")), format!("|---|{}", "---|".repeat(titles.len()))];
+        for row in &self.contenders {
+            let cells: Vec<String> = self.metrics.iter().map(|metric| row.cell(metric)).collect();
+            lines.push(format!("| {} | {} |", row.contender, cells.join(" | ")));
         }
+        lines.push(String::new());
+        lines.extend(self.metrics.iter().filter_map(|metric| self.ratios(metric)));
+        for row in &self.contenders {
+            lines.extend(row.problems.iter().map(|problem| format!("- **{} failed** in {problem}", row.contender)));
+        }
+        let conditions: Vec<String> = self.conditions.iter().map(|(name, value)| format!("{name}: {value}.")).collect();
+        lines.push(format!("- {}", conditions.join(" ")));
+        lines.join("\n")
     }
 
-    /// Computes what is computed, once all rounds are in.
-    pub(crate) fn finish(&mut self) {
-        for row in &mut self.contenders {
-            for metric in &self.metrics {
-                let values: Vec<f64> = row.rounds.iter().filter_map(|round| round.get(metric.name).copied()).collect();
-                if let Some(median) = median(values) {
-                    row.medians.insert(metric.name, median);
-                }
-            }
-        }
-        for metric in &self.metrics {
-            let ours = self.contenders.iter().find(|row| row.contender == "surehook");
-            let Some(ours) = ours.and_then(|row| row.medians.get(metric.name)) else { continue };
-            // One that brought nothing home, or invented a fast way of losing things, is no measure.
-            let peers = self.contenders.iter().filter(|row| row.contender != "surehook" && row.troubles.is_empty());
-            let peers = peers.filter_map(|row| Some((row.contender.clone(), *row.medians.get(metric.name)?)));
-            let best = match metric.better {
-                Better::Neither => None,
-                Better::More => peers.max_by(|left, right| left.1.total_cmp(&right.1)),
-                Better::Less => peers.min_by(|left, right| left.1.total_cmp(&right.1)),
-            };
-            if let Some((best, figure)) = best.filter(|best| best.1 != 0.0) {
-                self.surehook_by_best.insert(metric.name, Ratio { ratio: ours / figure, best });
-            }
-        }
+    /// Divides the first contender's median by each other's. A contender with a failed run is not compared.
+    fn ratios(&self, metric: &Metric) -> Option<String> {
+        let comparable = |row: &Row| median(row.values(metric)).filter(|value| *value > 0.0 && row.problems.is_empty());
+        let (first, others) = self.contenders.split_first()?;
+        let (better, base) = (metric.better?, comparable(first)?);
+        let ratio = |row: &Row| Some(format!("{:.2} × {}", base / comparable(row)?, row.contender));
+        let ratios = others.iter().filter_map(ratio).collect::<Vec<_>>().join(", ");
+        (!ratios.is_empty())
+            .then(|| format!("- {} ({better} is better): {} is {ratios}.", metric.title(), first.contender))
+    }
+}
+
+impl Metric {
+    fn title(&self) -> String {
+        let spell = |word: &'static str| match word {
+            "cpu" => "CPU",
+            "mb" => "MB",
+            "postgresql" => "PostgreSQL",
+            "us" => "µs",
+            word => word,
+        };
+        self.name.split('_').map(spell).collect::<Vec<_>>().join(" ").replace(" per s", "/s")
+    }
+}
+
+impl Row {
+    fn values(&self, metric: &Metric) -> Vec<f64> {
+        self.rounds.iter().filter_map(|round| round.get(metric.name).copied()).collect()
     }
 
-    /// For people.
-    pub(crate) fn table(&self) -> String {
-        let mut table = Table::new();
-        table.load_preset(presets::ASCII_MARKDOWN).set_content_arrangement(ContentArrangement::Disabled);
-        let mut head = vec![String::from(&self.scenario)];
-        head.extend(self.metrics.iter().map(|metric| metric.name.replace('_', " ")));
-        table.set_header(head);
-        for row in &self.contenders {
-            let mut cells = vec![row.contender.clone()];
-            cells.extend(self.metrics.iter().map(|metric| {
-                let spread = spread(row.rounds.iter().filter_map(|round| round.get(metric.name).copied()));
-                row.medians.get(metric.name).map_or_else(|| "-".into(), |median| format!("{}{spread}", figure(*median)))
-            }));
-            table.add_row(cells);
+    /// The median, and the range if the rounds differ.
+    fn cell(&self, metric: &Metric) -> String {
+        let mut values = self.values(metric);
+        match [percentile(&mut values, 0.0), percentile(&mut values, 1.0), median(values)]
+            .map(|value| value.map(figure))
+        {
+            [Some(min), Some(max), Some(median)] if min != max => format!("{median} ({min}–{max})"),
+            [_, _, median] => median.unwrap_or_else(|| "-".into()),
         }
-        let mut text = format!("{table}\n");
-        for metric in &self.metrics {
-            if let Some(Ratio { ratio, best }) = self.surehook_by_best.get(metric.name) {
-                let better = if metric.better == Better::More { "more is better" } else { "less is better" };
-                text.push_str(&format!("{}: surehook {ratio:.2} x {best} ({better})\n", metric.name.replace('_', " ")));
-            }
-        }
-        for row in &self.contenders {
-            for trouble in &row.troubles {
-                text.push_str(&format!("{}: {trouble}\n", row.contender));
-            }
-        }
-        for (name, value) in &self.conditions {
-            text.push_str(&format!("{name}: {value}\n"));
-        }
-        text
     }
 }
 
@@ -146,26 +114,13 @@ pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     }
 }
 
-/// The value below which that share of all lies; values need not be sorted. None of none.
+/// Sorts `values`. `share` is between 0 and 1.
 pub(crate) fn percentile(values: &mut [f64], share: f64) -> Option<f64> {
     values.sort_by(f64::total_cmp);
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a place in a slice")]
-    let place = (share * values.len().saturating_sub(1) as f64).round() as usize;
-    values.get(place).copied()
+    values.get((share * values.len().saturating_sub(1) as f64).round() as usize).copied()
 }
 
-/// From the least to the greatest, if there are several.
-fn spread(values: impl Iterator<Item = f64> + Clone) -> String {
-    let (least, greatest) =
-        (values.clone().fold(f64::INFINITY, f64::min), values.clone().fold(f64::NEG_INFINITY, f64::max));
-    if values.count() < 2 || figure(least) == figure(greatest) {
-        String::new()
-    } else {
-        format!(" ({} to {})", figure(least), figure(greatest))
-    }
-}
-
-/// Three digits, more only before the point.
+/// Rounds the fraction to three digits in all.
 fn figure(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 || value.fract() == 0.0 => format!("{value:.0}"),
@@ -188,22 +143,17 @@ mod tests {
     }
 
     #[test]
-    fn surehook_is_set_beside_the_best_of_the_others() {
-        let mut report = Report::new("x", &[more("a"), less("b"), told("c")], BTreeMap::new());
-        for (contender, a, b, trouble) in
-            [("surehook", 20.0, 1.0, ""), ("one", 10.0, 2.0, ""), ("two", 5.0, 4.0, ""), ("three", 99.0, 0.1, "lost 3")]
-        {
-            report.contenders.push(Row {
-                contender: contender.into(),
-                medians: Figures::new(),
-                rounds: vec![Figures::from([("a", a), ("b", b), ("c", 1.0)])],
-                troubles: if trouble.is_empty() { Vec::new() } else { vec![trouble.into()] },
-            });
-        }
-        report.finish();
-        let ratio = |name| (report.surehook_by_best[name].ratio, report.surehook_by_best[name].best.as_str());
-        assert_eq!(ratio("a"), (2.0, "one"));
-        assert_eq!(ratio("b"), (0.5, "one"));
-        assert!(!report.surehook_by_best.contains_key("c"));
+    fn a_failed_contender_is_reported_and_not_compared() {
+        const METRICS: &[Metric] = &[more("events_per_s")];
+        let row = |name: &str, rates: &[f64]| Row {
+            contender: name.into(),
+            rounds: rates.iter().map(|rate| [("events_per_s", *rate)].into()).collect(),
+            problems: Vec::new(),
+        };
+        let failed = Row { problems: vec!["round 1: lost 3".into()], ..row("c", &[99.0]) };
+        let contenders = vec![row("a", &[30.0, 20.0, 15.0]), row("b", &[10.0]), failed];
+        let text = Report { conditions: BTreeMap::new(), metrics: METRICS, contenders }.markdown();
+        assert!(text.contains("| a | 20 (15–30) |\n| b | 10 |"), "{text}");
+        assert!(text.contains("- events/s (higher is better): a is 2.00 × b.\n- **c failed** in round 1"), "{text}");
     }
 }

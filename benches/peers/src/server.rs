@@ -1,5 +1,4 @@
-//! The PostgreSQL of a measurement: a server of its own with default durability, a fresh database for each run, and a
-//! look at its sessions several times a second.
+//! A private PostgreSQL server with default durability, and a new database for each run.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,35 +9,30 @@ use tokio::task::JoinHandle;
 
 use crate::contender::PRODUCER;
 
-/// How often its sessions are looked at.
-const LOOK: Duration = Duration::from_millis(50);
+const SAMPLE_EVERY: Duration = Duration::from_millis(50);
 
-/// What counts the calls and costs of each statement.
 const STATEMENTS: &str = "shared_preload_libraries=pg_stat_statements";
-/// So many are shown.
 const COSTLIEST: &str = "
     SELECT calls, rows, total_exec_time, 1000 * total_exec_time / greatest(calls, 1), wal_bytes::float8,
            left(regexp_replace(query, '\\s+', ' ', 'g'), 100)
-      FROM pg_stat_statements WHERE dbid = (SELECT oid FROM pg_database WHERE datname = $1) ORDER BY total_exec_time DESC LIMIT 8";
+      FROM pg_stat_statements WHERE dbid = (SELECT oid FROM pg_database WHERE datname = $1) ORDER BY total_exec_time DESC LIMIT 20";
 
 pub(crate) struct Server {
     cluster: Cluster,
     admin: Client,
-    made: u32,
+    databases: Vec<String>,
     shows_statements: bool,
 }
 
-/// What was seen of the sessions with one database, besides those of a producer.
+/// Samples of `pg_stat_activity` for one database, excluding producers.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sessions {
-    pub(crate) most: i64,
-    /// The longest that a transaction was seen open.
+pub(crate) struct Activity {
+    pub(crate) connections_max: i64,
     pub(crate) transaction_longest: Duration,
 }
 
 impl Server {
-    /// With these settings besides its defaults; one that also counts statements, if that is asked for. `shows_statements`
-    /// prints the costliest of each run.
+    /// `counts_statements` loads `pg_stat_statements`. `shows_statements` also prints the costliest statements of each run.
     pub(crate) async fn start(settings: &[String], counts_statements: bool, shows_statements: bool) -> Result<Self> {
         let mut more = settings.to_vec();
         if counts_statements || shows_statements {
@@ -49,12 +43,12 @@ impl Server {
         if counts_statements || shows_statements {
             admin.batch_execute("CREATE EXTENSION pg_stat_statements").await?;
         }
-        Ok(Self { cluster, admin, made: 0, shows_statements })
+        Ok(Self { cluster, admin, databases: Vec::new(), shows_statements })
     }
 
-    /// The folder of its socket.
+    /// The directory of the Unix socket.
     pub(crate) fn socket(&self) -> Result<PathBuf> {
-        Ok(self.cluster.data().parent().context("the data has no folder")?.to_owned())
+        Ok(self.cluster.data().parent().context("the data directory has no parent")?.to_owned())
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -65,35 +59,42 @@ impl Server {
         Ok(self.admin.query_one("SHOW server_version", &[]).await?.get(0))
     }
 
-    /// A connection of the one who measures.
+    /// Opens a connection that is not counted as a worker's.
     pub(crate) async fn connect(&self, database: &str) -> Client {
         postgres::connect(&format!("{} application_name={PRODUCER}", self.cluster.url(database))).await
     }
 
-    /// Makes an empty database.
+    /// Creates an empty database.
     pub(crate) async fn create(&mut self) -> Result<String> {
-        self.made += 1;
-        let name = format!("run_{}", self.made);
+        let name = format!("run_{}", self.databases.len());
         self.admin.batch_execute(&format!("CREATE DATABASE {name}")).await?;
+        self.databases.push(name.clone());
         Ok(name)
     }
 
-    /// What autovacuum and the checkpointer would do before long; done before the clock runs, for everyone alike.
-    pub(crate) async fn rest(&self, database: &str) -> Result<()> {
+    /// Does the pending work of autovacuum and the checkpointer, so that it does not happen during the measurement.
+    pub(crate) async fn settle(&self, database: &str) -> Result<()> {
         let client = self.connect(database).await;
         client.batch_execute("VACUUM ANALYZE").await?;
-        client.batch_execute("CHECKPOINT").await?;
+        self.checkpoint().await
+    }
+
+    pub(crate) async fn checkpoint(&self) -> Result<()> {
+        self.admin.batch_execute("CHECKPOINT").await?;
         if self.shows_statements {
             self.admin.execute("SELECT pg_stat_statements_reset()", &[]).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn remove(&self, database: &str) -> Result<()> {
-        if self.shows_statements {
-            self.show_statements(database).await?;
+    pub(crate) async fn drop_databases(&mut self) -> Result<()> {
+        for database in std::mem::take(&mut self.databases) {
+            if self.shows_statements {
+                self.show_statements(&database).await?;
+            }
+            self.admin.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await?;
         }
-        Ok(self.admin.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await?)
+        Ok(())
     }
 
     async fn show_statements(&self, database: &str) -> Result<()> {
@@ -107,7 +108,7 @@ impl Server {
         Ok(())
     }
 
-    /// Watches the sessions with a database until it is asked.
+    /// Samples the connections to a database until [`Watch::finish`].
     pub(crate) async fn watch(&self, database: &str) -> Watch {
         let client = postgres::connect(&self.cluster.url("postgres")).await;
         let database = database.to_owned();
@@ -117,13 +118,13 @@ impl Server {
                          FROM pg_stat_activity
                         WHERE datname = $1 AND backend_type = 'client backend' AND application_name <> $2";
             let sql = client.prepare(sql).await?;
-            let mut seen = Sessions::default();
+            let mut seen = Activity::default();
             loop {
                 let row = client.query_one(&sql, &[&database, &PRODUCER]).await?;
-                seen.most = seen.most.max(row.get(0));
+                seen.connections_max = seen.connections_max.max(row.get(0));
                 let open = Duration::from_secs_f64(row.get::<_, f64>(1).max(0.0));
                 seen.transaction_longest = seen.transaction_longest.max(open);
-                if tokio::time::timeout(LOOK, &mut stopped).await.is_ok() {
+                if tokio::time::timeout(SAMPLE_EVERY, &mut stopped).await.is_ok() {
                     return Ok(seen);
                 }
             }
@@ -133,13 +134,13 @@ impl Server {
 }
 
 pub(crate) struct Watch {
-    task: JoinHandle<Result<Sessions>>,
+    task: JoinHandle<Result<Activity>>,
     stop: tokio::sync::oneshot::Sender<()>,
 }
 
 impl Watch {
-    pub(crate) async fn seen(self) -> Result<Sessions> {
-        // It may have ended with an error, which is what is given then.
+    pub(crate) async fn finish(self) -> Result<Activity> {
+        // The task may have failed already; awaiting it returns the error.
         let _ = self.stop.send(());
         self.task.await?
     }

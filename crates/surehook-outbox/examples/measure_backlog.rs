@@ -1,6 +1,6 @@
 //! Measures the time and pages that a claim costs with 1,000, 100,000 and 10,000,000 pending deliveries, and with 1,000
 //! pending after 10,000,000 delivered. Each claim takes 50 lanes with 500 deliveries. The databases alternate, with
-//! equal pauses between claims. Results are in docs/performance.md.
+//! equal pauses between claims.
 //!
 //! `cargo run --release -p surehook-outbox --example measure_backlog` needs about ten minutes, 20 GB of disk and 16 GB
 //! of memory. An optional argument replaces 10,000,000. It runs its own PostgreSQL on disk, with fsync on.

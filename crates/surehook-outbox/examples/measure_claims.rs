@@ -1,5 +1,5 @@
 //! Compares the worker with one that POSTs inside its claiming transaction. Also measures takeover time and the cost of
-//! NOTIFY in the producer's transaction. Results are in docs/measurements.md.
+//! NOTIFY in the producer's transaction.
 //!
 //! `cargo run -p surehook-outbox --example measure_claims` takes about six minutes. It runs its own PostgreSQL on disk,
 //! with fsync on.

@@ -1,6 +1,6 @@
 //! Measures the commit latency of 200 concurrent producers without notifications, with notifications after the commit
 //! ([`surehook_outbox::worker::notifications`]), and with NOTIFY in each transaction. Also measures how soon another
-//! process wakes. Results are in docs/measurements.md.
+//! process wakes.
 //!
 //! `cargo run --release -p surehook-outbox --example measure_news` takes about two minutes. It runs its own PostgreSQL
 //! on disk, with fsync on.

@@ -2,7 +2,7 @@
 //!
 //!     cargo run --release -p surehook --example measure_scan
 //!
-//! Starts its own PostgreSQL (server programs 15 or later) and git, and prints the tables of docs/measurements.md.
+//! Starts its own PostgreSQL (server programs 15 or later) and git, and prints Markdown tables.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a measurement prints, and ends where it cannot go on")]
 
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! No worker: what the same HTTP client does when all that it has to do is to send one body after the other. It takes the
-//! database only to be told how many.
+//! The baseline for one lane: the peers' HTTP client in a sequential loop. The database only passes it the load's
+//! description.
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
@@ -13,13 +13,15 @@ use crate::post::Poster;
 
 pub(crate) struct Bare {
     setup: Setup,
-    /// Made before the clock runs.
+    /// Generated before the measurement.
     bodies: Vec<(u16, Bytes)>,
     loop_: Option<JoinHandle<()>>,
 }
 
 impl Contender for Bare {
-    async fn open(setup: Setup, _variant: usize) -> Result<Self> {
+    type Variant = ();
+
+    async fn open(setup: Setup, (): ()) -> Result<Self> {
         let client = postgres::connect(&setup.database_url()).await;
         let bodies = match client.query_opt("SELECT load FROM loads", &[]).await {
             Ok(Some(row)) => {
@@ -50,7 +52,7 @@ impl Contender for Bare {
         self.loop_ = Some(tokio::spawn(async move {
             for (endpoint, body) in bodies {
                 if let Err(error) = poster.send(endpoint, body).await {
-                    eprintln!("the bare loop ends: {error:#}");
+                    eprintln!("the bare loop failed: {error:#}");
                     return;
                 }
             }
@@ -59,7 +61,7 @@ impl Contender for Bare {
     }
 
     async fn enqueue(&self, _item: Item, _payload: String) -> Result<()> {
-        bail!("the bare loop has nothing to enqueue into");
+        bail!("this contender has no queue; use it with the scenario `one`");
     }
 
     async fn pending(&self) -> Result<bool> {
@@ -67,7 +69,7 @@ impl Contender for Bare {
     }
 
     async fn stop(&mut self) -> Result<()> {
-        self.loop_.take().context("it was not started")?.abort();
+        self.loop_.take().context("the worker was not started")?.abort();
         Ok(())
     }
 }

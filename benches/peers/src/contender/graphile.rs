@@ -1,4 +1,4 @@
-//! graphile_worker with a local queue and grouped completions. It deletes what is done, and keeps no order.
+//! graphile_worker with a local queue and batched completions. It deletes completed jobs and does not preserve order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use sqlx::PgPool;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use tokio::task::JoinHandle;
 
-use super::{Contender, PRODUCER, PRODUCER_SESSIONS, Setup};
+use super::{Contender, PRODUCER, PRODUCER_CONNECTIONS, Setup};
 use crate::clock::now_ns;
 use crate::load::{Item, Load};
 use crate::post::Poster;
@@ -44,16 +44,18 @@ impl TaskHandler for Deliver {
     const IDENTIFIER: &'static str = "deliver";
 
     async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
-        let poster = context.get_ext::<Poster>().context("the worker was given no way to send")?;
+        let poster = context.get_ext::<Poster>().context("the worker has no HTTP client")?;
         let body = serde_json::to_vec(&self)?;
         poster.send(self.ep, Bytes::from(body)).await
     }
 }
 
 impl Contender for Graphile {
+    type Variant = usize;
+
     async fn open(setup: Setup, variant: usize) -> Result<Self> {
         let options = options(&setup).application_name(PRODUCER);
-        let producer = PgPoolOptions::new().max_connections(PRODUCER_SESSIONS).connect_lazy_with(options);
+        let producer = pool_options(PRODUCER_CONNECTIONS).connect_lazy_with(options);
         let utils = WorkerUtils::new(producer.clone(), SCHEMA);
         Ok(Self { setup, concurrency: variant, producer, utils, worker: None })
     }
@@ -74,16 +76,16 @@ impl Contender for Graphile {
 
     async fn start(&mut self) -> Result<()> {
         let options = options(&self.setup).application_name("worker");
-        let pool = PgPoolOptions::new().max_connections(20).connect_with(options).await?;
+        let pool = pool_options(20).connect_with(options).await?;
         let worker = WorkerOptions::default()
             .pg_pool(pool)
             .schema(SCHEMA)
             .concurrency(self.concurrency)
             .poll_interval(Duration::from_millis(500))
-            .local_queue(LocalQueueConfig::default().with_size(100))
+            .local_queue(LocalQueueConfig::default().with_size(self.concurrency))
             .complete_job_batch_delay(Duration::from_millis(5))
             .fail_job_batch_delay(Duration::from_millis(5))
-            // Without these nobody ever takes over.
+            // Enables the recovery of a dead worker's jobs.
             .heartbeat_interval(Duration::from_secs(1))
             .sweep_interval(Duration::from_secs(1))
             .sweep_threshold(Duration::from_secs(3))
@@ -97,7 +99,7 @@ impl Contender for Graphile {
             let worker = Arc::clone(&worker);
             async move {
                 if let Err(error) = worker.run().await {
-                    eprintln!("graphile_worker ends: {error}");
+                    eprintln!("graphile_worker failed: {error}");
                 }
             }
         });
@@ -107,8 +109,9 @@ impl Contender for Graphile {
 
     async fn enqueue(&self, _item: Item, payload: String) -> Result<()> {
         let job = job(&payload)?;
-        self.utils.add_raw_job(&job.identifier, job.payload, job.spec).await?;
-        Ok(())
+        let mut transaction = self.producer.begin().await?;
+        self.utils.clone().with_executor(&mut *transaction).add_raw_job(&job.identifier, job.payload, job.spec).await?;
+        Ok(transaction.commit().await?)
     }
 
     async fn pending(&self) -> Result<bool> {
@@ -117,10 +120,15 @@ impl Contender for Graphile {
     }
 
     async fn stop(&mut self) -> Result<()> {
-        let (worker, task) = self.worker.take().context("it was not started")?;
+        let (worker, task) = self.worker.take().context("the worker was not started")?;
         worker.request_shutdown();
         Ok(task.await?)
     }
+}
+
+/// sqlx pings a connection before each use by default, which the other contenders do not pay for.
+fn pool_options(connections: u32) -> PgPoolOptions {
+    PgPoolOptions::new().max_connections(connections).test_before_acquire(false)
 }
 
 fn options(setup: &Setup) -> PgConnectOptions {

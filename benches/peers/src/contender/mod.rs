@@ -1,19 +1,20 @@
-//! Those who are measured. Each runs as a process of its own (this program again, or River's), which is told what to do by
-//! lines on its input and answers each with one on its output; it ends with its input.
+//! The systems under test. Each runs in child processes that read one JSON command per line, write one response per line,
+//! and exit at the end of their input.
 
 mod bare;
 #[cfg(feature = "graphile")]
 mod graphile;
+mod insert;
 #[cfg(feature = "outbox-core")]
 mod outbox_core;
 mod plain;
+mod producer;
+#[cfg(feature = "released")]
+mod released;
 mod surehook;
 #[cfg(feature = "webhooksmith")]
 mod webhooksmith;
 
-use std::fs::File;
-use std::future::Future;
-use std::io::{BufWriter, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,80 +22,65 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
 
+pub(crate) use self::producer::Starts;
+use self::surehook::{Api, Surehook};
 use crate::clock::now_ns;
 use crate::load::{Item, Load};
 
-/// One of them, as the command line and the tables call it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Entry {
-    pub(crate) name: &'static str,
-    pub(crate) about: &'static str,
-    /// False: only when it is named.
-    pub(crate) by_default: bool,
-}
+/// The only contender whose producer runs in the worker's process.
+pub(crate) const HANDOVER: &str = "surehook-handover";
 
-const fn entry(name: &'static str, about: &'static str) -> Entry {
-    Entry { name, about, by_default: true }
-}
-
-/// All that this build has, in the order of the tables.
-pub(crate) const ALL: &[Entry] = &[
-    entry("surehook", "surehook-outbox's Worker: order, attempt rows, both signatures, finished rows kept"),
-    entry("plain", "a tick each second, ten rows, POSTed one after the other inside the claiming transaction"),
-    entry("river", "River (Go), 1,000 workers, completed rows kept; no order. Needs go"),
-    #[cfg(feature = "outbox-core")]
-    entry(
-        "outbox-core",
-        "outbox-core and outbox-postgres, batches of 1,000, one manager, which sends one at a time; rows kept",
-    ),
-    #[cfg(feature = "outbox-core")]
-    Entry { name: "outbox-core-16", about: "the same with 16 managers; no order", by_default: false },
+/// The names and descriptions of the contenders in this build.
+pub(crate) const ALL: &[(&str, &str)] = &[
+    ("surehook", "outbox_publish and the default worker"),
+    ("surehook-enqueue", "outbox_enqueue and the default worker"),
+    (HANDOVER, "Wake::enqueue in the worker's process"),
+    #[cfg(feature = "released")]
+    ("surehook-0.1.0", "outbox_enqueue and the worker of release 0.1.0"),
+    ("river", "River (needs Go): 1,000 workers, 1 ms fetch cooldown, a notification per insert"),
+    ("river-batched", "River with a 20 ms cooldown for fetches and notifications"),
     #[cfg(feature = "graphile")]
-    entry(
-        "graphile-256",
-        "graphile_worker, 256 at once, local queue of 100, completions grouped for 5 ms; rows deleted, no order",
-    ),
+    ("graphile-256", "graphile_worker: concurrency and local queue of 256, completions batched for 5 ms"),
     #[cfg(feature = "graphile")]
-    entry("graphile-64", "the same with 64 at once"),
+    ("graphile-1000", "graphile_worker with a concurrency and local queue of 1,000"),
+    #[cfg(feature = "outbox-core")]
+    ("outbox-core", "outbox-core: batches of 1,000, sent sequentially by one manager"),
+    #[cfg(feature = "outbox-core")]
+    ("outbox-core-16", "outbox-core with 16 managers"),
     #[cfg(feature = "webhooksmith")]
-    entry("webhooksmith", "webhooksmith, batches of 500, all of one at once; rows and attempts kept, no order"),
-    Entry {
-        name: "bare",
-        about: "no worker at all: a loop that signs and sends one after the other, for the scenario `one`",
-        by_default: false,
-    },
+    ("webhooksmith", "webhooksmith: batches of 500, sent concurrently"),
+    ("plain", "ten rows per second, sent sequentially inside the claiming transaction"),
+    ("insert", "a plain INSERT without a worker; the baseline of `produce`"),
+    ("bare", "a loop that signs and sends without a database; the baseline of `one`"),
 ];
 
-/// What a contender's process is started with.
+/// The arguments of a contender's process.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Setup {
-    /// The folder of PostgreSQL's socket.
+    /// The directory of PostgreSQL's socket.
     #[arg(long)]
     pub(crate) socket: PathBuf,
-    /// The database.
+    /// The database name.
     #[arg(long)]
     pub(crate) database: String,
     /// The receiver's port.
     #[arg(long)]
     pub(crate) port: u16,
-    /// How many endpoints there are.
+    /// The number of endpoints.
     #[arg(long)]
     pub(crate) endpoints: u16,
-    /// How long a receiver may take.
+    /// The request timeout.
     #[arg(long)]
     pub(crate) timeout_ms: u64,
 }
 
 impl Setup {
-    /// As tokio-postgres reads it.
     pub(crate) fn database_url(&self) -> String {
         format!("host={} user=postgres dbname={}", self.socket.display(), self.database)
     }
 
-    /// As sqlx 0.8 takes it.
+    /// Connection options for sqlx 0.8.
     #[cfg(any(feature = "outbox-core", feature = "webhooksmith"))]
     pub(crate) fn sqlx08(&self, application_name: &str) -> sqlx08::postgres::PgConnectOptions {
         let options = sqlx08::postgres::PgConnectOptions::new().socket(&self.socket).username("postgres");
@@ -110,48 +96,51 @@ impl Setup {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 pub(crate) enum Command {
-    /// Makes the schema and the endpoints.
+    /// Creates the schema and the endpoints.
     Prepare,
-    /// Enqueues in bulk, however that is quickest.
+    /// Creates a backlog with the contender's bulk API.
     Fill { load: Load },
     /// Starts the worker.
     Start,
-    /// Enqueues at a steady rate, each in a transaction of its own, and writes `id commit_ns` of each to a file.
-    Produce { load: Load, per_second: u32, log: String },
-    /// Waits until everything that was delivered is also recorded as delivered.
+    /// Commits events at a fixed rate.
+    Produce { load: Load, per_second: u32 },
+    /// Commits events as fast as possible. Ignores `load.deliveries`.
+    Saturate { load: Load, seconds: u32 },
+    /// Waits until all deliveries are recorded.
     Settle,
-    /// Stops the worker softly.
+    /// Stops the worker gracefully.
     Stop,
 }
 
 /// One line of a contender's output.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Answer {
-    /// When the command was taken up and when it was done.
+#[serde(default)]
+pub(crate) struct Response {
     pub(crate) begun_ns: u64,
     pub(crate) done_ns: u64,
-    /// What went wrong, if anything did.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) starts: Starts,
     pub(crate) error: Option<String>,
 }
 
-/// How often a contender looks whether everything is recorded.
-const SETTLE_LOOK: Duration = Duration::from_millis(5);
+const SETTLE_POLL: Duration = Duration::from_millis(5);
 
-/// Sessions of a contender that produces, besides those of its worker; they are called so.
+/// The `application_name` of connections that do not belong to a worker.
 pub(crate) const PRODUCER: &str = "producer";
-pub(crate) const PRODUCER_SESSIONS: u32 = 8;
+pub(crate) const PRODUCER_CONNECTIONS: u32 = 16;
 
-/// What a contender can do.
-pub(crate) trait Contender: Sized + Send + Sync + 'static {
-    /// Connects; may start nothing.
-    fn open(setup: Setup, variant: usize) -> impl Future<Output = Result<Self>> + Send;
+/// The implementation of the [`Command`]s for one system.
+trait Contender: Sized + Send + Sync + 'static {
+    /// The setting in which contenders of the same system differ.
+    type Variant;
+
+    /// Must not start the worker.
+    fn open(setup: Setup, variant: Self::Variant) -> impl Future<Output = Result<Self>> + Send;
     fn prepare(&self) -> impl Future<Output = Result<()>> + Send;
     fn fill(&self, load: Load) -> impl Future<Output = Result<()>> + Send;
     fn start(&mut self) -> impl Future<Output = Result<()>> + Send;
-    /// Enqueues one in a transaction of its own and commits it.
+    /// Adds one event between an explicit BEGIN and COMMIT.
     fn enqueue(&self, item: Item, payload: String) -> impl Future<Output = Result<()>> + Send;
-    /// Whether anything is enqueued and not recorded as delivered.
+    /// Whether any delivery is not yet recorded as complete.
     fn pending(&self) -> impl Future<Output = Result<bool>> + Send;
     fn stop(&mut self) -> impl Future<Output = Result<()>> + Send;
 }
@@ -161,70 +150,57 @@ pub(crate) fn main(name: &str, setup: Setup) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         match name {
-            "surehook" => run::<surehook::Surehook>(setup, 0).await,
-            "bare" => run::<bare::Bare>(setup, 0).await,
-            "plain" => run::<plain::Plain>(setup, 0).await,
+            "surehook" => run::<Surehook>(setup, Api::Publish).await,
+            "surehook-enqueue" => run::<Surehook>(setup, Api::Enqueue).await,
+            HANDOVER => run::<Surehook>(setup, Api::Handover).await,
+            #[cfg(feature = "released")]
+            "surehook-0.1.0" => run::<released::Released>(setup, ()).await,
+            "bare" => run::<bare::Bare>(setup, ()).await,
+            "insert" => run::<insert::Insert>(setup, ()).await,
+            "plain" => run::<plain::Plain>(setup, ()).await,
             #[cfg(feature = "graphile")]
             "graphile-256" => run::<graphile::Graphile>(setup, 256).await,
             #[cfg(feature = "graphile")]
-            "graphile-64" => run::<graphile::Graphile>(setup, 64).await,
+            "graphile-1000" => run::<graphile::Graphile>(setup, 1000).await,
             #[cfg(feature = "outbox-core")]
             "outbox-core" => run::<outbox_core::OutboxCore>(setup, 1).await,
             #[cfg(feature = "outbox-core")]
             "outbox-core-16" => run::<outbox_core::OutboxCore>(setup, 16).await,
             #[cfg(feature = "webhooksmith")]
             "webhooksmith" => run::<webhooksmith::Webhooksmith>(setup, 500).await,
-            _ => anyhow::bail!("there is no contender {name} in this build"),
+            _ => anyhow::bail!("this build has no contender named {name}"),
         }
     })
 }
 
-async fn run<C: Contender>(setup: Setup, variant: usize) -> Result<()> {
+async fn run<C: Contender>(setup: Setup, variant: C::Variant) -> Result<()> {
     let mut contender = Arc::new(C::open(setup, variant).await?);
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
-        let command = serde_json::from_str(&line).with_context(|| format!("a command of a contender: {line}"))?;
+        let command = serde_json::from_str(&line).with_context(|| format!("invalid command: {line}"))?;
         let begun_ns = now_ns();
-        let result = obey(&mut contender, command).await;
-        let error = result.err().map(|error| format!("{error:#}"));
-        println!("{}", serde_json::to_string(&Answer { begun_ns, done_ns: now_ns(), error })?);
+        let (starts, error) = match execute(&mut contender, command).await {
+            Ok(starts) => (starts, None),
+            Err(error) => (Starts::new(), Some(format!("{error:#}"))),
+        };
+        println!("{}", serde_json::to_string(&Response { begun_ns, done_ns: now_ns(), starts, error })?);
     }
     Ok(())
 }
 
-async fn obey<C: Contender>(contender: &mut Arc<C>, command: Command) -> Result<()> {
+async fn execute<C: Contender>(contender: &mut Arc<C>, command: Command) -> Result<Starts> {
     match command {
-        Command::Prepare => contender.prepare().await,
-        Command::Fill { load } => contender.fill(load).await,
-        Command::Start => Arc::get_mut(contender).context("still in use")?.start().await,
-        Command::Produce { load, per_second, log } => produce(contender, load, per_second, log.into()).await,
+        Command::Produce { load, per_second } => return producer::at_rate(contender, load, per_second).await,
+        Command::Saturate { load, seconds } => return producer::saturate(contender, load, seconds).await,
+        Command::Prepare => contender.prepare().await?,
+        Command::Fill { load } => contender.fill(load).await?,
+        Command::Start => Arc::get_mut(contender).context("a producer is still running")?.start().await?,
         Command::Settle => {
             while contender.pending().await? {
-                tokio::time::sleep(SETTLE_LOOK).await;
+                tokio::time::sleep(SETTLE_POLL).await;
             }
-            Ok(())
         }
-        Command::Stop => Arc::get_mut(contender).context("still in use")?.stop().await,
+        Command::Stop => Arc::get_mut(contender).context("a producer is still running")?.stop().await?,
     }
-}
-
-/// An open loop: what is slow does not hold up what comes after it.
-async fn produce<C: Contender>(contender: &Arc<C>, load: Load, per_second: u32, log: PathBuf) -> Result<()> {
-    let mut ticks = tokio::time::interval(Duration::from_secs(1) / per_second);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let mut commits = JoinSet::new();
-    for item in load.items() {
-        ticks.tick().await;
-        let contender = Arc::clone(contender);
-        commits.spawn(async move {
-            contender.enqueue(item, item.payload(now_ns(), load.payload_bytes)).await?;
-            anyhow::Ok((item.id, now_ns()))
-        });
-    }
-    let mut file = BufWriter::new(File::create(log)?);
-    while let Some(commit) = commits.join_next().await {
-        let (id, commit_ns) = commit??;
-        writeln!(file, "{id} {commit_ns}")?;
-    }
-    Ok(file.flush()?)
+    Ok(Starts::new())
 }

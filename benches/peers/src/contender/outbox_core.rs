@@ -1,4 +1,4 @@
-//! outbox-core with outbox-postgres. A manager takes a batch and sends it one after the other; rows are kept.
+//! outbox-core with outbox-postgres. Each manager sends its batch sequentially. Completed rows are kept.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,7 +14,7 @@ use sqlx08::{Executor as _, PgPool};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{Contender, PRODUCER, PRODUCER_SESSIONS, Setup};
+use super::{Contender, PRODUCER, PRODUCER_CONNECTIONS, Setup};
 use crate::clock::now_ns;
 use crate::load::{Item, Load};
 use crate::post::Poster;
@@ -53,18 +53,20 @@ impl Transport<Deliver> for Publisher {
 }
 
 impl Contender for OutboxCore {
+    type Variant = usize;
+
     async fn open(setup: Setup, variant: usize) -> Result<Self> {
         let mut config = OutboxConfig::default();
         config.batch_size = BATCH;
         config.poll_interval_secs = 1;
-        // The least that it takes, and how long the rows of one who died stay locked.
+        // The minimum. A dead worker's rows stay locked for this long.
         config.lock_timeout_mins = 1;
         let options = setup.sqlx08(PRODUCER);
-        let producer = PgPoolOptions::new().max_connections(PRODUCER_SESSIONS).connect_lazy_with(options);
+        let producer = PgPoolOptions::new().max_connections(PRODUCER_CONNECTIONS).connect_lazy_with(options);
         Ok(Self { setup, managers: variant, config: Arc::new(config), producer, worker: None })
     }
 
-    /// The schema is in the crate's package, for its users to take.
+    /// The crate ships its migrations as files.
     async fn prepare(&self) -> Result<()> {
         let mut files = Vec::new();
         for entry in std::fs::read_dir(package("outbox-postgres")?.join("migrations"))? {
@@ -99,7 +101,7 @@ impl Contender for OutboxCore {
         let (stop, stopped) = watch::channel(false);
         let mut managers = JoinSet::new();
         for _ in 0..self.managers {
-            // Each listens for itself.
+            // Each manager needs its own listener.
             let storage = PostgresOutbox::new(pool.clone(), Arc::clone(&self.config));
             let manager = OutboxManagerBuilder::new()
                 .storage(Arc::new(storage))
@@ -109,7 +111,7 @@ impl Contender for OutboxCore {
                 .build()?;
             managers.spawn(async move {
                 if let Err(error) = manager.run().await {
-                    eprintln!("outbox-core ends: {error}");
+                    eprintln!("outbox-core failed: {error}");
                 }
             });
         }
@@ -130,14 +132,14 @@ impl Contender for OutboxCore {
     }
 
     async fn stop(&mut self) -> Result<()> {
-        let (stop, mut managers) = self.worker.take().context("it was not started")?;
+        let (stop, mut managers) = self.worker.take().context("the worker was not started")?;
         stop.send_replace(true);
         while managers.join_next().await.is_some() {}
         Ok(())
     }
 }
 
-/// The folder of a package that this program was built with.
+/// The source directory of a dependency.
 fn package(name: &str) -> Result<PathBuf> {
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
     let mut cargo = Command::new(env!("CARGO"));
@@ -149,6 +151,6 @@ fn package(name: &str) -> Result<PathBuf> {
     let packages = metadata["packages"].as_array().context("cargo metadata names no packages")?;
     let package =
         packages.iter().find(|package| package["name"] == name).with_context(|| format!("no package {name}"))?;
-    let manifest = package["manifest_path"].as_str().context("a package without a folder")?;
+    let manifest = package["manifest_path"].as_str().context("the package has no manifest path")?;
     Ok(PathBuf::from(manifest).with_file_name(""))
 }

@@ -1,31 +1,33 @@
-//! The plainest worker: each second it claims ten rows, POSTs them one after the other inside the claiming transaction, and
-//! commits. It is given the kinder of the usual choices: one that failed waits longer each time and goes behind the others.
+//! The textbook worker: every second it claims ten rows, sends them sequentially inside that transaction, and commits. A
+//! failed row backs off and moves to the end of the queue.
 
 use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
+use surehook_outbox::Database;
 use surehook_testkit::postgres;
 use tokio::task::JoinHandle;
 
-use super::{Contender, PRODUCER, PRODUCER_SESSIONS, Setup};
+use super::{Contender, PRODUCER, PRODUCER_CONNECTIONS, Setup};
 use crate::clock::now_ns;
 use crate::load::{Item, Load};
-use crate::pool::Pool;
 use crate::post::Poster;
 
 const TICK: Duration = Duration::from_secs(1);
 
 pub(crate) struct Plain {
     setup: Setup,
-    sessions: Pool,
+    producer: Database,
     worker: Option<JoinHandle<()>>,
 }
 
 impl Contender for Plain {
-    async fn open(setup: Setup, _variant: usize) -> Result<Self> {
-        let url = format!("{} application_name={PRODUCER}", setup.database_url());
-        Ok(Self { sessions: Pool::new(url, PRODUCER_SESSIONS), setup, worker: None })
+    type Variant = ();
+
+    async fn open(setup: Setup, (): ()) -> Result<Self> {
+        let producer = Database::connect(&setup.database_url(), PRODUCER, PRODUCER_CONNECTIONS as usize)?;
+        Ok(Self { setup, producer, worker: None })
     }
 
     async fn prepare(&self) -> Result<()> {
@@ -34,11 +36,11 @@ impl Contender for Plain {
                        status text NOT NULL DEFAULT 'pending', attempts integer NOT NULL DEFAULT 0,
                        due_at timestamptz NOT NULL DEFAULT clock_timestamp());
                    CREATE INDEX ON queue (due_at) WHERE status = 'pending'";
-        Ok(self.sessions.take().await?.batch_execute(sql).await?)
+        Ok(self.producer.session().await?.batch_execute(sql).await?)
     }
 
     async fn fill(&self, load: Load) -> Result<()> {
-        let session = self.sessions.take().await?;
+        let session = self.producer.session().await?;
         let items: Vec<Item> = load.items().collect();
         for batch in items.chunks(1000) {
             let endpoints: Vec<i32> = batch.iter().map(|item| item.endpoint.into()).collect();
@@ -53,22 +55,23 @@ impl Contender for Plain {
         let (url, poster) = (self.setup.database_url(), Poster::new(self.setup.port, self.setup.deadline()));
         self.worker = Some(tokio::spawn(async move {
             if let Err(error) = work(&url, &poster).await {
-                eprintln!("the plain worker ends: {error:#}");
+                eprintln!("the plain worker failed: {error:#}");
             }
         }));
         Ok(())
     }
 
     async fn enqueue(&self, item: Item, payload: String) -> Result<()> {
-        let session = self.sessions.take().await?;
+        let mut session = self.producer.session().await?;
+        let transaction = session.transaction().await?;
         let sql = "INSERT INTO queue (endpoint, body) VALUES ($1, $2)";
-        session.execute(sql, &[&i32::from(item.endpoint), &payload]).await?;
-        Ok(())
+        transaction.execute(sql, &[&i32::from(item.endpoint), &payload]).await?;
+        Ok(transaction.commit().await?)
     }
 
     async fn pending(&self) -> Result<bool> {
         let sql = "SELECT EXISTS (SELECT FROM queue WHERE status = 'pending')";
-        Ok(self.sessions.take().await?.query_one(sql, &[]).await?.get(0))
+        Ok(self.producer.session().await?.query_one(sql, &[]).await?.get(0))
     }
 
     async fn stop(&mut self) -> Result<()> {

@@ -1,65 +1,73 @@
-//! surehook-outbox as a service would embed it: its Worker with its defaults, woken in the process after each commit.
+//! surehook-outbox as an application embeds it, with the default worker settings.
 
 use anyhow::{Context as _, Result};
-use secrecy::SecretString;
-use surehook_outbox::model::endpoint::{EndpointChange, Scope};
-use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
-use surehook_outbox::store::upkeep;
-use surehook_outbox::{Database, NewEvent, Wake, Worker, WorkerSettings, enqueue_many};
+use surehook_outbox::{Database, Event, NewEvent, Wake, Worker, WorkerSettings, enqueue, enqueue_many, publish};
 
-use super::{Contender, PRODUCER, PRODUCER_SESSIONS, Setup};
+use super::{Contender, PRODUCER, PRODUCER_CONNECTIONS, Setup};
 use crate::clock::now_ns;
 use crate::load::{Item, Load};
 use crate::post;
 
-/// Sessions of the worker.
-const SESSIONS: usize = 8;
+pub(super) const WORKER_CONNECTIONS: usize = 8;
 
-/// Events enqueued in one call.
+/// Events per call when a backlog is created.
 const BATCH: usize = 1000;
+
+/// The function that producers call.
+#[derive(Clone, Copy)]
+pub(crate) enum Api {
+    Publish,
+    Enqueue,
+    /// `Wake::enqueue`, in the worker's process.
+    Handover,
+}
 
 pub(crate) struct Surehook {
     setup: Setup,
+    api: Api,
     database: Database,
     producer: Database,
     wake: Wake,
     worker: Option<Worker>,
 }
 
-impl Contender for Surehook {
-    async fn open(setup: Setup, _variant: usize) -> Result<Self> {
-        let database = Database::connect(&setup.database_url(), "worker", SESSIONS)?;
-        let producer = Database::connect(&setup.database_url(), PRODUCER, PRODUCER_SESSIONS as usize)?;
-        Ok(Self { setup, database, producer, wake: Wake::default(), worker: None })
-    }
-
-    /// One endpoint per receiver, each with an event type of its own.
-    async fn prepare(&self) -> Result<()> {
-        migrate(&self.database, "outbox", OUTBOX).await?;
+impl Surehook {
+    /// Creates one endpoint per receiver address, each with its own event type. Also works on the schema of 0.1.0.
+    pub(super) async fn add_endpoints(&self) -> Result<()> {
+        let sql = "INSERT INTO endpoints (name, event_types, url, secret, timeout_ms, allow_private)
+                   VALUES ($1::text, ARRAY[$1::text], $2, $3, $4, true)";
+        let (session, timeout_ms) = (self.producer.session().await?, i32::try_from(self.setup.timeout_ms)?);
         for endpoint in 0..self.setup.endpoints {
-            let mut new = NewEndpoint::new(name(endpoint), post::url(endpoint, self.setup.port), Scope::All);
-            new.secret = Some(SecretString::from(post::SECRET));
-            new.settings = EndpointChange {
-                allow_private: Some(true),
-                event_types: Some(Some(vec![name(endpoint)])),
-                timeout_ms: Some(i32::try_from(self.setup.timeout_ms)?),
-                ..EndpointChange::default()
-            };
-            endpoints::add(&self.database, new).await?;
+            let url = post::url(endpoint, self.setup.port);
+            session.execute(sql, &[&name(endpoint), &url, &post::SECRET, &timeout_ms]).await?;
         }
         Ok(())
+    }
+}
+
+impl Contender for Surehook {
+    type Variant = Api;
+
+    async fn open(setup: Setup, api: Api) -> Result<Self> {
+        let database = Database::connect(&setup.database_url(), "worker", WORKER_CONNECTIONS)?;
+        let producer = Database::connect(&setup.database_url(), PRODUCER, PRODUCER_CONNECTIONS as usize)?;
+        Ok(Self { setup, api, database, producer, wake: Wake::default(), worker: None })
+    }
+
+    async fn prepare(&self) -> Result<()> {
+        migrate(&self.database, "outbox", OUTBOX).await?;
+        self.add_endpoints().await
     }
 
     async fn fill(&self, load: Load) -> Result<()> {
         let items: Vec<Item> = load.items().collect();
-        let mut session = self.producer.session().await?;
+        let session = self.producer.session().await?;
         for batch in items.chunks(BATCH) {
-            let texts: Vec<_> = batch.iter().map(|item| Texts::new(*item, load.payload_bytes)).collect();
-            let events: Vec<NewEvent<'_>> = texts.iter().map(Texts::event).collect();
-            let transaction = session.transaction().await?;
-            enqueue_many(&transaction, &events, None, &[]).await?;
-            transaction.commit().await?;
+            let owned: Vec<_> =
+                batch.iter().map(|item| OwnedEvent::new(*item, item.payload(now_ns(), load.payload_bytes))).collect();
+            let events: Vec<NewEvent<'_>> = owned.iter().map(OwnedEvent::borrowed).collect();
+            enqueue_many(&session, &events, None, &[]).await?;
         }
         Ok(())
     }
@@ -70,44 +78,48 @@ impl Contender for Surehook {
     }
 
     async fn enqueue(&self, item: Item, payload: String) -> Result<()> {
-        let texts = Texts { payload, ..Texts::new(item, 0) };
+        let owned = OwnedEvent::new(item, payload);
         let mut session = self.producer.session().await?;
         let transaction = session.transaction().await?;
-        let (_, handover) = self.wake.enqueue(&transaction, &texts.event()).await?;
+        let handover = match self.api {
+            Api::Publish => publish(&transaction, &owned.into_event()).await.map(|_| None)?,
+            Api::Enqueue => enqueue(&transaction, &owned.borrowed()).await.map(|_| None)?,
+            Api::Handover => Some(self.wake.enqueue(&transaction, &owned.borrowed()).await?.1),
+        };
         transaction.commit().await?;
-        handover.committed();
+        if let Some(handover) = handover {
+            handover.committed();
+        }
         Ok(())
     }
 
     async fn pending(&self) -> Result<bool> {
-        Ok(upkeep::gauges(&self.producer.session().await?).await?.pending > 0)
+        let sql = "SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)";
+        Ok(self.producer.session().await?.query_one(sql, &[]).await?.get(0))
     }
 
     async fn stop(&mut self) -> Result<()> {
-        self.worker.take().context("it was not started")?.stop().await;
-        self.database.close().await;
-        self.producer.close().await;
+        self.worker.take().context("the worker was not started")?.stop().await;
         Ok(())
     }
 }
 
-/// What an event borrows.
-struct Texts {
+struct OwnedEvent {
     event_type: String,
     aggregate_id: String,
     payload: String,
 }
 
-impl Texts {
-    fn new(item: Item, payload_bytes: usize) -> Self {
-        Self {
-            event_type: name(item.endpoint),
-            aggregate_id: format!("lane-{}", item.lane),
-            payload: item.payload(now_ns(), payload_bytes),
-        }
+impl OwnedEvent {
+    fn new(item: Item, payload: String) -> Self {
+        Self { event_type: name(item.endpoint), aggregate_id: format!("lane-{}", item.lane), payload }
     }
 
-    fn event(&self) -> NewEvent<'_> {
+    fn into_event(self) -> Event {
+        Event::from_json(self.event_type, self.aggregate_id, self.payload)
+    }
+
+    fn borrowed(&self) -> NewEvent<'_> {
         NewEvent {
             event_type: &self.event_type,
             aggregate_id: &self.aggregate_id,

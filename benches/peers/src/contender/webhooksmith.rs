@@ -1,4 +1,4 @@
-//! webhooksmith. A worker claims a batch, sends all of it at once, and claims the next when the last answer is recorded; rows
+//! webhooksmith. A worker claims a batch, sends all of it at once, and claims the next when the last response is recorded; rows
 //! and attempts are kept.
 
 use std::time::Duration;
@@ -11,22 +11,22 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 use webhooksmith::WebhookEngine;
 
-use super::{Contender, PRODUCER, PRODUCER_SESSIONS, Setup};
+use super::{Contender, PRODUCER, PRODUCER_CONNECTIONS, Setup};
 use crate::clock::now_ns;
 use crate::load::{Item, Load};
 use crate::post::{SECRET, url};
 
-const SESSIONS: u32 = 20;
-/// How long a look for new rows is put off when there were none.
+const WORKER_CONNECTIONS: u32 = 20;
+/// The pause after an empty poll.
 const POLL: Duration = Duration::from_millis(1);
-/// What one who died had taken is taken up again after this; it must be longer than the deadline of a request.
+/// A dead worker's rows are reclaimed this long after the request timeout.
 const STUCK: Duration = Duration::from_secs(1);
 
 pub(crate) struct Webhooksmith {
     setup: Setup,
     batch: i64,
     producer: WebhookEngine,
-    /// By the endpoints' numbers.
+    /// Indexed by endpoint number.
     endpoints: OnceCell<Vec<Uuid>>,
     worker: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
@@ -55,10 +55,12 @@ impl Webhooksmith {
 }
 
 impl Contender for Webhooksmith {
+    type Variant = usize;
+
     async fn open(setup: Setup, variant: usize) -> Result<Self> {
         let batch = i64::try_from(variant)?;
         let options = setup.sqlx08(PRODUCER);
-        let pool = PgPoolOptions::new().max_connections(PRODUCER_SESSIONS).connect_lazy_with(options);
+        let pool = PgPoolOptions::new().max_connections(PRODUCER_CONNECTIONS).connect_lazy_with(options);
         let producer = Self::engine(&setup, batch, pool).await?;
         Ok(Self { setup, batch, producer, endpoints: OnceCell::new(), worker: None })
     }
@@ -85,13 +87,13 @@ impl Contender for Webhooksmith {
 
     async fn start(&mut self) -> Result<()> {
         let options = self.setup.sqlx08("worker");
-        let pool = PgPoolOptions::new().max_connections(SESSIONS).connect_with(options).await?;
+        let pool = PgPoolOptions::new().max_connections(WORKER_CONNECTIONS).connect_with(options).await?;
         let engine = Self::engine(&self.setup, self.batch, pool).await?;
         let (stop, stopped) = oneshot::channel();
         let run = async move {
             engine
                 .run_graceful(async {
-                    // One who forgot the worker wants it to end too.
+                    // Dropping the sender also stops the worker.
                     let _ = stopped.await;
                 })
                 .await;
@@ -112,8 +114,8 @@ impl Contender for Webhooksmith {
     }
 
     async fn stop(&mut self) -> Result<()> {
-        let (stop, worker) = self.worker.take().context("it was not started")?;
-        // Err: it has ended already.
+        let (stop, worker) = self.worker.take().context("the worker was not started")?;
+        // The worker may have exited already.
         let _ = stop.send(());
         Ok(worker.await?)
     }

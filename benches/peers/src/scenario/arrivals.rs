@@ -1,4 +1,4 @@
-//! What the receiver's notes say: how many, how often the same, in which order, when. Pure.
+//! Counts accepted, duplicate and out-of-order arrivals.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,54 +1,82 @@
-//! What is measured: one module per kind. Here: what they share, and the rounds that take turns.
+//! Runs a scenario in rounds, and provides the setup that scenarios share.
 
 mod arrivals;
 mod claims;
 mod drain;
+mod fan_out;
 mod held;
 mod idle;
 mod memory;
 mod neighbour;
 mod outage;
-mod produced;
+mod pipeline;
 mod steady;
 mod takeover;
+mod throughput;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use clap::ValueEnum as _;
+use anyhow::{Context as _, Result, ensure};
 
+use self::arrivals::Summary;
 use crate::child::{self, Contender, Sink};
 use crate::cli::{Options, Scenario};
 use crate::contender::{Command, Setup};
+use crate::cpu;
 use crate::load::Load;
 use crate::report::{Figures, Metric, Report, Row};
 use crate::server::Server;
+use crate::sink::Mode;
 
-/// Endpoints that the receiver has.
 const ENDPOINTS: u16 = 10;
-
-/// What a receiver may take, unless a scenario says otherwise.
+/// The default request timeout.
 const TIMEOUT_MS: u64 = 10_000;
+/// Connections are opened and statements are planned in this time, which is not measured.
+const WARM_UP_S: u32 = 1;
+/// How long to wait for the last events of a fixed-rate load.
+const TAIL: Duration = Duration::from_secs(10);
 
-/// All that a run needs.
+/// The environment of a run. It starts without databases, and with a fast receiver that has recorded nothing.
 pub(crate) struct Bench {
-    pub(crate) server: Server,
-    pub(crate) sink: Sink,
+    server: Server,
+    sink: Sink,
     river: Option<PathBuf>,
 }
 
-/// What one run gave.
+/// The result of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    pub(crate) figures: Figures,
-    /// What did not go as it should, in words.
-    pub(crate) trouble: Option<String>,
+    figures: Figures,
+    /// Why the figures must not be compared.
+    problem: Option<String>,
+}
+
+/// The CPU time of the worker and of PostgreSQL.
+type CpuTime = [Duration; 2];
+
+impl Outcome {
+    /// The receiver's counts and the CPU time per delivery.
+    fn of_deliveries(summary: &Summary, expected: u32, before: CpuTime, after: CpuTime) -> Self {
+        let cpu_us =
+            |index: usize| after[index].saturating_sub(before[index]).as_secs_f64() * 1e6 / f64::from(expected);
+        Self {
+            figures: Figures::from([
+                ("worker_cpu_us", cpu_us(0)),
+                ("postgresql_cpu_us", cpu_us(1)),
+                ("duplicates", summary.duplicates as f64),
+                ("out_of_order", summary.out_of_order as f64),
+            ]),
+            problem: (summary.accepted != expected as usize)
+                .then(|| format!("{} of {expected} events arrived in time", summary.accepted)),
+        }
+    }
 }
 
 impl Bench {
-    /// A contender's process for a database.
-    pub(crate) fn contender(&self, name: &str, database: &str, timeout_ms: u64) -> Result<Contender> {
+    /// Starts a process of a contender.
+    fn contender(&self, name: &str, database: &str, timeout_ms: u64) -> Result<Contender> {
         let setup = Setup {
             socket: self.server.socket()?,
             database: database.into(),
@@ -59,69 +87,88 @@ impl Bench {
         Contender::start(name, &setup, self.river.as_deref())
     }
 
-    /// A fresh database with a contender's schema and endpoints.
-    pub(crate) async fn prepared(&mut self, name: &str) -> Result<String> {
+    /// Creates a database with a contender's schema and endpoints.
+    async fn prepared(&mut self, name: &str) -> Result<String> {
         let database = self.server.create().await?;
         let mut contender = self.contender(name, &database, TIMEOUT_MS)?;
-        contender.tell(&Command::Prepare).await?;
+        contender.send(&Command::Prepare).await?;
         contender.kill().await?;
         Ok(database)
     }
 
-    /// The same with a load that waits to be delivered.
-    pub(crate) async fn filled(&mut self, name: &str, load: Load) -> Result<String> {
+    /// Creates a database that is ready for measuring and has no backlog. It is not analyzed, like a new installation:
+    /// statistics of empty tables would give some contenders sequential scans until the next autovacuum.
+    async fn empty(&mut self, name: &str) -> Result<String> {
         let database = self.prepared(name).await?;
-        let mut filler = self.contender(name, &database, TIMEOUT_MS)?;
-        filler.tell(&Command::Fill { load }).await?;
-        filler.kill().await?;
-        self.server.rest(&database).await?;
+        self.server.checkpoint().await?;
         Ok(database)
+    }
+
+    /// Creates a database that is ready for measuring and has a backlog.
+    async fn filled(&mut self, name: &str, load: Load) -> Result<String> {
+        let database = self.prepared(name).await?;
+        self.fill(name, &database, load).await?;
+        self.server.settle(&database).await?;
+        Ok(database)
+    }
+
+    async fn fill(&self, name: &str, database: &str, load: Load) -> Result<()> {
+        let mut filler = self.contender(name, database, TIMEOUT_MS)?;
+        filler.send(&Command::Fill { load }).await?;
+        filler.kill().await
+    }
+
+    /// Summarizes the arrivals since the last reset.
+    async fn summary(&mut self) -> Result<Summary> {
+        Ok(Summary::of(&self.sink.arrivals().await?))
+    }
+
+    fn cpu_time(&self, worker: &Contender) -> CpuTime {
+        [cpu::of(worker.id()), cpu::of_family(self.server.id())]
+    }
+
+    async fn reset(&mut self) -> Result<()> {
+        self.server.drop_databases().await?;
+        self.sink.mode_of_all(Mode::Fast).await?;
+        self.sink.reset().await
     }
 }
 
+/// Prints the report, and then fails if any run did.
 pub(crate) async fn run(options: &Options) -> Result<()> {
-    let mut names = options.contenders();
-    let river = if names.iter().any(|name| name == "river") { child::build_river().await? } else { None };
-    if river.is_none() && names.iter().any(|name| name == "river") {
-        eprintln!("go is not there, so River is left out");
-        names.retain(|name| name != "river");
-    }
-    let counts_statements = options.scenario == Scenario::Claims;
-    let server = Server::start(&options.settings, counts_statements, options.statements).await?;
+    let names = options.contenders();
+    let river = if names.iter().any(|name| child::is_river(name)) { Some(child::build_river().await?) } else { None };
+    let server = Server::start(&options.settings, options.scenario == Scenario::Claims, options.statements).await?;
     let mut bench = Bench { server, sink: Sink::start(ENDPOINTS).await?, river };
-    let mut report =
-        Report::new(&title(options.scenario), metrics(options.scenario), conditions(&bench, options).await?);
-    report.contenders = names
-        .iter()
-        .map(|name| Row { contender: name.clone(), medians: Figures::new(), rounds: Vec::new(), troubles: Vec::new() })
-        .collect();
-    for round in 0..options.rounds {
-        // Each goes first once in a while: tables, files and the machine are not the same later in a round.
-        for place in 0..names.len() {
-            let row = &mut report.contenders[(place + round as usize) % names.len()];
-            eprintln!("round {} of {}: {}", round + 1, options.rounds, row.contender);
-            match once(&mut bench, options, &row.contender).await {
-                Ok(outcome) => {
-                    row.rounds.push(outcome.figures);
-                    row.troubles.extend(outcome.trouble.map(|trouble| format!("round {}: {trouble}", round + 1)));
-                }
-                Err(error) => row.troubles.push(format!("round {}: {error:#}", round + 1)),
-            }
+    let conditions = conditions(&bench, options).await?;
+    let mut rows: Vec<Row> = names.iter().map(|name| Row { contender: name.clone(), ..Row::default() }).collect();
+    for round in 1..=options.rounds {
+        // Rotating the order spreads the effects of caches and background writes.
+        for turn in 0..names.len() {
+            let row = &mut rows[(turn + round as usize - 1) % names.len()];
+            eprintln!("round {round} of {}: {}", options.rounds, row.contender);
+            let outcome = once(&mut bench, options, &row.contender).await;
+            let outcome =
+                outcome.unwrap_or_else(|error| Outcome { problem: Some(format!("{error:#}")), ..Outcome::default() });
+            row.rounds.push(outcome.figures);
+            row.problems.extend(outcome.problem.map(|problem| format!("round {round}: {problem}")));
+            bench.reset().await?;
         }
     }
-    report.finish();
-    if options.json {
-        println!("{}", serde_json::to_string_pretty(&report)?);
-    } else {
-        print!("{}", report.table());
-    }
+    let failures: usize = rows.iter().map(|row| row.problems.len()).sum();
+    let report = Report { conditions, metrics: metrics(options.scenario), contenders: rows };
+    println!("{}", if options.json { serde_json::to_string_pretty(&report)? } else { report.markdown() });
+    ensure!(failures == 0, "{failures} of the runs failed; the report lists the reasons");
     Ok(())
 }
 
 async fn once(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcome> {
     match options.scenario {
+        Scenario::Produce => throughput::produce(bench, options, name).await,
+        Scenario::Sustained => throughput::sustained(bench, options, name).await,
         Scenario::Drain | Scenario::Slow | Scenario::Many | Scenario::One => drain::run(bench, options, name).await,
         Scenario::Steady => steady::run(bench, options, name).await,
+        Scenario::FanOut => fan_out::run(bench, options, name).await,
         Scenario::Idle => idle::run(bench, options, name).await,
         Scenario::Claims => claims::run(bench, options, name).await,
         Scenario::Memory => memory::run(bench, options, name).await,
@@ -132,15 +179,13 @@ async fn once(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcom
     }
 }
 
-/// As the command line calls it.
-fn title(scenario: Scenario) -> String {
-    scenario.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-}
-
 fn metrics(scenario: Scenario) -> &'static [Metric] {
     match scenario {
+        Scenario::Produce => throughput::PRODUCE_METRICS,
+        Scenario::Sustained => throughput::SUSTAINED_METRICS,
         Scenario::Drain | Scenario::Slow | Scenario::Many | Scenario::One => drain::METRICS,
         Scenario::Steady => steady::METRICS,
+        Scenario::FanOut => fan_out::METRICS,
         Scenario::Idle => idle::METRICS,
         Scenario::Claims => claims::METRICS,
         Scenario::Memory => memory::METRICS,
@@ -152,17 +197,12 @@ fn metrics(scenario: Scenario) -> &'static [Metric] {
 }
 
 async fn conditions(bench: &Bench, options: &Options) -> Result<BTreeMap<&'static str, String>> {
-    let load = std::fs::read_to_string("/proc/loadavg").context("/proc/loadavg")?;
-    let load = load.split_whitespace().next().unwrap_or_default();
+    let version = bench.server.version().await?;
+    let version = version.split_whitespace().next().context("PostgreSQL reported no version")?;
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
     Ok(BTreeMap::from([
-        ("processors", std::thread::available_parallelism()?.to_string()),
-        ("processes that wanted to run before the start, mean of a minute", load.into()),
-        ("PostgreSQL", bench.server.version().await?),
-        (
-            "settings of PostgreSQL",
-            if options.settings.is_empty() { "as they come".into() } else { options.settings.join(", ") },
-        ),
-        ("rounds", options.rounds.to_string()),
-        ("payload, bytes", options.payload_bytes.to_string()),
+        ("Command", format!("`peers {}`", arguments.join(" "))),
+        ("PostgreSQL", version.into()),
+        ("Rounds", options.rounds.to_string()),
     ]))
 }

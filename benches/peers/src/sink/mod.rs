@@ -1,7 +1,7 @@
-//! The receiver: a process of its own that takes POSTs as fast as it can on one thread, and remembers when each arrived.
-//! One address per endpoint (127.0.0.1, 127.0.0.2, …) on one port, so that each is a host of its own to a client.
+//! The receiver: a single-threaded process that accepts POST requests and records their arrival times. Each endpoint has
+//! its own loopback address, so that clients treat it as a separate host.
 //!
-//! Commands come in on stdin, one a line, and are answered on stdout, one a line; it ends with its input.
+//! It reads one command per line, writes one response per line, and exits at the end of its input.
 
 mod request;
 
@@ -29,13 +29,13 @@ use crate::load;
 pub(crate) enum Mode {
     /// 204 at once.
     Fast,
-    /// 204 after so many milliseconds.
+    /// 204 after this many milliseconds.
     Slow(u64),
-    /// Takes the request and never answers.
+    /// Reads the request and never responds.
     Hang,
     /// 500 at once.
     Fail,
-    /// Nobody listens: connections are refused, those that were open are cut.
+    /// Refuses new connections and closes open ones.
     Down,
 }
 
@@ -45,22 +45,22 @@ pub(crate) enum Mode {
 pub(crate) enum Command {
     /// How an endpoint behaves from now on.
     Mode(u16, Mode),
-    /// Forgets all that arrived.
+    /// Clears the recorded arrivals.
     Reset,
-    /// Writes all that arrived to a file; see [`Arrival::read_all`].
+    /// Writes the arrivals to a file for [`Arrival::read_all`].
     Dump(String),
-    /// Only asks.
+    /// Returns the counters.
     Stats,
 }
 
 /// One line of the sink's output, after each command.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     /// Requests.
     pub(crate) arrivals: usize,
-    /// Different ids among those that were answered with success.
+    /// Distinct ids that got a 2xx response.
     pub(crate) accepted: u32,
-    /// Per endpoint: requests without answer, the most there were at once, and open connections.
+    /// Per endpoint: requests in flight, their maximum, and open connections.
     pub(crate) in_flight: Vec<u32>,
     pub(crate) in_flight_max: Vec<u32>,
     pub(crate) connections: Vec<u32>,
@@ -74,7 +74,7 @@ pub(crate) struct Arrival {
     pub(crate) lane: u32,
     pub(crate) seq: u32,
     pub(crate) endpoint: u16,
-    /// Whether it was answered with success.
+    /// Whether it got a 2xx response.
     pub(crate) accepted: bool,
 }
 
@@ -110,7 +110,7 @@ impl Arrival {
 struct State {
     port: u16,
     arrivals: Vec<Arrival>,
-    /// How often all was forgotten: who was at work before that has nothing more to say.
+    /// Requests that began before the last reset are ignored.
     resets: u32,
     /// By id.
     seen: Vec<bool>,
@@ -124,13 +124,13 @@ struct Endpoint {
     in_flight_max: u32,
     connections: u32,
     listener: Option<AbortHandle>,
-    /// Told when all connections are to be cut.
+    /// Notified to close all connections.
     cut: Rc<Notify>,
 }
 
 type Shared = Rc<RefCell<State>>;
 
-/// Runs the process, for so many endpoints.
+/// Runs the receiver's process.
 pub(crate) fn main(endpoints: u16) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, run(endpoints))
@@ -158,15 +158,15 @@ async fn run(endpoints: u16) -> Result<()> {
     println!("{}", shared.borrow().port);
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
-        let command = serde_json::from_str(&line).with_context(|| format!("a command of the sink: {line}"))?;
-        obey(&shared, command).await?;
-        let answer = shared.borrow().answer();
-        println!("{}", serde_json::to_string(&answer)?);
+        let command = serde_json::from_str(&line).with_context(|| format!("invalid command: {line}"))?;
+        execute(&shared, command).await?;
+        let response = shared.borrow().response();
+        println!("{}", serde_json::to_string(&response)?);
     }
     Ok(())
 }
 
-async fn obey(shared: &Shared, command: Command) -> Result<()> {
+async fn execute(shared: &Shared, command: Command) -> Result<()> {
     match command {
         Command::Mode(endpoint, mode) => set_mode(shared, endpoint, mode).await?,
         Command::Reset => {
@@ -192,9 +192,9 @@ async fn obey(shared: &Shared, command: Command) -> Result<()> {
 }
 
 impl State {
-    fn answer(&self) -> Answer {
+    fn response(&self) -> Response {
         let of = |value: fn(&Endpoint) -> u32| self.endpoints.iter().map(value).collect();
-        Answer {
+        Response {
             arrivals: self.arrivals.len(),
             accepted: self.accepted,
             in_flight: of(|endpoint| endpoint.in_flight),
@@ -207,7 +207,7 @@ impl State {
         &mut self.endpoints[usize::from(endpoint)]
     }
 
-    /// Notes a request; gives its place. None: it is none that was asked for at this endpoint.
+    /// Records a request, and returns the reset count and its index. `None` if it is not meant for this endpoint.
     fn arrived(&mut self, endpoint: u16, body: &[u8]) -> Option<(u32, usize)> {
         let (meant_for, id, lane, seq) = load::parse(body)?;
         if meant_for != endpoint {
@@ -217,9 +217,9 @@ impl State {
         Some((self.resets, self.arrivals.len() - 1))
     }
 
-    fn accept(&mut self, place: Option<(u32, usize)>) {
-        let Some((_, place)) = place.filter(|(resets, _)| *resets == self.resets) else { return };
-        let arrival = &mut self.arrivals[place];
+    fn accept(&mut self, index: Option<(u32, usize)>) {
+        let Some((_, index)) = index.filter(|(resets, _)| *resets == self.resets) else { return };
+        let arrival = &mut self.arrivals[index];
         arrival.accepted = true;
         let id = arrival.id as usize;
         if self.seen.len() <= id {
@@ -245,7 +245,7 @@ async fn set_mode(shared: &Shared, endpoint: u16, mode: Mode) -> Result<()> {
     Ok(())
 }
 
-/// Takes connections; the first endpoint gets a port from the system, the others use the same on their addresses.
+/// The first endpoint gets a port from the system, and the others use the same port.
 async fn listen(shared: &Shared, endpoint: u16) -> Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -273,7 +273,7 @@ async fn connection(shared: Shared, endpoint: u16, stream: TcpStream) {
     };
     let cut = cut.notified();
     tokio::select! {
-        // How a client goes away does not matter here.
+        // Connection errors are expected: workers are killed.
         _ = serve(&shared, endpoint, stream) => {}
         () = cut => {}
     }
@@ -287,32 +287,32 @@ async fn serve(shared: &Shared, endpoint: u16, mut stream: TcpStream) -> std::io
     let mut buffer = BytesMut::with_capacity(8 * 1024);
     loop {
         while let Some(request) = request::take(&mut buffer)? {
-            let (place, mode) = {
+            let (index, mode) = {
                 let state = &mut *shared.borrow_mut();
                 (state.arrived(endpoint, request.body()), state.endpoint(endpoint).mode)
             };
             let _in_flight = InFlight::new(shared, endpoint);
-            let answer: &[u8] = match mode {
+            let response: &[u8] = match mode {
                 Mode::Fast => ACCEPTED,
                 Mode::Slow(for_ms) => {
                     let gone = async { while stream.read_buf(&mut buffer).await.is_ok_and(|count| count > 0) {} };
-                    // Who has gone meanwhile was not answered.
+                    // A request whose client disconnects is not accepted.
                     if tokio::time::timeout(Duration::from_millis(for_ms), gone).await.is_ok() {
                         return Ok(());
                     }
                     ACCEPTED
                 }
                 Mode::Hang => {
-                    // Until the client has enough of it.
+                    // Waits for the client to disconnect.
                     while stream.read_buf(&mut buffer).await? > 0 {}
                     return Ok(());
                 }
                 Mode::Fail => b"HTTP/1.1 500 Internal Server Error\r\ncontent-length: 0\r\n\r\n",
                 Mode::Down => return Ok(()),
             };
-            stream.write_all(answer).await?;
+            stream.write_all(response).await?;
             if mode != Mode::Fail {
-                shared.borrow_mut().accept(place);
+                shared.borrow_mut().accept(index);
             }
         }
         if stream.read_buf(&mut buffer).await? == 0 {
@@ -321,7 +321,7 @@ async fn serve(shared: &Shared, endpoint: u16, mut stream: TcpStream) -> std::io
     }
 }
 
-/// Counts a request as being without answer for as long as it lives.
+/// Counts a request as in flight until it is dropped.
 struct InFlight<'a>(&'a Shared, u16);
 
 impl<'a> InFlight<'a> {

@@ -1,4 +1,4 @@
-//! Just enough HTTP/1.1 to take a POST with a Content-Length, or chunked, out of a buffer. Pure.
+//! A minimal HTTP/1.1 request parser.
 
 use std::io::{Error, ErrorKind};
 
@@ -13,13 +13,12 @@ impl Request {
     }
 }
 
-/// Takes the first whole request out of the buffer. None: there is more to come.
+/// Removes the first request from the buffer. `None` if it is incomplete.
 pub(crate) fn take(buffer: &mut BytesMut) -> std::io::Result<Option<Request>> {
     let Some(head) = find(buffer, b"\r\n\r\n") else { return Ok(None) };
     let body = head + 4;
     match length(&buffer[..head])? {
         Some(length) if buffer.len() < body + length => {
-            // Room for the rest at once.
             buffer.reserve(body + length - buffer.len());
             Ok(None)
         }
@@ -50,7 +49,7 @@ fn length(head: &[u8]) -> std::io::Result<Option<usize>> {
     Ok(Some(0))
 }
 
-/// The content of a chunked body and where it ends; None if there is more to come.
+/// The content of a chunked body and its end offset. `None` if it is incomplete.
 fn unchunk(bytes: &[u8]) -> std::io::Result<Option<(Bytes, usize)>> {
     let (mut content, mut at) = (BytesMut::new(), 0);
     loop {
@@ -72,7 +71,7 @@ fn find(bytes: &[u8], what: &[u8]) -> Option<usize> {
 }
 
 fn bad() -> Error {
-    Error::new(ErrorKind::InvalidData, "a request that this receiver does not understand")
+    Error::new(ErrorKind::InvalidData, "malformed request")
 }
 
 #[cfg(test)]
@@ -80,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_come_one_after_the_other_however_they_are_cut() {
+    fn requests_are_parsed_byte_by_byte() {
         let wire = b"POST / HTTP/1.1\r\nContent-Length: 3\r\n\r\nabcPOST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n2\r\nde\r\n1\r\nf\r\n0\r\n\r\n";
         let (mut buffer, mut bodies) = (BytesMut::new(), Vec::new());
         for byte in wire {

@@ -1,0 +1,56 @@
+// Generates load, one job per transaction, as src/contender/producer.rs does.
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+// start is the id of a committed job, and the time before its transaction asked for a connection.
+type start [2]int64
+
+// produce is an open loop: a slow transaction does not delay the next one.
+func (c *contender) produce(ctx context.Context, all load, perSecond int) ([]start, error) {
+	starts, failures := make([]start, all.Deliveries), make([]error, all.Deliveries)
+	var transactions sync.WaitGroup
+	begun := time.Now()
+	for n := range all.Deliveries {
+		time.Sleep(time.Until(begun.Add(time.Duration(n) * time.Second / time.Duration(perSecond))))
+		transactions.Go(func() { starts[n], failures[n] = c.commitOne(ctx, all, n) })
+	}
+	transactions.Wait()
+	return starts, errors.Join(failures...)
+}
+
+// saturate runs a closed loop on every connection.
+func (c *contender) saturate(ctx context.Context, all load, seconds int) ([]start, error) {
+	starts, failures := make([][]start, producerConnections), make([]error, producerConnections)
+	var clients sync.WaitGroup
+	end := time.Now().Add(time.Duration(seconds) * time.Second)
+	for client := range producerConnections {
+		clients.Go(func() {
+			for n := client; failures[client] == nil && time.Now().Before(end); n += producerConnections {
+				committed, err := c.commitOne(ctx, all, n)
+				starts[client], failures[client] = append(starts[client], committed), err
+			}
+		})
+	}
+	clients.Wait()
+	return slices.Concat(starts...), errors.Join(failures...)
+}
+
+func (c *contender) commitOne(ctx context.Context, all load, n int) (start, error) {
+	job := all.item(n).payload(all.PayloadBytes)
+	transaction, err := c.producer.Begin(ctx)
+	if err != nil {
+		return start{}, err
+	}
+	defer transaction.Rollback(ctx)
+	if _, err := c.inserters[n%len(c.inserters)].InsertTx(ctx, transaction, job, nil); err != nil {
+		return start{}, err
+	}
+	return start{int64(job.ID), job.At}, transaction.Commit(ctx)
+}
