@@ -258,7 +258,7 @@ impl Helper {
         assert!(copied.success());
         let mut command = Command::new(&program);
         command
-            .args(["--ignored", "--exact", "postgres::another_process", "--nocapture"])
+            .args(["--ignored", "--exact", "embedded::another_process", "--nocapture"])
             .env("SUREHOOK_TEST_DATA", data);
         command.current_dir("/").stdin(Stdio::piped()).stdout(Stdio::piped());
         if let Some(user) = user {

@@ -79,7 +79,7 @@ async fn a_second_registration() {
     let (problem, _) = there.fails(&["repo", "detach", "taken"]);
     assert!(problem.contains("not imported"), "{problem}");
     let (problem, advice) = there.fails(&["repo", "delete", "app", "--yes"]);
-    assert!(problem.contains("was imported") && advice.contains("repo detach app"), "{problem} {advice}");
+    assert!(problem.contains("is imported") && advice.contains("repo detach app"), "{problem} {advice}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,7 +30,7 @@ async fn installations_are_independent(pooler: Option<&Pgbouncer>) {
     assert_eq!(named_receiver.wait_for(1).await[0].header("x-event-type"), Some("RepositoryPushed"));
     plain.until("retention", "SELECT count(*) FROM pg_class WHERE relname = 'expired'").await;
     assert_eq!(plain.count("SELECT count(*) FROM public.expired").await, 0);
-    assert_mentions(&run(&named, 0, &["doctor"]), &["workers: 1 alive"]);
+    assert_mentions(&run(&named, 0, &["doctor"]), &["workers: 1 running"]);
 
     let _other = plain.serve();
     execute(&plain, r#"SELECT outbox_enqueue('T', 'a', '1'), "Team-B".outbox_enqueue('T', 'a', '2')"#).await;
