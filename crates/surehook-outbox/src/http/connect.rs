@@ -36,9 +36,7 @@ pub enum ConnectError {
     #[error("cannot resolve {0}: no addresses found")]
     NoAddress(String),
     /// The address is not public, and the endpoint was not added with `--allow-private`.
-    #[error(
-        "{host} resolves to {address}, which is not a public address; allow it with: surehook endpoint set NAME --allow-private true"
-    )]
+    #[error("{host} resolves to {address}, which is not a public address; the endpoint needs --allow-private true")]
     NotPublic {
         /// The host name.
         host: String,

@@ -10,4 +10,3 @@ pub mod retry;
 pub mod routing;
 pub(crate) mod sql_enum;
 pub mod target;
-pub(crate) mod text_enum;

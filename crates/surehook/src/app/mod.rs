@@ -5,12 +5,21 @@
 
 pub(crate) mod backup;
 pub(crate) mod builds;
+pub(crate) mod dead_letters;
+pub(crate) mod deliveries;
+pub(crate) mod diagnosis;
 pub(crate) mod doctor;
 mod error;
+pub(crate) mod events;
+mod filters;
+pub(crate) mod ids;
+pub(crate) mod jobs;
 pub(crate) mod mask;
 pub(crate) mod migrations;
 mod paging;
 pub(crate) mod probe;
+pub(crate) mod pushes;
+pub(crate) mod replay;
 pub(crate) mod repositories;
 mod storage;
 pub(crate) mod time;

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use surehook_outbox::store::operate::LIMIT_MAX;
 use utoipa::ToSchema;
 
 use super::AppError;
@@ -29,8 +30,11 @@ impl PageRequest {
         Self { limit, cursor: None }
     }
 
-    /// The sort key after which the page starts.
+    /// Validates the request and returns the sort key after which the page starts.
     pub(super) fn after<Key: DeserializeOwned>(&self) -> Result<Option<Key>, AppError> {
+        if !(1..=LIMIT_MAX).contains(&self.limit.into()) {
+            return Err(AppError::invalid(format!("The limit must be between 1 and {LIMIT_MAX}.")));
+        }
         let decode = |cursor| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(cursor).ok()?).ok();
         let invalid =
             || AppError::invalid("The cursor is not valid for this list.").hint("Start again without a cursor.");

@@ -10,7 +10,6 @@ use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 
 use crate::routing::preview;
-use crate::store::recent_events;
 
 /// How many of an endpoint's newest events are searched for one that passes its filters.
 const SEARCHED_MAX: i64 = 1_000;
@@ -118,7 +117,9 @@ async fn render(
         Subject::Event(event_id) => Some(event_id),
     };
     let mut first_reason = None;
-    for event_id in recent_events::for_endpoint(database, endpoint, only, SEARCHED_MAX).await? {
+    for event_id in
+        surehook_outbox::store::operate::list_subscribed_events(database, endpoint, only, SEARCHED_MAX).await?
+    {
         match preview::event(database, endpoint, event_id).await? {
             Some(Decision::Send(webhooks)) => return Ok((Some(event_id), webhooks)),
             Some(Decision::Skip(reason)) if first_reason.is_none() => first_reason = Some(reason),

@@ -1,12 +1,28 @@
-//! Formats counts, durations and paths for messages.
+//! Formats counts, times and command arguments for messages.
 
 use std::borrow::Cow;
+use std::ffi::OsStr;
 use std::fmt::Display;
-use std::path::Path;
+
+use jiff::Timestamp;
 
 /// "1 delivery", "2 deliveries".
 pub(crate) fn count<N: Display + PartialEq + From<u8>>(number: N, one: &str, many: &str) -> String {
     format!("{number} {}", if number == N::from(1) { one } else { many })
+}
+
+/// A relative time within a day of `now`, otherwise the date.
+pub(crate) fn when(time: Timestamp, now: Timestamp) -> String {
+    let seconds = time.as_second() - now.as_second();
+    if seconds.unsigned_abs() >= 86_400 {
+        return time.strftime("%Y-%m-%d %H:%M UTC").to_string();
+    }
+    let length = span_words(seconds.unsigned_abs());
+    match seconds {
+        0 => "now".into(),
+        1.. => format!("in {length}"),
+        _ => format!("{length} ago"),
+    }
 }
 
 /// A duration in its two largest units.
@@ -21,9 +37,29 @@ pub(crate) fn span_words(seconds: u64) -> String {
     }
 }
 
-/// Quotes a path for use in a suggested command.
-pub(crate) fn shell_quote(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    // Only NUL cannot be quoted, and no existing path contains it.
+/// Quotes an argument for use in a suggested command.
+pub(crate) fn shell_quote(argument: impl AsRef<OsStr>) -> String {
+    let text = argument.as_ref().to_string_lossy();
+    // Only NUL cannot be quoted, and no path, URL or argument contains it.
     shlex::try_quote(&text).map(Cow::into_owned).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_relative_within_a_day() {
+        let now = Timestamp::from_second(1_800_000_000).unwrap();
+        for (seconds, words) in [
+            (0, "now"),
+            (-12, "12 s ago"),
+            (75, "in 1 min 15 s"),
+            (-1_900, "31 min ago"),
+            (7_260, "in 2 h 1 min"),
+            (-90_000, "2027-01-14 07:00 UTC"),
+        ] {
+            assert_eq!(when(Timestamp::from_second(1_800_000_000 + seconds).unwrap(), now), words);
+        }
+    }
 }

@@ -8,13 +8,12 @@ use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
 use super::connect::with_database;
-use super::ids::Abbreviated;
 use super::output::{Out, cell, properties, table, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
 use crate::alerting::runbook;
+use crate::app::{App, ids};
 use crate::store::alerts::{self, Alert, AlertKind};
-use crate::store::ids;
 
 /// Alerts.
 #[derive(Debug, Subcommand)]
@@ -83,8 +82,8 @@ pub(super) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> R
                 })
             }
             AlertCommand::Show { alert } => {
-                let wanted = match Abbreviated::new(ids::Kind::Alert, &alert) {
-                    Some(id) => Some(id.resolve(database).await?),
+                let wanted = match ids::Prefix::parse(&alert) {
+                    Some(_) => Some(ids::resolve(&App::new(database.clone()), ids::Kind::Alert, &alert).await?),
                     None => parse_id(&alert).ok(),
                 };
                 let found = match wanted {

@@ -5,16 +5,16 @@ use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::Database;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
-use surehook_outbox::store::jobs::{
-    Backfill, BackfillCount, BackfillError, Job, count_backfill_routed, create_backfill,
-};
+use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError, count_backfill_routed, create_backfill};
 use surehook_outbox::store::operate::database_time;
 
-use super::job::{detached_words, ended_early, follow};
+use super::job::{detached_text, follow};
 use super::output::{Out, count, table, trimmed, when};
-use super::replay::RATE;
 use super::values::{Since, parse_since};
 use super::{CliError, endpoint};
+use crate::app::App;
+use crate::app::jobs::{self, DEFAULT_RATE as RATE, JobView};
+use crate::app::time::TimeSpec;
 use crate::routing::EventRouter;
 
 /// Options of `endpoint backfill`.
@@ -43,11 +43,12 @@ pub(super) async fn run(database: &Database, args: BackfillArgs, out: Out) -> Re
         return dry_run(database, &endpoint, since, out).await;
     }
     let job = create_backfill(database, endpoint.endpoint_id, &Backfill { since, rate: args.rate }).await?;
+    let app = App::new(database.clone());
+    let started = jobs::started(&app, job).await?;
     if args.detach {
-        let words = detached_words(database, &job).await?;
-        return out.one(&job, || words);
+        return out.one(&started, || detached_text(&started));
     }
-    let job = follow(database, &job, out).await?;
+    let job = follow(&app, &started.job, out).await?;
     ended(&job, &endpoint, out)
 }
 
@@ -57,14 +58,10 @@ pub(super) async fn wanted(database: &Database, since: Since) -> Result<Backfill
 }
 
 async fn resolve(since: Since, database: &Database) -> Result<Timestamp, CliError> {
-    // Longer ago than times can say: since ever.
-    Ok(Since::resolve(Some(since), database).await?.unwrap_or(Timestamp::UNIX_EPOCH))
+    Ok(TimeSpec::from(since).resolve(&App::new(database.clone())).await?)
 }
 
-fn ended(job: &Job, endpoint: &Endpoint, out: Out) -> Result<(), CliError> {
-    if let Some(error) = ended_early(job) {
-        return Err(error);
-    }
+fn ended(job: &JobView, endpoint: &Endpoint, out: Out) -> Result<(), CliError> {
     out.one(job, || {
         let name = &endpoint.name;
         let mut text = format!(

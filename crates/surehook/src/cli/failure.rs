@@ -45,7 +45,7 @@ impl CliError {
     pub fn report(&self) -> ExitCode {
         eprintln!("error: {}", one_line(&self.problem));
         if !self.advice.is_empty() {
-            eprintln!("{}", one_line(&self.advice));
+            eprintln!("{}", super::suggestions::complete(&one_line(&self.advice)));
         }
         ExitCode::FAILURE
     }

@@ -4,13 +4,12 @@
 //! known. A command line with a prefix is therefore parsed twice: first with a placeholder, then with the id found.
 
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
-use surehook_outbox::Database;
 use uuid::Uuid;
 
-use super::connect::with_database;
+use super::connect::with_app;
 use super::values::parse_id;
 use super::{Cli, CliError, Globals};
-use crate::store::ids::{self, DIGITS_MIN, Kind, Prefix};
+use crate::app::ids::{self, DIGITS_MIN, Kind, Prefix};
 
 /// The arguments that hold an id, by field name. No command has more than one.
 const ARGUMENTS: [(&str, Kind); 5] = [
@@ -20,60 +19,32 @@ const ARGUMENTS: [(&str, Kind); 5] = [
     ("job_id", Kind::Job),
     ("token_id", Kind::Token),
 ];
-/// Candidates listed for an ambiguous prefix.
-const CANDIDATES_MAX: i64 = 5;
 
 /// An id that was given as a prefix.
 pub(super) struct Abbreviated {
     kind: Kind,
     text: String,
-    prefix: Prefix,
 }
 
 /// Parses the arguments of this process, and exits on a usage error. If a prefix is returned, the command holds a
 /// placeholder and must be replaced by the result of [`Abbreviated::expand`].
 pub(super) fn parse() -> (Cli, Option<Abbreviated>) {
     let (cli, matches) = parse_with(Uuid::nil());
+    super::suggestions::remember(&matches);
     (cli, Abbreviated::find(&matches))
 }
 
 impl Abbreviated {
     /// Returns `None` if `text` is a whole id, or no prefix of one.
-    pub(super) fn new(kind: Kind, text: &str) -> Option<Self> {
-        let prefix = Prefix::parse(text).filter(|_| parse_id(text).is_err())?;
-        Some(Self { kind, text: text.trim().to_owned(), prefix })
+    fn new(kind: Kind, text: &str) -> Option<Self> {
+        Prefix::parse(text).filter(|_| parse_id(text).is_err())?;
+        Some(Self { kind, text: text.to_owned() })
     }
 
     /// Parses the command line again with the whole id.
     pub(super) async fn expand(&self, globals: &Globals) -> Result<Cli, CliError> {
-        let id = with_database(globals, async |database| self.resolve(database).await).await?;
+        let id = with_app(globals, async |app| Ok(ids::resolve(app, self.kind, &self.text).await?)).await?;
         Ok(parse_with(id).0)
-    }
-
-    /// Returns the only id with this prefix.
-    pub(super) async fn resolve(&self, database: &Database) -> Result<Uuid, CliError> {
-        let (noun, list) = match self.kind {
-            Kind::Alert => ("alert", "alert list --all --json"),
-            Kind::DeadLetter => ("dead letter", "dlq list"),
-            Kind::Delivery => ("delivery", "delivery list"),
-            Kind::Event => ("event", "event list"),
-            Kind::Job => ("job", "job list"),
-            Kind::Token => ("token", "token list"),
-        };
-        match ids::find(database, self.kind, self.prefix, CANDIDATES_MAX).await?.as_slice() {
-            [id] => Ok(*id),
-            [] => Err(CliError::new(
-                format!("No {noun} has an id that begins with {}.", self.text),
-                format!("List them with: surehook {list}"),
-            )),
-            several => {
-                let candidates: Vec<String> = several.iter().map(Uuid::to_string).collect();
-                Err(CliError::new(
-                    format!("The {noun} id prefix {} is ambiguous.", self.text),
-                    format!("Give more digits. Matches include: {}", candidates.join(", ")),
-                ))
-            }
-        }
     }
 
     fn find(matches: &ArgMatches) -> Option<Self> {

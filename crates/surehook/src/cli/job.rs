@@ -1,240 +1,180 @@
-//! `surehook job`: work over many rows that goes on by itself. And how a command waits for the job that it has made.
+//! `surehook job`: manages background jobs, and follows those that other commands start.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Subcommand;
+use comfy_table::Table;
 use indicatif::{ProgressBar, ProgressStyle};
-use surehook_outbox::Database;
-use surehook_outbox::store::jobs::{self, Job, JobKind, JobState, OnJob, Stepped};
-use surehook_outbox::store::operate::database_time;
+use jiff::Timestamp;
+use surehook_outbox::store::jobs::{JobKind, JobState};
 use uuid::Uuid;
 
-use super::connect::with_database;
-use super::output::{Out, cell, count, properties, table, when, when_or};
+use super::connect::with_app;
+use super::output::{Out, cell, count, page_request, properties, table, warn, when, when_or};
 use super::values::parse_id;
-use super::{CliError, Globals};
-use crate::payload::subject::subject_of;
-use crate::routing::EventRouter;
+use super::{CliError, Globals, suggestions};
+use crate::app::jobs::{self, JobQuery, JobView, StartedJob};
+use crate::app::{App, time};
 
 /// Jobs.
 #[derive(Debug, Subcommand)]
 pub enum JobCommand {
-    /// List jobs, the newest first
+    /// List jobs, newest first
     #[command(after_help = "Example:\n  surehook job list --state running")]
     List {
         /// Only in this state
         #[arg(long, value_name = "STATE", value_parser = JobState::WORDS.to_vec())]
         state: Option<String>,
-        /// At most so many
+        /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
+        /// Continue a previous list from this cursor
+        #[arg(long, value_name = "CURSOR")]
+        cursor: Option<String>,
     },
-    /// Show a job: how far it is, what it has passed over and why
-    #[command(after_help = "Example:\n  surehook job show 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11")]
+    /// Show a job's progress, and how many items it skipped and why
+    #[command(after_help = "Example:\n  surehook job show 0d9bd7e6")]
     Show {
-        /// The job's id
+        /// Job id, or a unique prefix
         #[arg(value_name = "ID", value_parser = parse_id)]
         job_id: Uuid,
     },
-    /// End a running job; what it has enqueued goes out all the same
-    #[command(after_help = "Example:\n  surehook job cancel 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11")]
+    /// Cancel a running job; deliveries that it has already queued are still sent
+    #[command(after_help = "Example:\n  surehook job cancel 0d9bd7e6")]
     Cancel {
-        /// The job's id
+        /// Job id, or a unique prefix
         #[arg(value_name = "ID", value_parser = parse_id)]
         job_id: Uuid,
     },
-    /// Let a job go on that was cancelled or has failed
-    #[command(after_help = "Example:\n  surehook job resume 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11")]
+    /// Resume a cancelled or failed job
+    #[command(after_help = "Example:\n  surehook job resume 0d9bd7e6")]
     Resume {
-        /// The job's id
+        /// Job id, or a unique prefix
         #[arg(value_name = "ID", value_parser = parse_id)]
         job_id: Uuid,
     },
 }
 
 pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_database(globals, async |database| match command {
-        JobCommand::List { state, limit } => {
-            list(database, state.as_deref().and_then(JobState::from_word), limit, out).await
-        }
-        JobCommand::Show { job_id } => {
-            let job = jobs::find(database, job_id).await?.ok_or_else(|| unknown(job_id))?;
-            show(database, &job, out).await
-        }
-        JobCommand::Cancel { job_id } => match jobs::cancel(database, job_id).await? {
-            OnJob::Done(job) => show(database, &job, out).await,
-            OnJob::AlreadySo(job) => Err(CliError::new(
-                format!("The job {job_id} is not running: it is {}.", job.state),
-                format!("Look at it with: surehook job show {job_id}"),
-            )),
-            OnJob::Refused { why } => Err(refused(&why)),
-            OnJob::Unknown => Err(unknown(job_id)),
-        },
-        JobCommand::Resume { job_id } => match jobs::resume(database, job_id).await? {
-            OnJob::Done(job) => show(database, &job, out).await,
-            OnJob::AlreadySo(job) => Err(CliError::new(
-                format!("The job {job_id} is {}.", job.state),
-                "Only what was cancelled or has failed can be resumed.",
-            )),
-            OnJob::Refused { why } => Err(refused(&why)),
-            OnJob::Unknown => Err(unknown(job_id)),
-        },
+    with_app(globals, async |app| {
+        let job = match command {
+            JobCommand::List { state, limit, cursor } => {
+                let query = JobQuery { state: state.as_deref().and_then(JobState::from_word) };
+                let (page, now) = (jobs::list(app, query, page_request(limit, cursor)).await?, time::now(app).await?);
+                return out.page(&page, "No jobs found.", |jobs| list_table(jobs, now));
+            }
+            JobCommand::Show { job_id } => jobs::show(app, job_id).await?,
+            JobCommand::Cancel { job_id } => jobs::cancel(app, job_id).await?,
+            JobCommand::Resume { job_id } => jobs::resume(app, job_id).await?,
+        };
+        let now = time::now(app).await?;
+        out.one(&job, || detail_text(&job, now))
     })
     .await?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn unknown(job_id: Uuid) -> CliError {
-    CliError::new(format!("There is no job {job_id}."), "List them with: surehook job list")
-}
-
-fn refused(why: &str) -> CliError {
-    CliError::new(format!("The job cannot go on: {why}."), "Make another one: surehook endpoint backfill --help")
-}
-
-async fn list(database: &Database, state: Option<JobState>, limit: i64, out: Out) -> Result<(), CliError> {
-    let found = jobs::list(database, state, limit).await?;
-    let now = database_time(database).await?;
-    out.list(&found, "There are no such jobs.", || {
-        let mut table = table(&["JOB", "KIND", "STATE", "ENDPOINT", "ITEMS", "DONE", "SKIPPED", "MADE", "LAST ERROR"]);
-        for job in &found {
-            table.add_row([
-                job.job_id.to_string(),
-                job.kind.to_string(),
-                job.state.to_string(),
-                job.endpoint_name.clone().unwrap_or_else(|| "-".into()),
-                job.items_total.to_string(),
-                job.items_done.to_string(),
-                job.items_skipped().to_string(),
-                when(job.created_at, now),
-                cell(job.last_error.as_deref().unwrap_or("-"), 60),
-            ]);
-        }
-        table
-    })
-}
-
-async fn show(database: &Database, job: &Job, out: Out) -> Result<(), CliError> {
-    let now = database_time(database).await?;
-    out.one(job, || {
-        let mut rows = vec![
-            ("job", job.job_id.to_string()),
-            ("kind", job.kind.to_string()),
-            ("state", job.state.to_string()),
-            ("endpoint", job.endpoint_name.clone().unwrap_or_else(|| "any".into())),
-            ("of", job.aggregate_id.as_deref().map_or("any".into(), |id| cell(id, 200))),
-        ];
-        rows.extend(job.reason.map(|reason| ("reason", reason.to_string())));
-        rows.extend(job.since.map(|since| ("since", since.to_string())));
-        rows.extend(job.until.map(|until| ("until", until.to_string())));
-        rows.extend([
-            ("items", job.items_total.to_string()),
-            ("enqueued", job.items_done.to_string()),
-            ("passed over", skipped_words(job)),
-        ]);
-        if job.kind == JobKind::Backfill {
-            rows.push(("newer ones", format!("{}, which waited for those before them", job.items_taken_up)));
-        }
-        rows.extend([
-            ("at most", format!("{} a second", job.rate)),
-            ("made", when(job.created_at, now)),
-            ("last step", when(job.updated_at, now)),
-            ("by", job.worked_by.clone().unwrap_or_else(|| "nobody yet".into())),
-            ("ended", when_or(job.ended_at, now, "not yet")),
-        ]);
-        if let Some(error) = &job.last_error {
-            rows.push(("last error", format!("{} ({} in a row)", cell(error, 300), job.failures)));
-        }
-        properties(&rows)
-    })
-}
-
-/// "3: 2 outdated, 1 body_missing".
-pub(super) fn skipped_words(job: &Job) -> String {
-    let reasons: Vec<String> = job.skipped.iter().map(|(reason, items)| format!("{items} {reason}")).collect();
-    if reasons.is_empty() { "0".into() } else { format!("{}: {}", job.items_skipped(), reasons.join(", ")) }
-}
-
-/// What is said about a job that goes on without the command that made it.
-pub(super) async fn detached_words(database: &Database, job: &Job) -> Result<String, CliError> {
-    let workers = surehook_outbox::store::workers::count_alive(database).await?;
-    let by_whom = if workers > 0 {
-        "The running workers do it."
+/// Describes a job that continues after the command exits.
+pub(super) fn detached_text(StartedJob { job, workers }: &StartedJob) -> String {
+    let status = if *workers > 0 {
+        "It runs in the background."
     } else {
-        "No worker is running: it begins when `surehook serve` or `surehook worker` does."
+        "No worker is running, so it waits until a server or worker starts."
     };
-    let id = job.job_id;
-    Ok(format!(
-        "Job {id} was made, with {}. {by_whom}\nWatch it with: surehook job show {id}\nEnd it with: surehook job cancel {id}",
-        count(job.items_total, "item", "items")
-    ))
+    let (id, items) = (job.job_id, count(job.items_total, "item", "items"));
+    format!(
+        "Created job {id} with {items}. {status}\nFollow it with: surehook job show {id}\nCancel it with: surehook job cancel {id}"
+    )
 }
 
-/// Waits until a job has ended and shows how far it is. This process does steps too, so that a job also goes on where no
-/// worker runs; whoever ends it leaves the rest to the workers.
-pub(super) async fn follow(database: &Database, job: &Job, out: Out) -> Result<Job, CliError> {
-    let bar = progress(job, out);
-    let node = format!("{} (process {})", crate::config::node_name(), std::process::id());
-    loop {
-        let wait = match jobs::step_routed(database, Some(job.job_id), subject_of, &node, Some(&EventRouter)).await? {
-            Stepped::Did { done, skipped, ended: false, .. } if done + skipped > 0 => Duration::ZERO,
-            Stepped::Did { .. } => Duration::ZERO,
-            // Others may be at it: a look now and then is enough.
-            Stepped::Nothing { due_in } => due_in.unwrap_or_default().clamp(LOOK_EVERY, Duration::from_secs(1)),
-            Stepped::Failed { error, .. } => {
-                bar.println(format!("A step failed, and is tried again: {error}"));
-                LOOK_EVERY
-            }
-        };
-        let Some(now) = jobs::find(database, job.job_id).await? else { return Err(unknown(job.job_id)) };
-        // Some items may have come since it was made.
-        bar.set_length(u64::try_from(now.items_total).unwrap_or(0));
-        bar.set_position(u64::try_from(now.items_seen()).unwrap_or(0));
-        if now.state != JobState::Running {
-            bar.finish_and_clear();
-            return Ok(now);
+/// Shows a job's progress until it is done, and fails if it is cancelled or fails. This process runs steps too, so the
+/// job completes even without a worker.
+pub(super) async fn follow(app: &App, job: &JobView, out: Out) -> Result<JobView, CliError> {
+    let bar = progress_bar(job, out);
+    let (id, mut job) = (job.job_id, job.clone());
+    let last_error = |job: &JobView| cell(job.last_error.as_deref().unwrap_or_default(), 300);
+    while job.state == JobState::Running {
+        let failures = job.failures;
+        job = jobs::advance(app, id).await?;
+        if job.failures > failures && job.state == JobState::Running {
+            bar.suspend(|| warn(&format!("a step failed and will be retried: {}", last_error(&job))));
         }
-        if !wait.is_zero() {
-            tokio::time::sleep(wait).await;
-        }
+        // The total can grow while the job runs.
+        bar.set_length(u64::try_from(job.items_total).unwrap_or(0));
+        bar.set_position(u64::try_from(job.items_done + job.items_skipped()).unwrap_or(0));
     }
+    bar.finish_and_clear();
+    let problem = match job.state {
+        JobState::Cancelled => format!("The job was cancelled after {}.", count(job.items_done, "item", "items")),
+        JobState::Failed => format!("The job failed: {}.", last_error(&job)),
+        JobState::Running | JobState::Done => return Ok(job),
+    };
+    Err(CliError::new(problem, format!("Resume it with: surehook job resume {id}")))
 }
 
-/// How often a command looks how far a job of others is.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// A bar that moves, for a person who waits; nothing where nobody looks.
-fn progress(job: &Job, out: Out) -> ProgressBar {
+fn progress_bar(job: &JobView, out: Out) -> ProgressBar {
     if out.is_json() || !std::io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
-    let what = match job.kind {
+    let unit = match job.kind {
         JobKind::Replay => "dead letters",
         JobKind::Backfill => "deliveries",
     };
-    let id = job.job_id;
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}, {per_sec}, {eta} to go");
+    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}, {per_sec}, {eta} left");
     let bar = ProgressBar::new(u64::try_from(job.items_total).unwrap_or(0))
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
-        .with_message(what);
-    bar.println(format!("Job {id}: Ctrl-C leaves it to the workers; surehook job cancel {id} ends it."));
+        .with_message(unit);
+    let hint = format!("After Ctrl-C, workers continue the job. Cancel it with: surehook job cancel {}", job.job_id);
+    bar.println(suggestions::complete(&hint));
     bar
 }
 
-/// How a job that did not come to its end is told.
-pub(super) fn ended_early(job: &Job) -> Option<CliError> {
-    let id = job.job_id;
-    match job.state {
-        JobState::Cancelled => Some(CliError::new(
-            format!("The job was cancelled after {}.", count(job.items_done, "item", "items")),
-            format!("Let it go on with: surehook job resume {id}"),
-        )),
-        JobState::Failed => Some(CliError::new(
-            format!("The job was given up: {}.", cell(job.last_error.as_deref().unwrap_or_default(), 300)),
-            format!("When that is mended, let it go on with: surehook job resume {id}"),
-        )),
-        JobState::Running | JobState::Done => None,
+fn list_table(jobs: &[JobView], now: Timestamp) -> Table {
+    let mut table = table(&["JOB", "KIND", "STATE", "ENDPOINT", "ITEMS", "DONE", "SKIPPED", "CREATED", "LAST ERROR"]);
+    for job in jobs {
+        table.add_row([
+            job.job_id.to_string(),
+            job.kind.to_string(),
+            job.state.to_string(),
+            job.endpoint_name.clone().unwrap_or_else(|| "-".into()),
+            job.items_total.to_string(),
+            job.items_done.to_string(),
+            job.items_skipped().to_string(),
+            when(job.created_at, now),
+            cell(job.last_error.as_deref().unwrap_or("-"), 60),
+        ]);
     }
+    table
+}
+
+fn detail_text(job: &JobView, now: Timestamp) -> String {
+    let mut rows = vec![
+        ("job", job.job_id.to_string()),
+        ("kind", job.kind.to_string()),
+        ("state", job.state.to_string()),
+        ("endpoint", job.endpoint_name.clone().unwrap_or_else(|| "any".into())),
+    ];
+    rows.extend(job.aggregate_id.as_deref().map(|id| ("aggregate", cell(id, 200))));
+    rows.extend(job.reason.map(|reason| ("reason", reason.to_string())));
+    rows.extend(job.since.map(|since| ("since", since.to_string())));
+    rows.extend(job.until.map(|until| ("until", until.to_string())));
+    rows.extend([("items", job.items_total.to_string()), ("queued", job.items_done.to_string())]);
+    rows.extend(
+        job.skipped.iter().map(|(reason, items)| ("skipped", format!("{items} ({})", reason.replace('_', " ")))),
+    );
+    if job.kind == JobKind::Backfill {
+        rows.push(("new events", format!("{} queued behind the backfill", job.items_taken_up)));
+    }
+    rows.extend([
+        ("rate limit", format!("{} per second", job.rate)),
+        ("created", when(job.created_at, now)),
+        ("updated", when(job.updated_at, now)),
+        ("worker", job.worked_by.clone().unwrap_or_else(|| "-".into())),
+        ("finished", when_or(job.ended_at, now, "-")),
+    ]);
+    if let Some(error) = &job.last_error {
+        rows.push(("last error", format!("{} ({} in a row)", cell(error, 300), job.failures)));
+    }
+    properties(&rows)
 }

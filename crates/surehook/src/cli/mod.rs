@@ -28,6 +28,7 @@ pub mod replay;
 pub mod repo;
 mod services;
 mod standing;
+mod suggestions;
 pub mod token;
 mod values;
 mod warnings;

@@ -1,4 +1,4 @@
-//! Prints results: tables for people, JSON for programs. The only place of the command line that writes to standard output.
+//! Prints results as text or JSON. No other command-line module writes to standard output.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read, Write};
 
@@ -7,7 +7,9 @@ use comfy_table::{ContentArrangement, Table};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::CliError;
+use super::{CliError, suggestions};
+pub(super) use crate::app::wording::{count, span_words, when};
+use crate::app::{Page, PageRequest};
 use crate::telemetry::terminal;
 
 /// A longer line of a log is printed in pieces.
@@ -24,30 +26,62 @@ impl Out {
         Self { json }
     }
 
-    /// Whether the reader is a program.
+    /// Whether `--json` was given.
     pub(super) fn is_json(self) -> bool {
         self.json
     }
 
-    /// A list: one JSON array, or a table, or the sentence that says that there is nothing.
+    /// Prints a JSON array, a table, or the message for an empty list.
     pub(super) fn list<T: Serialize>(
         self,
         items: &[T],
-        nothing: &str,
+        if_empty: &str,
         table: impl FnOnce() -> Table,
     ) -> Result<(), CliError> {
         if self.json {
             self.json_value(&items)
         } else if items.is_empty() {
-            print(nothing)
+            print(&suggestions::complete(if_empty))
         } else {
             print(&trimmed(&table()))
         }
     }
 
-    /// Anything that is not a list: one JSON object, or words.
-    pub(super) fn one<T: Serialize>(self, item: &T, words: impl FnOnce() -> String) -> Result<(), CliError> {
-        if self.json { self.json_value(item) } else { print(&words()) }
+    /// Prints a JSON object, or text in which suggested commands are completed.
+    pub(super) fn one<T: Serialize>(self, item: &T, text: impl FnOnce() -> String) -> Result<(), CliError> {
+        self.verbatim(item, || suggestions::complete(&text()))
+    }
+
+    /// Like [`Self::one`], for text that quotes payloads or responses, which must not be rewritten.
+    pub(super) fn verbatim<T: Serialize>(self, item: &T, text: impl FnOnce() -> String) -> Result<(), CliError> {
+        if self.json { self.json_value(item) } else { print(&text()) }
+    }
+
+    /// Like [`Self::list`], for one page. JSON output remains an array, so its last item carries `next_cursor`.
+    pub(super) fn page<T: Serialize>(
+        self,
+        page: &Page<T>,
+        if_empty: &str,
+        table: impl FnOnce(&[T]) -> Table,
+    ) -> Result<(), CliError> {
+        #[derive(Serialize)]
+        struct Item<'a, T> {
+            #[serde(flatten)]
+            item: &'a T,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            next_cursor: Option<&'a str>,
+        }
+        let mut items: Vec<_> = page.items.iter().map(|item| Item { item, next_cursor: None }).collect();
+        if let Some(last) = items.last_mut() {
+            last.next_cursor = page.next_cursor.as_deref();
+        }
+        self.list(&items, if_empty, || table(&page.items))?;
+        match &page.next_cursor {
+            Some(cursor) if !self.json => {
+                print(&format!("\nFor the next page, repeat the command with --cursor {cursor}"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Prints a log file: byte for byte into a pipe or file, and with control characters escaped on a terminal.
@@ -62,10 +96,21 @@ impl Out {
     }
 
     fn json_value<T: Serialize>(self, value: &T) -> Result<(), CliError> {
-        let text = serde_json::to_string_pretty(value)
-            .map_err(|error| CliError::new(format!("The result is no JSON: {error}."), "Please report this."))?;
+        let text = serde_json::to_string_pretty(value).map_err(|error| {
+            CliError::new(format!("Cannot encode the result as JSON: {error}."), "Please report this.")
+        })?;
         print(&text)
     }
+}
+
+/// The page that `--limit` and `--cursor` select.
+pub(super) fn page_request(limit: i64, cursor: Option<String>) -> PageRequest {
+    PageRequest { cursor, ..PageRequest::first(u32::try_from(limit).unwrap_or(0)) }
+}
+
+/// Prints a warning to standard error, with suggested commands completed.
+pub(super) fn warn(message: &str) {
+    eprintln!("warning: {}", terminal::escape(&suggestions::complete(message)));
 }
 
 fn copy_escaped(from: impl Read, mut to: impl Write) -> io::Result<()> {
@@ -79,19 +124,19 @@ fn copy_escaped(from: impl Read, mut to: impl Write) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes to standard output. A reader that has gone away (`| head`) has what it wanted: that is no error.
+/// Writes a line to standard output. A closed pipe, as with `| head`, is not an error.
 fn print(text: &str) -> Result<(), CliError> {
     let text = terminal::escape(text);
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.write_all(b"\n")).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(CliError::new(format!("Standard output cannot be written: {error}."), "Is the disk full?"))
+            Err(CliError::new(format!("Cannot write to standard output: {error}."), "Check for a full disk."))
         }
         _ => Ok(()),
     }
 }
 
-/// A table without lines, as wide as the terminal.
+/// A table without borders or wrapping.
 pub(super) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
@@ -108,43 +153,17 @@ pub(super) fn properties(rows: &[(&str, String)]) -> String {
     trimmed(&table)
 }
 
-/// A table as text, without the blanks at the ends of its lines.
+/// Renders a table without outer padding.
 pub(super) fn trimmed(table: &Table) -> String {
     table.lines().map(|line| line.trim().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
-/// A time as people say it: relative for a day, then the date.
-pub(super) fn when(time: Timestamp, now: Timestamp) -> String {
-    let seconds = time.as_second() - now.as_second();
-    if seconds.unsigned_abs() >= 86_400 {
-        return time.strftime("%Y-%m-%d %H:%M UTC").to_string();
-    }
-    let length = span_words(seconds.unsigned_abs());
-    match seconds {
-        0 => "now".into(),
-        1.. => format!("in {length}"),
-        _ => format!("{length} ago"),
-    }
-}
-
-/// The same for a time that may not be.
+/// Like [`when`], for an optional time.
 pub(super) fn when_or(time: Option<Timestamp>, now: Timestamp, otherwise: &str) -> String {
     time.map_or_else(|| otherwise.into(), |time| when(time, now))
 }
 
-/// A length of time in its two largest units.
-pub(super) fn span_words(seconds: u64) -> String {
-    match seconds {
-        0..60 => format!("{seconds} s"),
-        60..600 if !seconds.is_multiple_of(60) => format!("{} min {} s", seconds / 60, seconds % 60),
-        60..3_600 => format!("{} min", seconds / 60),
-        3_600..86_400 if seconds % 3_600 >= 60 => format!("{} h {} min", seconds / 3_600, seconds % 3_600 / 60),
-        3_600..86_400 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
-/// Text from elsewhere on one line of a table: no control characters (they could move the cursor), at most `max` characters.
+/// Fits untrusted text on one line of at most `max` characters, without control characters.
 pub(super) fn cell(text: &str, max: usize) -> String {
     let mut clean: String = text
         .chars()
@@ -159,29 +178,9 @@ pub(super) fn cell(text: &str, max: usize) -> String {
     clean
 }
 
-/// "1 delivery", "2 deliveries".
-pub(super) fn count(number: i64, one: &str, many: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { many })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_are_said_as_people_say_them() {
-        let now = Timestamp::from_second(1_800_000_000).unwrap();
-        for (seconds, words) in [
-            (0, "now"),
-            (-12, "12 s ago"),
-            (75, "in 1 min 15 s"),
-            (-1_900, "31 min ago"),
-            (7_260, "in 2 h 1 min"),
-            (-90_000, "2027-01-14 07:00 UTC"),
-        ] {
-            assert_eq!(when(Timestamp::from_second(1_800_000_000 + seconds).unwrap(), now), words);
-        }
-    }
 
     #[test]
     fn a_cell_is_one_clean_line() {

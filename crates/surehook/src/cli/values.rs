@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::Timestamp;
 use secrecy::SecretString;
-use surehook_outbox::Database;
-use surehook_outbox::store::operate::database_time;
 use uuid::Uuid;
 
 use super::CliError;
+use crate::app::time::TimeSpec;
 use crate::config::input;
 
 /// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
@@ -55,19 +54,11 @@ pub(super) fn parse_since(text: &str) -> Result<Since, String> {
     Ok(Since::AgoMs(i64::try_from(ago.as_millis().abs()).unwrap_or(i64::MAX)))
 }
 
-impl Since {
-    /// The point in time, by the database's clock.
-    pub(super) async fn resolve(since: Option<Self>, database: &Database) -> Result<Option<Timestamp>, CliError> {
+impl From<Since> for TimeSpec {
+    fn from(since: Since) -> Self {
         match since {
-            None => Ok(None),
-            Some(Self::At(at)) => Ok(Some(at)),
-            Some(Self::AgoMs(ago_ms)) => {
-                let now = database_time(database).await?;
-                // Clamped, not dropped: as an upper bound, no time at all would match everything.
-                let limit = if ago_ms < 0 { Timestamp::MAX } else { Timestamp::UNIX_EPOCH };
-                let at = now.checked_sub(jiff::SignedDuration::from_millis(ago_ms)).unwrap_or(limit);
-                Ok(Some(at.max(Timestamp::UNIX_EPOCH)))
-            }
+            Since::AgoMs(ago_ms) => Self::AgoMs(ago_ms),
+            Since::At(at) => Self::At(at),
         }
     }
 }

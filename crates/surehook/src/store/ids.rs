@@ -1,5 +1,6 @@
 //! Finds ids by prefix. A prefix is a range of UUIDs, so each lookup uses the index on the id.
 
+use surehook_outbox::store::operate::{IdKind, ids_between};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -42,13 +43,14 @@ pub(crate) async fn find(
     prefix: Prefix,
     limit: i64,
 ) -> Result<Vec<Uuid>, DatabaseError> {
+    let in_outbox = |kind| ids_between(database, kind, prefix.first, prefix.last, limit);
     let (table, id) = match kind {
         Kind::Alert => ("alerts", "alert_id"),
-        Kind::DeadLetter => ("outbox_dlq", "delivery_id"),
-        Kind::Delivery => ("outbox_deliveries", "delivery_id"),
-        Kind::Event => ("outbox_events", "event_id"),
-        Kind::Job => ("outbox_jobs", "job_id"),
         Kind::Token => ("tokens", "token_id"),
+        Kind::DeadLetter => return in_outbox(IdKind::DeadLetter).await,
+        Kind::Delivery => return in_outbox(IdKind::Delivery).await,
+        Kind::Event => return in_outbox(IdKind::Event).await,
+        Kind::Job => return in_outbox(IdKind::Job).await,
     };
     let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {id} BETWEEN $1 AND $2 ORDER BY {id} LIMIT $3");
     let rows = database.session().await?.query(&sql, &[&prefix.first, &prefix.last, &limit]).await?;

@@ -9,7 +9,6 @@ pub(crate) mod installation;
 pub(crate) mod lifecycle;
 pub mod lookup;
 pub mod pushes;
-pub(crate) mod recent_events;
 pub mod repositories;
 pub(crate) mod routes;
 pub(crate) mod scopes;

@@ -3,6 +3,7 @@
 mod backfills;
 mod endpoints;
 mod input;
+mod lists;
 mod receive_filters;
 mod records;
 mod world;

@@ -36,7 +36,7 @@ async fn events_and_deliveries() {
     assert_eq!((&explained["ahead"], &explained["head_delivery_id"]), (&1.into(), &head.as_str().into()));
     let words = world.text(&["delivery", "explain", &behind]);
     assert!(
-        words.contains("1 delivery goes") && words.contains(&format!("surehook delivery explain {head}")),
+        words.contains("behind 1 earlier delivery") && words.contains(&format!("surehook delivery explain {head}")),
         "{words}"
     );
     let (problem, advice) = world.fails(&["delivery", "retry", &behind]);
@@ -73,7 +73,7 @@ async fn dead_letters() {
     }
     world.kill_head(&dead[0]).await;
     let (problem, advice) = world.fails(&["dlq", "replay", &dead[0]]);
-    assert!(problem.contains("refs/heads/main") && advice.contains("--anyway"), "{problem} {advice}");
+    assert!(problem.contains("refs/heads/main") && advice.contains("--force"), "{problem} {advice}");
     world.kill_head(&dead[1]).await;
     world.kill_head(&dead[2]).await;
 
@@ -92,7 +92,7 @@ async fn dead_letters() {
 
     let words = world.text(&["dlq", "replay", &dead[0]]);
     assert!(words.contains("409") && words.contains("same id"), "{words}");
-    assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("on its way"));
+    assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("still pending"));
     assert_eq!(world.json(&["dlq", "replay", "--all", "--endpoint", "ci"])["replayed"], 2);
     assert_eq!(world.json(&["dlq", "replay", "--all"])["replayed"], 0);
     let pending = world.json(&["delivery", "list", "--state", "pending"]);
@@ -101,14 +101,14 @@ async fn dead_letters() {
     assert_eq!(order, dead, "replays keep the order of the events");
     assert!(world.fails(&["dlq", "show", &Uuid::new_v4().to_string()]).0.contains("no dead letter"));
 
-    assert!(world.fails(&["dlq", "dismiss", &dead[0]]).0.contains("not dead, but replaying"));
+    assert!(world.fails(&["dlq", "dismiss", &dead[0]]).0.contains("already replaying"));
     for _ in 0..2 {
         let event = world.push(app, "app", "{}").await;
         let delivery = text_of(&world.json(&["delivery", "list", "--event", &event.to_string()])[0]["delivery_id"]);
         world.kill_head(&delivery).await;
         dead.push(delivery);
     }
-    assert!(world.text(&["dlq", "dismiss", &dead[3]]).contains("rests"));
+    assert!(world.text(&["dlq", "dismiss", &dead[3]]).contains("Dismissed 1 dead letter."));
     assert_eq!(world.json(&["dlq", "dismiss", "--endpoint", "ci"])["dismissed"], 1);
     assert_eq!(world.json(&["dlq", "list", "--state", "dismissed"]).as_array().unwrap().len(), 2);
 }

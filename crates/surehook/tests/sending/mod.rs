@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod connections;
+mod diagnosis;
 mod event_headers;
 mod pagerduty;
 mod requests;

@@ -60,7 +60,7 @@ async fn whoever_is_killed_in_the_middle_each_event_arrives_in_its_order() {
     let job = &world.json(&["job", "list"])[0];
     assert_eq!((&job["items_done"], &job["state"]), (&400.into(), &"done".into()));
     let shown = world.run(&["job", "show", job["job_id"].as_str().unwrap()]);
-    assert!(shown.contains("backfill") && shown.contains("newer ones"), "{shown}");
+    assert!(shown.contains("backfill") && shown.contains("new events"), "{shown}");
     let mut arrived: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     let mut known = std::collections::BTreeSet::new();
     for request in receiver.requests() {

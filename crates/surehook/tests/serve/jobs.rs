@@ -59,7 +59,7 @@ async fn whoever_is_killed_in_the_middle_of_a_job_each_letter_is_replayed_once()
         (&LETTERS.into(), &"done".into(), &serde_json::json!({}))
     );
     let shown = world.run(&["job", "show", job["job_id"].as_str().unwrap()]);
-    assert!(shown.contains("replay") && shown.contains("30 a second"), "{shown}");
+    assert!(shown.contains("replay") && shown.contains("30 per second"), "{shown}");
     let once = "SELECT count(*) FROM outbox_dlq WHERE state = 'delivered' AND replays = 1";
     assert_eq!(world.count(once).await, LETTERS);
     assert_eq!(world.count("SELECT count(*) FROM outbox_deliveries WHERE replay").await, LETTERS);

@@ -4,6 +4,7 @@ mod chain;
 mod connector;
 mod files;
 mod parameters;
+mod redact;
 mod settings;
 mod syntax;
 mod tls;

@@ -16,6 +16,7 @@ mod step;
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -26,7 +27,7 @@ pub use backfill::{
 };
 pub use backfill_step::release_lane;
 pub(crate) use backfill_step::release_lane_routed;
-pub use record::{NewReplay, cancel, create_replay, find, list, resume};
+pub use record::{NewReplay, cancel, create_replay, find, list, list_after, resume};
 pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
@@ -35,7 +36,7 @@ use crate::model::sql_enum::impl_sql_enum;
 
 /// The type of a job.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
 )]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -49,7 +50,7 @@ impl_sql_enum!(JobKind);
 
 /// The state of a job.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, Display, EnumString, IntoStaticStr, VariantNames,
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, Display, EnumString, IntoStaticStr, VariantNames,
 )]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -66,7 +67,7 @@ pub enum JobState {
 impl_sql_enum!(JobState);
 
 /// A job. The names of the fields are those of the columns.
-#[derive(Clone, Debug, serde::Serialize)]
+#[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct Job {
     pub job_id: Uuid,

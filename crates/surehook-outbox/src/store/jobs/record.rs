@@ -66,10 +66,25 @@ async fn find_in(client: &impl Sql, job_id: Uuid) -> Result<Option<Job>, Databas
 
 /// Lists jobs, newest first, optionally in one state only.
 pub async fn list(database: &Database, state: Option<JobState>, limit: i64) -> Result<Vec<Job>, DatabaseError> {
+    list_after(database, state, limit, None).await
+}
+
+/// Continues [`list`] after the job with this `created_at` and `job_id`.
+pub async fn list_after(
+    database: &Database,
+    state: Option<JobState>,
+    limit: i64,
+    after: Option<(jiff::Timestamp, Uuid)>,
+) -> Result<Vec<Job>, DatabaseError> {
     let sql = format!(
-        "SELECT {COLUMNS} FROM outbox_jobs AS j WHERE $1::text IS NULL OR j.state = $1 ORDER BY j.created_at DESC, j.job_id LIMIT $2"
+        "SELECT {COLUMNS} FROM outbox_jobs AS j
+          WHERE ($1::text IS NULL OR j.state = $1)
+            AND ($3::timestamptz IS NULL OR j.created_at < $3 OR j.created_at = $3 AND j.job_id > $4)
+          ORDER BY j.created_at DESC, j.job_id LIMIT $2"
     );
-    let rows = database.session().await?.query(&sql, &[&state.map(JobState::as_str), &limit]).await?;
+    let (created_at, job_id) = after.unzip();
+    let session = database.session().await?;
+    let rows = session.query(&sql, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
     rows.iter().map(from_row).collect()
 }
 

@@ -1,47 +1,56 @@
 //! Reads `outbox_dlq`.
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::LIMIT_MAX;
-use crate::model::text_enum::text_enum;
+use crate::model::sql_enum::impl_sql_enum;
 use crate::store::{Database, DatabaseError, Sql};
 
-text_enum! {
-    /// Which limit ended a delivery.
-    DeadLetterReason {
-        /// Too many answers that refused it.
-        MaxAttempts = "max_attempts",
-        /// Too many attempts without an answer.
-        MaxUnanswered = "max_unanswered",
-        /// It was tried for too long.
-        MaxAge = "max_age",
-        /// Its row was lost.
-        RowMissing = "row_missing",
-        /// Workers vanished over it.
-        CrashedWorker = "crashed_worker",
-    }
+/// Why a delivery was dead-lettered.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, VariantNames, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum DeadLetterReason {
+    /// The receiver rejected too many attempts.
+    MaxAttempts,
+    /// Too many attempts received no response.
+    MaxUnanswered,
+    /// The retry period expired.
+    MaxAge,
+    /// Its row was lost.
+    RowMissing,
+    /// Workers crashed repeatedly while sending it.
+    CrashedWorker,
 }
+impl_sql_enum!(DeadLetterReason);
 
-text_enum! {
-    /// How a dead letter stands.
-    DeadLetterState {
-        /// It waits for an operator.
-        Dead = "dead",
-        /// It was replayed and is on its way.
-        Replaying = "replaying",
-        /// A replay got through.
-        Delivered = "delivered",
-        /// It was sent again under a new id.
-        Replaced = "replaced",
-        /// An operator let it rest.
-        Dismissed = "dismissed",
-    }
+/// The state of a dead letter.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, VariantNames, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum DeadLetterState {
+    /// It waits for an operator.
+    Dead,
+    /// A replay is pending.
+    Replaying,
+    /// A replay was delivered.
+    Delivered,
+    /// It was sent again under a new id.
+    Replaced,
+    /// An operator dismissed it.
+    Dismissed,
 }
+impl_sql_enum!(DeadLetterState);
 
-/// A dead letter without its bytes. The names of the fields are those of the columns.
-#[derive(Clone, Debug, serde::Serialize)]
+/// A row of `outbox_dlq`, without the body.
+#[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct DeadLetter {
     pub delivery_id: Uuid,
@@ -67,11 +76,11 @@ pub struct DeadLetter {
     pub replays: i32,
     pub replaced_by: Option<Uuid>,
     pub updated_at: Timestamp,
-    /// Size of the kept body; NULL where it was lost.
+    /// Size of the stored body, or `None` if it is missing.
     pub body_bytes: Option<i32>,
 }
 
-/// Which dead letters. Everything that is set must hold.
+/// Selects dead letters. All conditions that are set must match.
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetterFilter {
     /// In this state.
@@ -80,51 +89,27 @@ pub struct DeadLetterFilter {
     pub endpoint_id: Option<Uuid>,
     /// Of this aggregate.
     pub aggregate_id: Option<String>,
-    /// Ended by this limit.
+    /// Dead-lettered for this reason.
     pub reason: Option<DeadLetterReason>,
-    /// Died then or later.
+    /// Failed at or after this time.
     pub since: Option<Timestamp>,
-    /// Died before then.
+    /// Failed before this time.
     pub until: Option<Timestamp>,
-    /// At most so many, at most [`LIMIT_MAX`].
+    /// Maximum number of rows, capped at [`LIMIT_MAX`](super::LIMIT_MAX).
     pub limit: i64,
 }
 
-const COLUMNS: &str = "delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name, \
+pub(super) const COLUMNS: &str = "delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name, \
     webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at, state, \
     replays, replaced_by, updated_at, octet_length(body) AS body_bytes";
 
 /// `$1` to `$6` are the state, endpoint, aggregate, reason and bounds of a filter.
-pub(super) const WANTED: &str = "($1::text IS NULL OR state = $1) AND ($2::uuid IS NULL OR endpoint_id = $2) AND ($3::text IS NULL OR aggregate_id = $3) \
+pub(super) const MATCHES_FILTER: &str = "($1::text IS NULL OR state = $1) AND ($2::uuid IS NULL OR endpoint_id = $2) AND ($3::text IS NULL OR aggregate_id = $3) \
     AND ($4::text IS NULL OR reason = $4) AND ($5::timestamptz IS NULL OR failed_at >= $5) \
     AND ($6::timestamptz IS NULL OR failed_at < $6)";
 
-/// Lists dead letters, the newest death first. A read: may be repeated.
-pub async fn list_dead_letters(
-    database: &Database,
-    filter: &DeadLetterFilter,
-) -> Result<Vec<DeadLetter>, DatabaseError> {
-    let session = database.session().await?;
-    let sql = format!("SELECT {COLUMNS} FROM outbox_dlq WHERE {WANTED} ORDER BY failed_at DESC, delivery_id LIMIT $7");
-    let rows = session
-        .query(
-            &sql,
-            &[
-                &filter.state.map(DeadLetterState::as_str),
-                &filter.endpoint_id,
-                &filter.aggregate_id,
-                &filter.reason.map(DeadLetterReason::as_str),
-                &filter.since,
-                &filter.until,
-                &filter.limit.clamp(0, LIMIT_MAX),
-            ],
-        )
-        .await?;
-    rows.iter().map(from_row).collect()
-}
-
-/// How many dead letters wait for an operator, by endpoint and reason.
-#[derive(Clone, Debug, serde::Serialize)]
+/// The number of unresolved dead letters for one endpoint and reason.
+#[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct DeadLetterCount {
     pub endpoint_id: Uuid,
@@ -133,14 +118,13 @@ pub struct DeadLetterCount {
     pub letters: i64,
 }
 
-/// Counts the dead letters that fit the filter and that nobody has replayed: what a replay of many would look at. Its
-/// `state` and `limit` say nothing here. A read: may be repeated.
+/// Counts matching dead letters in the state `dead`. The filter's `state` and `limit` are ignored.
 pub async fn count_dead_letters(
     client: &impl Sql,
     filter: &DeadLetterFilter,
 ) -> Result<Vec<DeadLetterCount>, DatabaseError> {
     let sql = format!(
-        "SELECT endpoint_id, max(endpoint_name) AS endpoint_name, reason, count(*) AS letters FROM outbox_dlq WHERE {WANTED}
+        "SELECT endpoint_id, max(endpoint_name) AS endpoint_name, reason, count(*) AS letters FROM outbox_dlq WHERE {MATCHES_FILTER}
           GROUP BY endpoint_id, reason ORDER BY endpoint_name, endpoint_id, reason"
     );
     let rows = client
@@ -167,8 +151,7 @@ pub async fn count_dead_letters(
     rows.iter().map(counted).collect()
 }
 
-/// One dead letter and the exact bytes that were sent (None where they were lost); None: there is none of this id. A read:
-/// may be repeated.
+/// Returns a dead letter and its request body, if that is still stored.
 pub async fn show_dead_letter(
     database: &Database,
     delivery_id: Uuid,
@@ -176,7 +159,7 @@ pub async fn show_dead_letter(
     find_letter(&database.session().await?, delivery_id).await
 }
 
-/// The same within a session or transaction.
+/// Like [`show_dead_letter`], on a given connection or transaction.
 pub(in crate::store) async fn find_letter(
     client: &impl Sql,
     delivery_id: Uuid,
@@ -186,7 +169,7 @@ pub(in crate::store) async fn find_letter(
     row.map(|row| Ok((from_row(&row)?, row.try_get("body")?))).transpose()
 }
 
-fn from_row(row: &Row) -> Result<DeadLetter, DatabaseError> {
+pub(super) fn from_row(row: &Row) -> Result<DeadLetter, DatabaseError> {
     Ok(DeadLetter {
         delivery_id: row.try_get("delivery_id")?,
         endpoint_id: row.try_get("endpoint_id")?,

@@ -1,31 +1,36 @@
 //! Reads the view `outbox_status` and the attempts behind it.
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::{LIMIT_MAX, WINDOWS_S};
-use crate::model::text_enum::text_enum;
+use crate::model::sql_enum::impl_sql_enum;
 use crate::store::{Database, DatabaseError};
 
-text_enum! {
-    /// How a delivery stands, as the view has it.
-    DeliveryStatus {
-        /// Not ended: waiting, being sent, or backing off.
-        Pending = "pending",
-        /// It reached the endpoint.
-        Published = "published",
-        /// It used up its attempts; a dead letter.
-        Failed = "failed",
-        /// An operator let it go.
-        Skipped = "skipped",
-        /// Its endpoint was removed.
-        Cancelled = "cancelled",
-    }
+/// The `status` column of `outbox_status`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, VariantNames, Serialize, Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum DeliveryStatus {
+    /// Queued, in flight, or waiting for a retry.
+    Pending,
+    /// It reached the endpoint.
+    Published,
+    /// It was dead-lettered.
+    Failed,
+    /// An operator skipped it.
+    Skipped,
+    /// Its endpoint was removed.
+    Cancelled,
 }
+impl_sql_enum!(DeliveryStatus);
 
-/// One delivery at its newest place. The names of the fields are those of the view.
-#[derive(Clone, Debug, serde::Serialize)]
+/// A row of `outbox_status`. A replayed delivery appears once, at its latest lane position.
+#[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the view comments")]
 pub struct Delivery {
     pub delivery_id: Uuid,
@@ -42,7 +47,7 @@ pub struct Delivery {
     pub last_error: Option<String>,
     pub created_at: Timestamp,
     pub published_at: Option<Timestamp>,
-    /// When its next attempt is due, if it is the head of its lane, nobody is sending it, and it is not blocked.
+    /// When the next attempt is due. Set only for the head of a lane that is neither leased nor blocked.
     pub next_attempt_at: Option<Timestamp>,
     pub is_head: bool,
     pub replay: bool,
@@ -50,8 +55,8 @@ pub struct Delivery {
     pub seq: i64,
 }
 
-/// One attempt. The names of the fields are those of the columns.
-#[derive(Clone, Debug, serde::Serialize)]
+/// A row of `outbox_attempts`.
+#[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
 pub struct Attempt {
     pub attempt: i32,
@@ -59,7 +64,7 @@ pub struct Attempt {
     pub ends: Option<String>,
     pub status_code: Option<i32>,
     pub error: Option<String>,
-    /// The first bytes of the answer, as text.
+    /// The stored part of the response body, decoded as UTF-8.
     pub response_body: Option<String>,
     pub started_at: Timestamp,
     pub duration_ms: i32,
@@ -68,7 +73,7 @@ pub struct Attempt {
     pub seq: i64,
 }
 
-/// Which deliveries to list. Everything that is set must hold.
+/// Selects deliveries. All conditions that are set must match.
 #[derive(Clone, Debug, Default)]
 pub struct DeliveryFilter {
     /// In this state.
@@ -79,90 +84,17 @@ pub struct DeliveryFilter {
     pub aggregate_id: Option<String>,
     /// Of one of these events.
     pub event_ids: Option<Vec<Uuid>>,
-    /// Enqueued then or later.
+    /// Enqueued at or after this time.
     pub since: Option<Timestamp>,
-    /// At most so many, at most [`LIMIT_MAX`].
+    /// Maximum number of rows, capped at [`LIMIT_MAX`](super::LIMIT_MAX).
     pub limit: i64,
 }
 
-const COLUMNS: &str = "s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id, \
+pub(super) const COLUMNS: &str = "s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id, \
     s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at, \
     nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq";
 
-/// Lists deliveries, newest first. A read: may be repeated.
-///
-/// The state of a delivery is computed from its lane and its attempts, so it cannot be looked up by an index. Where the
-/// wanted ones are few among many, they are found from the rows that tell of them.
-pub async fn list_deliveries(database: &Database, filter: &DeliveryFilter) -> Result<Vec<Delivery>, DatabaseError> {
-    let session = database.session().await?;
-    let limit = filter.limit.clamp(0, LIMIT_MAX);
-    let status = filter.status.map(DeliveryStatus::as_str);
-    let (source, narrows) = source_of(filter.status);
-    let windows =
-        if narrows || filter.event_ids.is_some() { &WINDOWS_S[WINDOWS_S.len() - 1..] } else { &WINDOWS_S[..] };
-    // Each filter that is not set is left out of the text, so that the planner sees only what is asked.
-    let mut wanted = vec![
-        "($1::float8 IS NULL OR s.created_at >= now() - make_interval(secs => $1))",
-        "($2::timestamptz IS NULL OR s.created_at >= $2)",
-        "($3::text IS NULL OR s.status = $3)",
-        "($4::uuid IS NULL OR s.endpoint_id = $4)",
-        "($5::text IS NULL OR s.aggregate_id = $5)",
-    ];
-    wanted.push(if filter.event_ids.is_some() { "s.event_id = ANY ($6::uuid[])" } else { "$6::uuid[] IS NULL" });
-    let sql = format!(
-        "SELECT {COLUMNS} FROM {source} WHERE {} ORDER BY s.created_at DESC, s.lane_id, s.seq DESC LIMIT $7",
-        wanted.join(" AND ")
-    );
-    let mut deliveries = Vec::new();
-    for window_s in windows {
-        let rows = session
-            .query(
-                &sql,
-                &[
-                    window_s,
-                    &filter.since,
-                    &status,
-                    &filter.endpoint_id,
-                    &filter.aggregate_id,
-                    &filter.event_ids,
-                    &limit,
-                ],
-            )
-            .await?;
-        deliveries = rows.iter().map(from_row).collect::<Result<_, _>>()?;
-        if i64::try_from(deliveries.len()).is_ok_and(|found| found >= limit) {
-            break;
-        }
-    }
-    Ok(deliveries)
-}
-
-/// Where deliveries in a state are looked for, and whether that leaves few of them.
-fn source_of(status: Option<DeliveryStatus>) -> (&'static str, bool) {
-    match status {
-        None | Some(DeliveryStatus::Published) => ("outbox_status AS s", false),
-        Some(DeliveryStatus::Pending) => (
-            "outbox_lanes AS work JOIN outbox_status AS s
-               ON work.ready_at IS NOT NULL AND s.lane_id = work.lane_id AND s.seq > work.done_seq",
-            true,
-        ),
-        Some(DeliveryStatus::Failed) => (
-            "outbox_dlq AS letter JOIN outbox_status AS s ON letter.state = 'dead' AND s.delivery_id = letter.delivery_id",
-            true,
-        ),
-        Some(DeliveryStatus::Skipped) => (
-            "(SELECT DISTINCT delivery_id FROM outbox_attempts WHERE ends = 'skipped') AS skipped
-               JOIN outbox_status AS s ON s.delivery_id = skipped.delivery_id",
-            true,
-        ),
-        Some(DeliveryStatus::Cancelled) => (
-            "endpoints AS removed JOIN outbox_status AS s ON removed.state = 'removed' AND s.endpoint_id = removed.endpoint_id",
-            true,
-        ),
-    }
-}
-
-/// One delivery at its newest place; None: there is none of this id (any more). A read: may be repeated.
+/// Returns a delivery, or `None` if the id is unknown or expired.
 pub async fn show_delivery(database: &Database, delivery_id: Uuid) -> Result<Option<Delivery>, DatabaseError> {
     let session = database.session().await?;
     let sql = format!(
@@ -171,7 +103,7 @@ pub async fn show_delivery(database: &Database, delivery_id: Uuid) -> Result<Opt
     session.query_opt(&sql, &[&delivery_id]).await?.as_ref().map(from_row).transpose()
 }
 
-/// The attempts at a delivery, replays included, oldest first; the newest 1,000. A read: may be repeated.
+/// Returns a delivery's latest 1,000 attempts, including those of replays, oldest first.
 pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Attempt>, DatabaseError> {
     let session = database.session().await?;
     let rows = session
@@ -179,8 +111,8 @@ pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Atte
             "SELECT * FROM (
                  SELECT a.attempt, a.outcome, a.ends, a.status_code, a.error, a.response_body, a.started_at, a.duration_ms,
                         a.worker, a.lane_id, a.seq, a.created_at
-                   FROM outbox_deliveries AS place JOIN outbox_attempts AS a ON a.lane_id = place.lane_id AND a.seq = place.seq
-                  WHERE place.delivery_id = $1
+                   FROM outbox_deliveries AS entry JOIN outbox_attempts AS a ON a.lane_id = entry.lane_id AND a.seq = entry.seq
+                  WHERE entry.delivery_id = $1
                   ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1000) AS newest
               ORDER BY created_at, seq, attempt",
             &[&delivery_id],
@@ -206,7 +138,7 @@ fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
     })
 }
 
-fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
+pub(super) fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
     Ok(Delivery {
         delivery_id: row.try_get("delivery_id")?,
         event_id: row.try_get("event_id")?,

@@ -1,33 +1,33 @@
-//! Lets dead letters rest: nobody needs them any more, or the receiver has been told otherwise.
+//! Dismisses dead letters that no longer need to be delivered.
 
 use uuid::Uuid;
 
-use super::dead_letters::{DeadLetterFilter, DeadLetterState, WANTED, find_letter};
+use super::dead_letters::{DeadLetterFilter, DeadLetterState, MATCHES_FILTER, find_letter};
 use crate::store::{Database, DatabaseError};
 
-/// What [`dismiss`] did.
+/// The outcome of [`dismiss`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dismissed {
-    /// It rests.
+    /// The dead letter was dismissed.
     Done,
-    /// Nothing was changed: its lane has stopped at it, and what waits there would wait for ever.
+    /// Refused: it blocks its lane, so later deliveries would wait forever.
     StopsItsLane,
-    /// Nothing was changed: it is not dead.
+    /// Refused: it is not in the state `dead`.
     Settled(DeadLetterState),
     /// There is no such dead letter.
     Unknown,
 }
 
-/// Whether a lane goes no further because of the letter `q`.
-const STOPS: &str = "EXISTS (SELECT FROM outbox_lanes AS l WHERE l.lane_id = q.lane_id AND l.ready_at = 'infinity' AND l.done_seq + 1 = q.seq)";
+/// Whether the dead letter `q` blocks its lane.
+pub(super) const BLOCKS_LANE: &str = "EXISTS (SELECT FROM outbox_lanes AS l WHERE l.lane_id = q.lane_id AND l.ready_at = 'infinity' AND l.done_seq + 1 = q.seq)";
 
-/// Lets a dead letter rest: it holds no week and is no alert any more, and is removed in its time. Until then it can be replayed.
-/// Ok: what was done, committed. Err: nothing was changed. May be repeated.
+/// Dismisses a dead letter, so that it no longer raises an alert or delays retention. It can still be replayed until
+/// retention removes it. Atomic and safe to repeat.
 pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed, DatabaseError> {
     let session = database.session().await?;
     let sql = format!(
         "UPDATE outbox_dlq AS q SET state = 'dismissed', updated_at = clock_timestamp()
-          WHERE delivery_id = $1 AND state = 'dead' AND NOT {STOPS}"
+          WHERE delivery_id = $1 AND state = 'dead' AND NOT {BLOCKS_LANE}"
     );
     if session.execute(&sql, &[&delivery_id]).await? == 1 {
         return Ok(Dismissed::Done);
@@ -39,12 +39,12 @@ pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed
     })
 }
 
-/// The same for all that fit the filter and are dead; its `state` and `limit` say nothing here. Returns how many rest now, and how
-/// many stay because their lanes have stopped at them.
+/// Dismisses all matching dead letters; the filter's `state` and `limit` are ignored. Returns the number dismissed and
+/// the number kept because they block their lanes.
 pub async fn dismiss_many(database: &Database, filter: &DeadLetterFilter) -> Result<(i64, i64), DatabaseError> {
     let sql = format!(
         "WITH chosen AS MATERIALIZED (
-             SELECT delivery_id, {STOPS} AS stops FROM outbox_dlq AS q WHERE {WANTED} ORDER BY delivery_id FOR UPDATE
+             SELECT delivery_id, {BLOCKS_LANE} AS stops FROM outbox_dlq AS q WHERE {MATCHES_FILTER} ORDER BY delivery_id FOR UPDATE
          ), dismissed AS (
              UPDATE outbox_dlq AS q SET state = 'dismissed', updated_at = clock_timestamp()
                FROM chosen AS c WHERE q.delivery_id = c.delivery_id AND NOT c.stops RETURNING 1

@@ -1,4 +1,4 @@
-//! Where a delivery is and what it waits for, as facts; the words for a person are made where they are printed.
+//! Reads the state of a delivery together with that of its lane and endpoint.
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -7,7 +7,7 @@ use super::deliveries::{Attempt, Delivery, attempts, show_delivery};
 use crate::model::endpoint::EndpointState;
 use crate::store::{Database, DatabaseError};
 
-/// What the lane of a delivery is doing.
+/// The state of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(tag = "lane", rename_all = "snake_case")]
 pub enum LaneStanding {
@@ -15,35 +15,35 @@ pub enum LaneStanding {
     Idle,
     /// A worker holds it.
     Leased {
-        /// That worker.
+        /// The worker's id.
         owner: Uuid,
-        /// Where it runs, if it is still known.
+        /// The worker's host, if it is still registered.
         node: Option<String>,
-        /// Until then, unless it is done earlier.
+        /// When the lease expires.
         until: Timestamp,
     },
-    /// The worker that held it has not given it back in time; the next claim takes it over.
+    /// The worker did not release it in time. The next claim takes it over.
     LeaseExpired {
-        /// That worker.
+        /// The worker's id.
         owner: Uuid,
-        /// Since then.
+        /// When this state began.
         since: Timestamp,
     },
     /// Any worker may take it now.
     Due {
-        /// Since then.
+        /// When this state began.
         since: Timestamp,
     },
-    /// The next attempt at its head waits for its time.
+    /// Its head is waiting for a retry.
     BackingOff {
-        /// That time.
+        /// When the retry is due.
         until: Timestamp,
     },
-    /// It stopped at a dead head and waits for an operator.
+    /// A dead letter at its head blocks it until an operator acts.
     Blocked,
 }
 
-/// Everything that says why a delivery is where it is.
+/// The facts that explain a delivery's status.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct Explanation {
     /// The delivery.
@@ -52,28 +52,28 @@ pub struct Explanation {
     pub endpoint_state: EndpointState,
     /// Why it is paused.
     pub endpoint_state_reason: Option<String>,
-    /// What its lane is doing.
+    /// The state of its lane.
     #[serde(flatten)]
     pub lane: LaneStanding,
-    /// How many deliveries of its lane go out before it.
+    /// The number of deliveries ahead of it in the lane.
     pub ahead: i64,
     /// The delivery at the head of its lane, if that is another one.
     pub head_delivery_id: Option<Uuid>,
     /// Requests made so far for the head.
     pub head_attempts: i32,
-    /// Answers that refused the head, and how many end it.
+    /// Rejected attempts of the head.
     pub head_strikes: i32,
-    /// The limit of those.
+    /// The number of rejected attempts after which a delivery is dead-lettered.
     pub max_attempts: i32,
-    /// What last went wrong with the head.
+    /// The head's last error.
     pub head_last_error: Option<String>,
     /// The attempts at this delivery, oldest first.
     pub attempts: Vec<Attempt>,
-    /// When all of this was so, by the database's clock.
+    /// The database time of this snapshot.
     pub as_of: Timestamp,
 }
 
-/// Explains a delivery; None: there is none of this id (any more). A read: may be repeated.
+/// Explains a delivery. Returns `None` if the id is unknown or expired.
 pub async fn explain(database: &Database, delivery_id: Uuid) -> Result<Option<Explanation>, DatabaseError> {
     let Some(delivery) = show_delivery(database, delivery_id).await? else {
         return Ok(None);

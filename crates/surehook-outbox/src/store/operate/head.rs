@@ -1,4 +1,4 @@
-//! What an operator does to the head of a lane: try it now, or let it go.
+//! Retries or skips the delivery at the head of a lane.
 
 use jiff::Timestamp;
 use tokio_postgres::Row;
@@ -7,36 +7,35 @@ use uuid::Uuid;
 use super::deliveries::DeliveryStatus;
 use crate::store::{Database, DatabaseError, Transaction};
 
-/// What [`retry_now`] or [`skip`] did.
+/// The outcome of [`retry_now`] or [`skip`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OnHead {
-    /// What was asked for.
+    /// The change was made.
     Done,
-    /// Nothing was changed: another delivery of its lane goes first.
+    /// Refused: the delivery is not the head of its lane.
     Behind {
-        /// The one at the head.
+        /// The delivery at the head.
         head: Option<Uuid>,
-        /// How many go first, the head included.
+        /// The number of deliveries ahead of it, including the head.
         ahead: i64,
     },
-    /// Nothing was changed: a worker is just sending it.
+    /// Refused: the delivery is in flight.
     Leased {
-        /// Until then, unless it is done earlier.
+        /// When the lease expires.
         until: Timestamp,
     },
-    /// Nothing was changed: it has ended.
+    /// Refused: the delivery has finished.
     Ended(DeliveryStatus),
     /// There is no such delivery.
     Unknown,
 }
 
-/// Makes the head of a lane due at once, instead of at the time that its back-off chose. Its counts stay, except where the
-/// lane had stopped at it (`on_dead = block`): then it gets as many attempts as a new one. Ok(Done): the next claim takes it. Err:
-/// nothing was changed. May be repeated.
+/// Makes the head of a lane due now. Its attempt counts are kept, unless it is a dead letter that blocks the lane
+/// (`on_dead = block`). Atomic and safe to repeat.
 pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<OnHead, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let lane = match lock(&transaction, place(&transaction, delivery_id).await?, false).await? {
+    let lane = match lock(&transaction, position(&transaction, delivery_id).await?, false).await? {
         Ok(lane) => lane,
         Err(refused) => return Ok(refused),
     };
@@ -61,25 +60,24 @@ pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<OnHead,
     Ok(OnHead::Done)
 }
 
-/// Lets the head of a lane go: it ends as `skipped`, which is told by an attempt row of its own, and the lane moves on.
-/// A delivery that a worker is just sending is left alone unless `force`: then whatever its receiver answers is discarded.
-/// Ok: what was done, committed. Err: nothing was changed.
+/// Atomically records the head of a lane as `skipped`, in an attempt row, and advances the lane. A delivery in flight
+/// is skipped only with `force`, and its response is then discarded.
 pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result<OnHead, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    // Where the row of a delivery was lost, its dead letter says where it was.
-    let place = match place(&transaction, delivery_id).await? {
+    // If the delivery's row is missing, its dead letter still has the position.
+    let position = match position(&transaction, delivery_id).await? {
         None => {
             let letter = "SELECT lane_id, seq FROM outbox_dlq WHERE delivery_id = $1";
             transaction.query_opt(letter, &[&delivery_id]).await?
         }
         found => found,
     };
-    let lane = match lock(&transaction, place, force).await? {
+    let lane = match lock(&transaction, position, force).await? {
         Ok(lane) => lane,
         Err(refused) => return Ok(refused),
     };
-    // The head of a blocked lane has ended already, as failed: that stays its end.
+    // The head of a blocked lane has already failed, and keeps that status.
     if !lane.head_ended {
         transaction
             .execute(
@@ -101,7 +99,7 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
             &[&lane.lane_id],
         )
         .await?;
-    // A replay that is let go leaves its dead letter as it was before.
+    // Skipping a replay makes its dead letter unresolved again.
     transaction
         .execute(
             "UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp() WHERE delivery_id = $1 AND state = 'replaying'",
@@ -112,8 +110,8 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
     Ok(OnHead::Done)
 }
 
-/// Starts the head of a stopped lane afresh, in its place, so that order is kept. If it is a dead letter it becomes a
-/// replay, so that its end is noted there. The lane must be locked by the caller.
+/// Restarts the head of a blocked lane in place, which preserves order. A dead letter is marked as a replay, so that
+/// its outcome is recorded in `outbox_dlq`. The caller must have locked the lane.
 pub(super) async fn revive_head(transaction: &Transaction<'_>, lane_id: i64) -> Result<(), DatabaseError> {
     transaction
         .execute(
@@ -136,29 +134,28 @@ pub(super) async fn revive_head(transaction: &Transaction<'_>, lane_id: i64) -> 
     Ok(())
 }
 
-/// A locked lane whose head the delivery is.
+/// A locked lane with the requested delivery at its head.
 struct Lane {
     lane_id: i64,
     blocked: bool,
     head_ended: bool,
 }
 
-/// The newest place of a delivery: `lane_id` and `seq`.
-async fn place(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Option<Row>, DatabaseError> {
+/// The latest position of a delivery: `lane_id` and `seq`.
+async fn position(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Option<Row>, DatabaseError> {
     let sql = "SELECT d.lane_id, d.seq FROM outbox_deliveries AS d WHERE d.delivery_id = $1
                 ORDER BY d.created_at DESC, d.seq DESC LIMIT 1";
     transaction.query_opt(sql, &[&delivery_id]).await
 }
 
-/// Locks the lane of a place; all that is returned was read under the lock. Err within Ok: why
-/// it must be left alone. `leased_too`: not because a worker is just sending it.
+/// Locks the lane and reads its state. The inner error is the reason why the delivery must not be changed.
 async fn lock(
     transaction: &Transaction<'_>,
-    place: Option<Row>,
-    leased_too: bool,
+    position: Option<Row>,
+    ignore_lease: bool,
 ) -> Result<Result<Lane, OnHead>, DatabaseError> {
-    let Some(place) = place else { return Ok(Err(OnHead::Unknown)) };
-    let (lane_id, seq): (i64, i64) = (place.try_get(0)?, place.try_get(1)?);
+    let Some(position) = position else { return Ok(Err(OnHead::Unknown)) };
+    let (lane_id, seq): (i64, i64) = (position.try_get(0)?, position.try_get(1)?);
     let lane = transaction
         .query_opt(
             "SELECT done_seq, CASE WHEN leased_until > clock_timestamp() THEN leased_until END AS leased_until,
@@ -169,7 +166,7 @@ async fn lock(
         .await?;
     let Some(lane) = lane else { return Ok(Err(OnHead::Unknown)) };
     let done_seq: i64 = lane.try_get("done_seq")?;
-    // Statements of their own: they see what was committed before the lock was had.
+    // Separate statements see what was committed while this one waited for the lock.
     if seq <= done_seq {
         let row = transaction
             .query_one(
@@ -190,7 +187,7 @@ async fn lock(
         let head = head.map(|row| row.try_get(0)).transpose()?;
         return Ok(Err(OnHead::Behind { head, ahead: seq - done_seq - 1 }));
     }
-    if let (Some(until), false) = (lane.try_get("leased_until")?, leased_too) {
+    if let (Some(until), false) = (lane.try_get("leased_until")?, ignore_lease) {
         return Ok(Err(OnHead::Leased { until }));
     }
     let head_ended = transaction

@@ -1,4 +1,4 @@
-//! Whether the receiver of a dead letter has been told, or is about to be told, something newer about the same. Reads alone.
+//! Checks whether a newer event about the same subject has been delivered or is pending. Read-only.
 
 use uuid::Uuid;
 
@@ -6,10 +6,10 @@ use super::dead_letters::DeadLetter;
 use super::replay::{Replayed, SubjectOf};
 use crate::store::{DatabaseError, Sql};
 
-/// How many newer deliveries of the lane are compared at most, the newest of them.
+/// A replay is compared with at most this many of the lane's newest deliveries.
 pub const COMPARED_MAX: i64 = 1_000;
-/// Payloads are read so many at once, so that a lane of large ones does not fill the memory.
-const PAGE: i64 = 20;
+/// Payloads read per query, to bound memory use.
+const PAGE: usize = 20;
 
 /// The delivery that is about to be sent again.
 #[derive(Clone)]
@@ -28,17 +28,17 @@ impl From<&DeadLetter> for Original {
     }
 }
 
-/// What a dead letter is about, and its place among the events.
+/// The subject of a delivery and the position of its event.
 pub(super) struct Topic {
     letter: Original,
     subject_of: SubjectOf,
-    subject: String,
-    /// Its place in the call that recorded it: events of one call have one time.
-    position: i32,
+    pub(super) subject: String,
+    /// Orders the events of one enqueue call, which share a timestamp.
+    pub(super) position: i32,
 }
 
 impl Topic {
-    /// None: it is about nothing that another message could outdate.
+    /// Returns `None` if the payload has no subject.
     pub(super) async fn read(
         client: &impl Sql,
         letter: Original,
@@ -59,8 +59,8 @@ impl Topic {
         Ok(subject.map(|subject| Self { letter, subject_of, subject, position }))
     }
 
-    /// Compares with the deliveries of the letter's lane after that place. What is newer is told by the events, not by the places: a
-    /// replay lies behind deliveries of newer events.
+    /// Compares with the lane's deliveries after `after_seq`. Age is that of the event, not the lane position, because
+    /// a replay is queued behind newer events. Dead letters outdate nothing, so their payloads are not read.
     pub(super) async fn outdated_by(
         &self,
         client: &impl Sql,
@@ -69,13 +69,17 @@ impl Topic {
         let letter = &self.letter;
         let later = client
             .query(
-                "SELECT d.delivery_id, d.event_id, d.event_created_at
+                "WITH newest AS (
+                 SELECT d.delivery_id, d.event_id, d.event_created_at, d.seq
                    FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id
                   WHERE l.endpoint_id = $1 AND l.ordering_key = $2 AND d.event_id <> $5
                     AND d.seq > greatest($7, (SELECT min(mine.seq) FROM outbox_deliveries AS mine
                                                WHERE mine.delivery_id = $3 AND mine.lane_id = l.lane_id AND NOT mine.replay))
                     AND d.event_created_at >= $4
-                  ORDER BY d.seq DESC LIMIT $6",
+                  ORDER BY d.seq DESC LIMIT $6)
+                 SELECT * FROM newest AS n
+                  WHERE (SELECT q.state FROM outbox_dlq AS q WHERE q.delivery_id = n.delivery_id) IS DISTINCT FROM 'dead'
+                  ORDER BY n.seq DESC",
                 &[
                     &letter.endpoint_id,
                     &letter.ordering_key,
@@ -91,7 +95,7 @@ impl Topic {
             .iter()
             .map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)))
             .collect::<Result<_, tokio_postgres::Error>>()?;
-        for page in later.chunks(usize::try_from(PAGE).unwrap_or(1)) {
+        for page in later.chunks(PAGE) {
             let deliveries: Vec<Uuid> = page.iter().map(|(delivery_id, ..)| *delivery_id).collect();
             let events: Vec<Uuid> = page.iter().map(|(_, event_id, _)| *event_id).collect();
             let created: Vec<jiff::Timestamp> = page.iter().map(|(.., created_at)| *created_at).collect();

@@ -1,4 +1,4 @@
-//! Sends a dead letter again: appended to its lane under the same id or a new one, with the bytes kept in `outbox_dlq`.
+//! Replays a dead letter: queues the body stored in `outbox_dlq` again, under the same id or a new one.
 
 use uuid::Uuid;
 
@@ -8,63 +8,63 @@ use super::outdated::{Original, Topic};
 use crate::crash::point;
 use crate::store::{Database, DatabaseError, Transaction};
 
-/// Reads from a payload what it is about, so that an older message about the same thing is not sent after a newer one:
-/// for a push, the ref. None: it is about nothing that another message could outdate.
+/// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
+/// subject. An event without a subject is never outdated.
 pub type SubjectOf = fn(&[u8]) -> Option<String>;
 
-/// How a dead letter is replayed.
+/// Replay options.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HowToReplay {
-    /// Refuse it if a newer delivery of its lane about the same subject was published or waits to be. None: replay it
-    /// anyway, also if a replay got through before.
+    /// Refuses the replay if the lane has a newer published or pending delivery with the same subject. `None` forces
+    /// the replay, even if an earlier one was delivered.
     pub subject_of: Option<SubjectOf>,
-    /// Under a new delivery id, so that a receiver that knows the old one does its work once more.
+    /// Uses a new delivery id, so that a receiver that drops duplicates processes it again.
     pub new_id: bool,
 }
 
-/// What [`replay`] did.
+/// The outcome of [`replay`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replayed {
-    /// It is the newest delivery of its lane now and goes out in its turn.
+    /// Queued at the end of its lane.
     Appended {
-        /// The id that it goes out under.
+        /// The id under which it is sent.
         delivery_id: Uuid,
-        /// How many deliveries go out before it.
+        /// The number of deliveries ahead of it.
         ahead: i64,
     },
-    /// Its lane had stopped at it and goes on with it, in its old place.
+    /// It was blocking its lane, and is retried at its original position.
     Revived {
-        /// The id that it goes out under.
+        /// The id under which it is sent.
         delivery_id: Uuid,
     },
-    /// Nothing was changed: a replay of it is on its way.
+    /// Refused: a replay is already pending.
     AlreadyReplaying,
-    /// Nothing was changed: a replay of it got through.
+    /// Refused: an earlier replay was delivered.
     AlreadyDelivered,
-    /// Nothing was changed: it was sent again under another id, and is a dead letter of its own if that died.
+    /// Refused: it was replayed under a new id, which has its own dead letter.
     AlreadyReplaced {
         /// The other id.
         by: Option<Uuid>,
     },
-    /// Nothing was changed: the receiver has been told, or is about to be told, something newer about the same subject.
+    /// Refused: a newer event with the same subject was delivered or is pending.
     Outdated {
         /// The newer delivery.
         by: Uuid,
-        /// Whether that one has arrived already; else it waits and goes out first.
+        /// Whether the newer delivery is published rather than pending.
         published: bool,
-        /// What both are about.
+        /// The common subject.
         subject: String,
     },
-    /// Nothing was changed: the endpoint was removed.
+    /// Refused: the endpoint was removed.
     EndpointRemoved,
-    /// Nothing was changed: its bytes were lost.
+    /// Refused: the body is no longer stored.
     BodyMissing,
     /// There is no such dead letter.
     Unknown,
 }
 
 impl Replayed {
-    /// Why it was passed over, in one word; None if it was replayed.
+    /// The reason for a refusal, as jobs record it. `None` if it was replayed.
     pub fn skip_word(&self) -> Option<&'static str> {
         match self {
             Self::Appended { .. } | Self::Revived { .. } => None,
@@ -79,10 +79,10 @@ impl Replayed {
     }
 }
 
-/// Replays a dead letter.
+/// Replays a dead letter atomically.
 ///
-/// Ok: what was done, committed. Err: nothing was changed. Repeating it after an unclear end gives `AlreadyReplaying` if it
-/// had been done. A receiver that knows the id answers 409 and does nothing; the sender counts that as delivered.
+/// If the connection is lost, repeat the call: it returns `AlreadyReplaying` while the first replay is pending. If the
+/// receiver already has the id and responds with 409, the replay counts as delivered.
 pub async fn replay(database: &Database, delivery_id: Uuid, how: &HowToReplay) -> Result<Replayed, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -94,7 +94,7 @@ pub async fn replay(database: &Database, delivery_id: Uuid, how: &HowToReplay) -
     Ok(done)
 }
 
-/// The same within a transaction, which the caller commits if something was replayed.
+/// Like [`replay`], in a transaction that the caller commits. The `preview` module must apply the same checks.
 pub(in crate::store) async fn replay_in(
     transaction: &Transaction<'_>,
     delivery_id: Uuid,
@@ -106,20 +106,20 @@ pub(in crate::store) async fn replay_in(
         Some(subject_of) => Topic::read(transaction, Original::from(&letter), &body, subject_of).await?,
         None => None,
     };
-    // Most of it before the lane is locked, since many payloads may have to be read; then what came meanwhile.
+    // Comparing payloads is slow, so only deliveries added from now on are compared under the lane's lock.
     let guard = match topic {
         Some(topic) => {
-            let looked_until = last_seq(transaction, &letter).await?;
-            Some((topic.outdated_by(transaction, 0).await?, topic, looked_until))
+            let compared_until = last_seq(transaction, &letter).await?;
+            Some((topic.outdated_by(transaction, 0).await?, topic, compared_until))
         }
         None => None,
     };
     point("replay.chosen");
-    // Not locked: a removal at the same moment leaves a delivery that the sweeper cancels.
-    let endpoint_lives = transaction
+    // No lock is needed: after a concurrent removal, maintenance cancels the delivery.
+    let endpoint = transaction
         .query_opt("SELECT 1 FROM endpoints WHERE endpoint_id = $1 AND state <> 'removed'", &[&letter.endpoint_id])
         .await?;
-    if endpoint_lives.is_none() {
+    if endpoint.is_none() {
         return Ok(Replayed::EndpointRemoved);
     }
     let Some(lane) = lock(transaction, &letter).await? else { return Ok(Replayed::Unknown) };
@@ -129,10 +129,10 @@ pub(in crate::store) async fn replay_in(
         DeadLetterState::Delivered if how.subject_of.is_some() => return Ok(Replayed::AlreadyDelivered),
         DeadLetterState::Delivered | DeadLetterState::Dismissed | DeadLetterState::Dead => {}
     }
-    // Where the lane stopped at it, it goes out in its old place: before everything that is newer.
-    if let Some((outdated, topic, looked_until)) = guard.filter(|_| !lane.stopped_at_it) {
+    // A dead letter that blocks its lane is sent before everything newer, so it cannot be outdated.
+    if let Some((outdated, topic, compared_until)) = guard.filter(|_| !lane.is_blocked_by_letter) {
         let outdated = match outdated {
-            None if lane.last_seq > looked_until => topic.outdated_by(transaction, looked_until).await?,
+            None if lane.last_seq > compared_until => topic.outdated_by(transaction, compared_until).await?,
             outdated => outdated,
         };
         if let Some(outdated) = outdated {
@@ -144,7 +144,7 @@ pub(in crate::store) async fn replay_in(
     Ok(done)
 }
 
-/// The newest place in the letter's lane; 0 if the lane was swept away.
+/// The last position in the dead letter's lane, or 0 if the lane was removed.
 async fn last_seq(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<i64, DatabaseError> {
     let row = transaction
         .query_opt(
@@ -161,16 +161,16 @@ struct Lane {
     lane_id: i64,
     last_seq: i64,
     done_seq: i64,
-    /// The letter is its head, and it goes no further.
-    stopped_at_it: bool,
-    /// How the letter stands now.
+    /// The dead letter is the head of the lane and blocks it.
+    is_blocked_by_letter: bool,
+    /// The dead letter's state under the lock.
     letter: DeadLetterState,
     replaced_by: Option<Uuid>,
 }
 
-/// The lane is locked before the dead letter, as a worker that records does it. None: the letter is gone.
+/// Locks the lane and then the dead letter, in the same order as workers. Returns `None` if the dead letter is gone.
 async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Option<Lane>, DatabaseError> {
-    // The lane may have been swept away since, being idle; it is made again.
+    // Maintenance may have removed the idle lane.
     transaction
         .execute(
             "SELECT outbox_make_lanes(ARRAY[$1::uuid], ARRAY[$2::text], NULL)",
@@ -193,18 +193,18 @@ async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Opti
         .await?;
     let Some(letter) = letter else { return Ok(None) };
     let (lane_id, done_seq): (i64, i64) = (lane.try_get("lane_id")?, lane.try_get("done_seq")?);
-    let died_at: (i64, i64) = (letter.try_get("lane_id")?, letter.try_get("seq")?);
+    let failed_position: (i64, i64) = (letter.try_get("lane_id")?, letter.try_get("seq")?);
     Ok(Some(Lane {
         lane_id,
         last_seq: lane.try_get("last_seq")?,
         done_seq,
-        stopped_at_it: lane.try_get("blocked")? && died_at == (lane_id, done_seq + 1),
+        is_blocked_by_letter: lane.try_get("blocked")? && failed_position == (lane_id, done_seq + 1),
         letter: letter.try_get("state")?,
         replaced_by: letter.try_get("replaced_by")?,
     }))
 }
 
-/// Puts the letter, which is locked with its lane, on its way.
+/// Queues the dead letter. The caller has locked it and its lane.
 async fn send_again(
     transaction: &Transaction<'_>,
     letter: &DeadLetter,
@@ -223,7 +223,7 @@ async fn send_again(
         letter.delivery_id
     };
     let Lane { lane_id, last_seq, done_seq, .. } = *lane;
-    if lane.stopped_at_it {
+    if lane.is_blocked_by_letter {
         transaction
             .execute(
                 "UPDATE outbox_deliveries SET delivery_id = $3 WHERE lane_id = $1 AND seq = $2 AND delivery_id <> $3",
@@ -250,7 +250,7 @@ async fn send_again(
     Ok(Replayed::Appended { delivery_id, ahead: last_seq - done_seq })
 }
 
-/// Makes a letter of its own under a new id from a dead letter, with the same bytes; returns the id. The old one says which.
+/// Copies a dead letter under a new id, marks the original as replaced, and returns the new id.
 async fn replace(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Uuid, DatabaseError> {
     let new_id = Uuid::new_v4();
     transaction

@@ -115,5 +115,5 @@ fn classify_disk_error(error: &ImportedError) -> (ErrorKind, String) {
 }
 
 fn unset_id_command(git_dir: &Path) -> String {
-    format!("git config --file {} --unset surehook.repositoryId", shell_quote(&git_dir.join("config")))
+    format!("git config --file {} --unset surehook.repositoryId", shell_quote(git_dir.join("config")))
 }

@@ -236,7 +236,7 @@ fn step(label: &str, text: &str) {
 
 fn next_steps(work: &Path, globals: &Globals) -> String {
     // The commands run in another terminal and another directory.
-    let absolute = |path: &Path| shell_quote(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
+    let absolute = |path: &Path| shell_quote(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
     let work = absolute(work);
     let mut options = format!("--data {}", absolute(&data_dir(globals)));
     if let Some(schema) = &globals.schema {

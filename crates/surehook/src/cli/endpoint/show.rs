@@ -10,7 +10,8 @@ use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::options::{self, DeliveryOptions};
 use surehook_outbox::store::windows::{self, WindowShown};
 
-use crate::cli::job::detached_words;
+use crate::app::{App, jobs};
+use crate::cli::job::detached_text;
 use crate::cli::output::{Out, cell, properties, span_words, table, when, when_or};
 use crate::cli::{CliError, delivery_options, standing};
 use crate::payload::formats::Format;
@@ -137,7 +138,7 @@ pub(in crate::cli) async fn show(
     let now = database_time(database).await?;
     let secret = made.secret.map(|secret| secret.expose_secret().to_owned());
     let job_words = match &made.job {
-        Some(job) => Some(detached_words(database, job).await?),
+        Some(job) => Some(detached_text(&jobs::started(&App::new(database.clone()), job.clone()).await?)),
         None => None,
     };
     let windows = windows::of_endpoint(&database.session().await?, endpoint.endpoint_id).await?;

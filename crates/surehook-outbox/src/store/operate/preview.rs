@@ -1,0 +1,121 @@
+//! Predicts the outcome of a replay without locking or changing anything.
+
+use std::collections::{BTreeMap, HashMap};
+
+use jiff::Timestamp;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::dead_letters::{COLUMNS, DeadLetter, DeadLetterFilter, DeadLetterReason, MATCHES_FILTER, from_row};
+use super::dismiss::BLOCKS_LANE;
+use super::outdated::{Original, Topic};
+use super::replay::{Replayed, SubjectOf};
+use crate::store::session::Params;
+use crate::store::{Database, DatabaseError, Sql};
+
+/// Dead letters read per query. Their bodies are read too, so this bounds memory use.
+const BATCH: i64 = 50;
+
+/// The counts that a replay job would report if nothing else changed while it ran.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplayPreview {
+    /// Dead letters that would be queued.
+    pub replayable: i64,
+    /// Dead letters that would be skipped, by [`Replayed::skip_word`].
+    pub skipped: BTreeMap<String, i64>,
+}
+
+/// Checks every matching dead letter as a replay job would, and in the same order. The filter's `state` and `limit` are
+/// ignored. See [`HowToReplay`](super::HowToReplay) for `subject_of`.
+pub async fn preview_replay(
+    database: &Database,
+    filter: &DeadLetterFilter,
+    subject_of: Option<SubjectOf>,
+) -> Result<ReplayPreview, DatabaseError> {
+    let sql = select(&format!(
+        "state = 'dead' AND {MATCHES_FILTER} AND (event_created_at, lane_id, seq, delivery_id) > ($7, $8, $9, $10)
+         ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT {BATCH}"
+    ));
+    let DeadLetterFilter { endpoint_id, aggregate_id, since, until, .. } = filter;
+    let reason = filter.reason.map(DeadLetterReason::as_str);
+    let (mut preview, mut simulation) = (ReplayPreview::default(), Simulation { subject_of, queued: HashMap::new() });
+    let (mut event_at, mut lane_id, mut seq, mut id) = (Timestamp::UNIX_EPOCH, 0_i64, 0_i64, Uuid::nil());
+    loop {
+        let session = database.session().await?;
+        let params: Params<'_> =
+            &[&"dead", endpoint_id, aggregate_id, &reason, since, until, &event_at, &lane_id, &seq, &id];
+        let rows = session.query(&sql, params).await?;
+        if rows.is_empty() {
+            return Ok(preview);
+        }
+        for row in &rows {
+            let letter = from_row(row)?;
+            if letter.event_created_at != event_at {
+                simulation.queued.clear();
+            }
+            (event_at, lane_id, seq, id) = (letter.event_created_at, letter.lane_id, letter.seq, letter.delivery_id);
+            match simulation.refusal(&session, letter, row).await?.and_then(|refusal| refusal.skip_word()) {
+                Some(reason) => *preview.skipped.entry(reason.to_owned()).or_default() += 1,
+                None => preview.replayable += 1,
+            }
+        }
+    }
+}
+
+/// Returns the reason why a dead or dismissed letter could not be replayed now, if there is one.
+pub async fn replay_refusal(
+    database: &Database,
+    delivery_id: Uuid,
+    subject_of: Option<SubjectOf>,
+) -> Result<Option<Replayed>, DatabaseError> {
+    let session = database.session().await?;
+    let Some(row) = session.query_opt(&select("delivery_id = $1"), &[&delivery_id]).await? else {
+        return Ok(Some(Replayed::Unknown));
+    };
+    Simulation { subject_of, queued: HashMap::new() }.refusal(&session, from_row(&row)?, &row).await
+}
+
+fn select(condition: &str) -> String {
+    format!(
+        "SELECT {COLUMNS}, body, {BLOCKS_LANE} AS blocks_lane,
+                NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = q.endpoint_id AND p.state <> 'removed') AS is_removed
+           FROM outbox_dlq AS q WHERE {condition}"
+    )
+}
+
+struct Simulation {
+    subject_of: Option<SubjectOf>,
+    /// The event position and id of the last replay, by endpoint, ordering key and subject. Among events with one
+    /// timestamp a job can reach the newer first, and its replay then outdates the older.
+    queued: HashMap<(Uuid, String, String), (i32, Uuid)>,
+}
+
+impl Simulation {
+    async fn refusal(
+        &mut self,
+        client: &impl Sql,
+        letter: DeadLetter,
+        row: &Row,
+    ) -> Result<Option<Replayed>, DatabaseError> {
+        let Some(body) = row.try_get::<_, Option<&[u8]>>("body")? else { return Ok(Some(Replayed::BodyMissing)) };
+        if row.try_get("is_removed")? {
+            return Ok(Some(Replayed::EndpointRemoved));
+        }
+        let Some(subject_of) = self.subject_of else { return Ok(None) };
+        let Some(topic) = Topic::read(client, Original::from(&letter), body, subject_of).await? else {
+            return Ok(None);
+        };
+        let key = (letter.endpoint_id, letter.ordering_key, topic.subject.clone());
+        if !row.try_get::<_, bool>("blocks_lane")? {
+            if let Some(&(_, by)) = self.queued.get(&key).filter(|(position, _)| *position > topic.position) {
+                return Ok(Some(Replayed::Outdated { by, published: false, subject: topic.subject }));
+            }
+            if let Some(outdated) = topic.outdated_by(client, 0).await? {
+                return Ok(Some(outdated));
+            }
+        }
+        self.queued.insert(key, (topic.position, letter.delivery_id));
+        Ok(None)
+    }
+}

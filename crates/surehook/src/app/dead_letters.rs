@@ -1,0 +1,209 @@
+//! Lists, shows and dismisses dead letters. The `replay` module sends them again.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use surehook_outbox::store::operate::{
+    self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterState, Dismissed,
+};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::deliveries::AttemptView;
+use super::diagnosis::{self, Diagnosis};
+use super::events::json_or_base64;
+use super::pushes::{PushSummary, Pushes};
+use super::time::{self, TimeSpec};
+use super::{App, AppError, Page, PageRequest, filters};
+
+/// Selects dead letters. All conditions that are set must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DeadLetterQuery {
+    /// `dead`, `replaying`, `delivered`, `replaced` or `dismissed`. Bulk changes apply only to `dead`.
+    #[schema(value_type = Option<String>)]
+    pub(crate) state: Option<DeadLetterState>,
+    /// An endpoint's name or id.
+    pub(crate) endpoint: Option<String>,
+    /// A repository name.
+    pub(crate) repository: Option<String>,
+    /// An aggregate id, instead of `repository`.
+    pub(crate) aggregate_id: Option<String>,
+    /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
+    #[schema(value_type = Option<String>)]
+    pub(crate) reason: Option<DeadLetterReason>,
+    /// Failed at or after this time.
+    pub(crate) since: Option<TimeSpec>,
+    /// Failed before this time.
+    pub(crate) until: Option<TimeSpec>,
+    /// Required for a bulk change without any other condition.
+    pub(crate) all: bool,
+}
+
+impl DeadLetterQuery {
+    async fn resolve(self, app: &App, limit: i64) -> Result<DeadLetterFilter, AppError> {
+        Ok(DeadLetterFilter {
+            state: self.state,
+            endpoint_id: filters::endpoint_id(app, self.endpoint).await?,
+            aggregate_id: filters::aggregate_id(app, self.repository, self.aggregate_id).await?,
+            reason: self.reason,
+            since: time::bound(app, self.since).await?,
+            until: time::bound(app, self.until).await?,
+            limit,
+        })
+    }
+
+    /// Resolves the selection of a bulk change, which must not be everything by accident.
+    pub(super) async fn resolve_bulk(self, app: &App) -> Result<DeadLetterFilter, AppError> {
+        if self.state.is_some_and(|state| state != DeadLetterState::Dead) {
+            return Err(AppError::invalid("Only dead letters in the state dead can be changed in bulk."));
+        }
+        let has_name = self.endpoint.is_some() || self.repository.is_some() || self.aggregate_id.is_some();
+        if !(self.all || has_name || self.reason.is_some() || self.since.or(self.until).is_some()) {
+            return Err(AppError::invalid("No dead letters are selected.").hint("Give a filter, or select all."));
+        }
+        self.resolve(app, 0).await
+    }
+}
+
+/// A delivery that failed and is no longer retried automatically.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeadLetterView {
+    pub(crate) delivery_id: Uuid,
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) endpoint_name: String,
+    /// The endpoint's URL at the time of the failure. A replay uses the current one.
+    pub(crate) url: String,
+    pub(crate) ordering_key: String,
+    pub(crate) event_id: Uuid,
+    pub(crate) event_type: String,
+    /// For a push, the repository's id.
+    pub(crate) aggregate_id: String,
+    /// For a push, the repository's name.
+    pub(crate) aggregate_name: String,
+    /// The event's name in the endpoint's format.
+    pub(crate) webhook_name: String,
+    /// The payload format.
+    pub(crate) format: String,
+    /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
+    #[schema(value_type = String)]
+    pub(crate) reason: DeadLetterReason,
+    pub(crate) attempts: i32,
+    pub(crate) last_status_code: Option<i32>,
+    pub(crate) last_error: Option<String>,
+    pub(crate) lane_id: i64,
+    /// The lane position at which it failed.
+    pub(crate) seq: i64,
+    pub(crate) event_created_at: Timestamp,
+    pub(crate) failed_at: Timestamp,
+    /// `dead`, `replaying`, `delivered`, `replaced` or `dismissed`.
+    #[schema(value_type = String)]
+    pub(crate) state: DeadLetterState,
+    pub(crate) replays: i32,
+    /// The new id under which it was replayed.
+    pub(crate) replaced_by: Option<Uuid>,
+    pub(crate) updated_at: Timestamp,
+    /// Null if the request body is no longer stored.
+    pub(crate) body_bytes: Option<i32>,
+    #[serde(flatten)]
+    pub(crate) push: PushSummary,
+}
+
+impl DeadLetterView {
+    pub(super) fn new(push: PushSummary, letter: DeadLetter) -> Self {
+        Self {
+            delivery_id: letter.delivery_id,
+            endpoint_id: letter.endpoint_id,
+            endpoint_name: letter.endpoint_name,
+            url: letter.url,
+            ordering_key: letter.ordering_key,
+            event_id: letter.event_id,
+            event_type: letter.event_type,
+            aggregate_id: letter.aggregate_id,
+            aggregate_name: letter.aggregate_name,
+            webhook_name: letter.webhook_name,
+            format: letter.format,
+            reason: letter.reason,
+            attempts: letter.attempts,
+            last_status_code: letter.last_status_code,
+            last_error: letter.last_error,
+            lane_id: letter.lane_id,
+            seq: letter.seq,
+            event_created_at: letter.event_created_at,
+            failed_at: letter.failed_at,
+            state: letter.state,
+            replays: letter.replays,
+            replaced_by: letter.replaced_by,
+            updated_at: letter.updated_at,
+            body_bytes: letter.body_bytes,
+            push,
+        }
+    }
+}
+
+/// A dead letter with its request body, attempts and diagnosis.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeadLetterDetail {
+    #[serde(flatten)]
+    pub(crate) letter: DeadLetterView,
+    /// The request body, or a base64 string if it is not JSON.
+    pub(crate) body: Option<Value>,
+    /// The latest 1,000 attempts, oldest first.
+    pub(crate) attempt_list: Vec<AttemptView>,
+    pub(crate) diagnosis: Diagnosis,
+}
+
+/// The result of dismissing dead letters.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Dismissal {
+    pub(crate) dismissed: i64,
+    /// Dead letters that were kept because they block their lanes.
+    pub(crate) stop_their_lanes: i64,
+}
+
+/// Lists dead letters, most recently failed first.
+pub(crate) async fn list(
+    app: &App,
+    query: DeadLetterQuery,
+    page: PageRequest,
+) -> Result<Page<DeadLetterView>, AppError> {
+    let filter = query.resolve(app, page.rows_to_read()).await?;
+    let rows = operate::list_dead_letters_after(&app.database, &filter, page.after()?).await?;
+    let page = page.page(rows, |last| (last.failed_at, last.delivery_id));
+    let pushes = Pushes::load(app, page.items.iter().map(|letter| letter.event_id).collect()).await?;
+    Ok(page.map(|letter| DeadLetterView::new(pushes.summary(letter.event_id), letter)))
+}
+
+pub(crate) async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
+    let (letter, body) = operate::show_dead_letter(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let facts = operate::explain(&app.database, id).await?;
+    let diagnosis = diagnosis::of_dead_letter(app, &letter, facts.as_ref()).await?;
+    let push = Pushes::load(app, vec![letter.event_id]).await?.summary(letter.event_id);
+    Ok(DeadLetterDetail {
+        letter: DeadLetterView::new(push, letter),
+        body: body.as_deref().map(json_or_base64),
+        attempt_list: facts.into_iter().flat_map(|facts| facts.attempts).map(Into::into).collect(),
+        diagnosis,
+    })
+}
+
+/// Marks a dead letter as no longer needed. It can still be replayed until retention removes it.
+pub(crate) async fn dismiss(app: &App, id: Uuid) -> Result<Dismissal, AppError> {
+    match operate::dismiss(&app.database, id).await? {
+        Dismissed::Done => Ok(Dismissal { dismissed: 1, stop_their_lanes: 0 }),
+        Dismissed::StopsItsLane => Err(AppError::conflict(format!("Dead letter {id} is blocking later deliveries."))
+            .hint(format!("Skip it first: surehook delivery skip {id}"))),
+        Dismissed::Settled(state) => Err(AppError::conflict(format!("Dead letter {id} is already {state}."))
+            .hint(format!("See: surehook dlq show {id}"))),
+        Dismissed::Unknown => Err(not_found(id)),
+    }
+}
+
+pub(crate) async fn dismiss_many(app: &App, query: DeadLetterQuery) -> Result<Dismissal, AppError> {
+    let (dismissed, stop_their_lanes) = operate::dismiss_many(&app.database, &query.resolve_bulk(app).await?).await?;
+    Ok(Dismissal { dismissed, stop_their_lanes })
+}
+
+pub(super) fn not_found(id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no dead letter {id}.")).hint("List dead letters with: surehook dlq list")
+}

@@ -1,0 +1,130 @@
+//! Explains a delivery: the state of its lane and endpoint, and the diagnosis drawn from them.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStanding};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{AttemptView, DeliveryView, not_found, view};
+use crate::app::diagnosis::{self, Action, Diagnosis};
+use crate::app::{App, AppError};
+
+/// A delivery, the reason for its status, and the next steps.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeliveryExplanation {
+    pub(crate) delivery: DeliveryView,
+    /// `active`, `paused` or `removed`.
+    #[schema(value_type = String)]
+    pub(crate) endpoint_state: EndpointState,
+    /// Why the endpoint is paused.
+    pub(crate) endpoint_state_reason: Option<String>,
+    #[serde(flatten)]
+    pub(crate) lane: LaneState,
+    /// The number of deliveries ahead of it in its lane.
+    pub(crate) ahead: i64,
+    /// The first delivery of the lane, if that is another one.
+    pub(crate) head_delivery_id: Option<Uuid>,
+    /// Attempts made for the first delivery.
+    pub(crate) head_attempts: i32,
+    /// Rejected attempts of the first delivery.
+    pub(crate) head_strikes: i32,
+    /// Rejected attempts after which a delivery is dead-lettered.
+    pub(crate) max_attempts: i32,
+    pub(crate) head_last_error: Option<String>,
+    /// The latest 1,000 attempts, oldest first.
+    pub(crate) attempts: Vec<AttemptView>,
+    /// The database time of this snapshot.
+    pub(crate) as_of: Timestamp,
+    /// The transaction that has locked the lane of a pending delivery.
+    pub(crate) blocked_by: Option<LockHolder>,
+    pub(crate) diagnosis: Diagnosis,
+    /// The diagnosis as sentences.
+    pub(crate) explanation: Vec<String>,
+    /// The diagnosis's actions as shell commands.
+    pub(crate) next: Vec<String>,
+}
+
+/// The state of a lane. `owner` is a worker's id, and `node` its host.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "lane", rename_all = "snake_case")]
+pub(crate) enum LaneState {
+    Idle,
+    Leased { owner: Uuid, node: Option<String>, until: Timestamp },
+    LeaseExpired { owner: Uuid, since: Timestamp },
+    Due { since: Timestamp },
+    BackingOff { until: Timestamp },
+    Blocked,
+}
+
+impl From<LaneStanding> for LaneState {
+    fn from(lane: LaneStanding) -> Self {
+        match lane {
+            LaneStanding::Idle => Self::Idle,
+            LaneStanding::Leased { owner, node, until } => Self::Leased { owner, node, until },
+            LaneStanding::LeaseExpired { owner, since } => Self::LeaseExpired { owner, since },
+            LaneStanding::Due { since } => Self::Due { since },
+            LaneStanding::BackingOff { until } => Self::BackingOff { until },
+            LaneStanding::Blocked => Self::Blocked,
+        }
+    }
+}
+
+/// An open PostgreSQL transaction that has locked a lane.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct LockHolder {
+    /// Its server process. A prepared transaction has none.
+    pub(crate) pid: Option<i32>,
+    /// The identifier of a prepared transaction.
+    pub(crate) gid: Option<String>,
+    pub(crate) application_name: Option<String>,
+    pub(crate) role: Option<String>,
+    /// As in `pg_stat_activity`.
+    pub(crate) state: Option<String>,
+    /// When it began or was prepared.
+    pub(crate) since: Option<Timestamp>,
+    /// False if it is only the likeliest of several transactions.
+    pub(crate) is_certain: bool,
+}
+
+impl From<Blocker> for LockHolder {
+    fn from(blocker: Blocker) -> Self {
+        Self {
+            pid: blocker.pid,
+            gid: blocker.gid,
+            application_name: blocker.application_name,
+            role: blocker.role,
+            state: blocker.state,
+            since: blocker.since,
+            is_certain: blocker.is_certain,
+        }
+    }
+}
+
+pub(crate) async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppError> {
+    let facts = operate::explain(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let blocker = match facts.delivery.status {
+        DeliveryStatus::Pending => operate::lane_blocker(&app.database, facts.delivery.lane_id).await?,
+        _ => None,
+    };
+    let diagnosis = diagnosis::of_delivery(app, &facts, blocker.as_ref()).await?;
+    Ok(DeliveryExplanation {
+        delivery: view(app, facts.delivery).await?,
+        endpoint_state: facts.endpoint_state,
+        endpoint_state_reason: facts.endpoint_state_reason,
+        lane: facts.lane.into(),
+        ahead: facts.ahead,
+        head_delivery_id: facts.head_delivery_id,
+        head_attempts: facts.head_attempts,
+        head_strikes: facts.head_strikes,
+        max_attempts: facts.max_attempts,
+        head_last_error: facts.head_last_error,
+        attempts: facts.attempts.into_iter().map(Into::into).collect(),
+        as_of: facts.as_of,
+        blocked_by: blocker.map(Into::into),
+        explanation: diagnosis.statements().into_iter().map(|(_, text)| text).collect(),
+        next: diagnosis.actions.iter().map(Action::command).collect(),
+        diagnosis,
+    })
+}

@@ -1,0 +1,127 @@
+//! Lists, shows, retries and skips deliveries.
+
+mod explanation;
+mod views;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::operate::{self, Delivery, DeliveryFilter, DeliveryStatus, EventFilter, LIMIT_MAX, OnHead};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+pub(crate) use explanation::{DeliveryExplanation, explain};
+pub(crate) use views::{AttemptView, DeliveryDetail, DeliveryView};
+
+use super::pushes::{Pushes, Search};
+use super::time::{self, TimeSpec};
+use super::wording::count;
+use super::{App, AppError, Page, PageRequest, filters};
+
+/// Selects deliveries. All conditions that are set must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct DeliveryQuery {
+    /// `pending`, `published`, `failed`, `skipped` or `cancelled`.
+    #[schema(value_type = Option<String>)]
+    pub(crate) status: Option<DeliveryStatus>,
+    /// An endpoint's name or id.
+    pub(crate) endpoint: Option<String>,
+    /// A repository name.
+    pub(crate) repository: Option<String>,
+    /// An aggregate id, instead of `repository`.
+    pub(crate) aggregate_id: Option<String>,
+    pub(crate) event_id: Option<Uuid>,
+    /// The id of a pushed commit, or at least its first 7 digits. The newest 20,000 events are searched.
+    pub(crate) commit: Option<String>,
+    /// Queued at or after this time.
+    pub(crate) since: Option<TimeSpec>,
+}
+
+/// The result of retrying or skipping a delivery.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeliveryChange {
+    pub(crate) delivery_id: Uuid,
+    /// `due` or `skipped`.
+    pub(crate) result: String,
+}
+
+/// Lists deliveries, newest first.
+pub(crate) async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
+    let mut filter = DeliveryFilter {
+        status: query.status,
+        endpoint_id: filters::endpoint_id(app, query.endpoint).await?,
+        aggregate_id: filters::aggregate_id(app, query.repository, query.aggregate_id).await?,
+        event_ids: query.event_id.map(|id| vec![id]),
+        since: time::bound(app, query.since).await?,
+        limit: page.rows_to_read(),
+    };
+    if let Some(commit) = &query.commit {
+        // `since` does not apply to the events, because a recent replay can belong to an old one.
+        let events =
+            EventFilter { aggregate_id: filter.aggregate_id.clone(), limit: LIMIT_MAX, ..EventFilter::default() };
+        let events = Search::new(Some(commit), None)?.events(app, events, None).await?;
+        let ids = events.iter().map(|event| event.event_id);
+        filter.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
+    }
+    let rows = operate::list_deliveries_after(&app.database, &filter, page.after()?).await?;
+    let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
+    let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
+    Ok(page.map(|delivery| DeliveryView::new(pushes.summary(delivery.event_id), delivery)))
+}
+
+pub(crate) async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
+    let delivery = operate::show_delivery(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let attempt_list = operate::attempts(&app.database, id).await?.into_iter().map(Into::into).collect();
+    Ok(DeliveryDetail { delivery: view(app, delivery).await?, attempt_list })
+}
+
+/// Makes the first delivery of a lane due now.
+pub(crate) async fn retry(app: &App, id: Uuid) -> Result<DeliveryChange, AppError> {
+    let if_in_flight = format!("Check the result with: surehook delivery explain {id}");
+    require_done(id, operate::retry_now(&app.database, id).await?, if_in_flight)?;
+    app.wake_workers().await;
+    Ok(DeliveryChange { delivery_id: id, result: "due".into() })
+}
+
+/// Gives up on the first delivery of a lane. `force` allows that while it is in flight.
+pub(crate) async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, AppError> {
+    let if_in_flight = format!("To skip it although it may still arrive, run: surehook delivery skip {id} --force");
+    require_done(id, operate::skip(&app.database, id, force).await?, if_in_flight)?;
+    app.wake_workers().await;
+    Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
+}
+
+pub(super) fn not_found(id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no delivery {id}."))
+        .hint("It may be older than the retention period. List deliveries with: surehook delivery list")
+}
+
+async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
+    let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
+    Ok(DeliveryView::new(pushes.summary(delivery.event_id), delivery))
+}
+
+fn require_done(id: Uuid, outcome: OnHead, if_in_flight: String) -> Result<(), AppError> {
+    let (state, hint) = match outcome {
+        OnHead::Done => return Ok(()),
+        OnHead::Unknown => return Err(not_found(id)),
+        OnHead::Behind { head, ahead } => {
+            let first = head.map(|head| format!(", starting with {head}")).unwrap_or_default();
+            (
+                format!("is queued behind {}{first}", count(ahead, "earlier delivery", "earlier deliveries")),
+                format!(
+                    "Only the first can be retried or skipped. See: surehook delivery explain {}",
+                    head.unwrap_or(id)
+                ),
+            )
+        }
+        OnHead::Leased { .. } => ("is being sent right now".into(), if_in_flight),
+        OnHead::Ended(DeliveryStatus::Failed) => {
+            ("is a dead letter".into(), format!("See how to replay it: surehook dlq show {id}"))
+        }
+        OnHead::Ended(DeliveryStatus::Cancelled) => ("was cancelled".into(), "Its endpoint was removed.".into()),
+        OnHead::Ended(status) => {
+            (format!("was already {status}"), format!("Send it again with: surehook delivery redeliver {id}"))
+        }
+    };
+    Err(AppError::conflict(format!("Delivery {id} {state}.")).hint(hint))
+}

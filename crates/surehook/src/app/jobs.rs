@@ -1,0 +1,185 @@
+//! Lists, cancels, resumes and runs background jobs: bulk replays and backfills.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::jobs::{self, Job, JobKind, JobState, OnJob, Stepped};
+use surehook_outbox::store::operate::DeadLetterReason;
+use surehook_outbox::store::workers;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{App, AppError, Page, PageRequest};
+use crate::payload::subject::subject_of;
+use crate::routing::EventRouter;
+
+/// Items per second: 10,000 take under two minutes, and new events are not crowded out.
+pub(crate) const DEFAULT_RATE: i32 = 100;
+const RATE_MAX: i32 = 100_000;
+
+/// Bounds of the wait for a job that is rate-limited, or that another process is running.
+const POLL_MIN: Duration = Duration::from_millis(100);
+const POLL_MAX: Duration = Duration::from_secs(1);
+
+/// Selects jobs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct JobQuery {
+    /// `running`, `done`, `cancelled` or `failed`.
+    #[schema(value_type = Option<String>)]
+    pub(crate) state: Option<JobState>,
+}
+
+/// A background job and its progress.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct JobView {
+    pub(crate) job_id: Uuid,
+    /// `replay` or `backfill`.
+    #[schema(value_type = String)]
+    pub(crate) kind: JobKind,
+    /// `running`, `done`, `cancelled` or `failed`.
+    #[schema(value_type = String)]
+    pub(crate) state: JobState,
+    /// The endpoint that the job is limited to.
+    pub(crate) endpoint_id: Option<Uuid>,
+    pub(crate) endpoint_name: Option<String>,
+    /// The aggregate that the job is limited to.
+    pub(crate) aggregate_id: Option<String>,
+    /// The dead-letter reason that a replay is limited to.
+    #[schema(value_type = Option<String>)]
+    pub(crate) reason: Option<DeadLetterReason>,
+    pub(crate) since: Option<Timestamp>,
+    pub(crate) until: Option<Timestamp>,
+    /// Whether outdated dead letters are replayed too.
+    pub(crate) anyway: bool,
+    /// Whether replays get new delivery ids.
+    pub(crate) new_ids: bool,
+    /// Maximum items per second.
+    pub(crate) rate: i32,
+    pub(crate) items_total: i64,
+    /// Items queued for delivery.
+    pub(crate) items_done: i64,
+    /// New events that a backfill held back and then queued, to preserve order.
+    pub(crate) items_taken_up: i64,
+    /// Skipped items, by reason.
+    pub(crate) skipped: BTreeMap<String, i64>,
+    /// When the next step is due.
+    pub(crate) next_at: Timestamp,
+    /// Consecutive failed steps.
+    pub(crate) failures: i32,
+    pub(crate) last_error: Option<String>,
+    /// The process that ran the last step.
+    pub(crate) worked_by: Option<String>,
+    pub(crate) created_at: Timestamp,
+    pub(crate) updated_at: Timestamp,
+    pub(crate) ended_at: Option<Timestamp>,
+}
+
+impl From<Job> for JobView {
+    fn from(job: Job) -> Self {
+        Self {
+            job_id: job.job_id,
+            kind: job.kind,
+            state: job.state,
+            endpoint_id: job.endpoint_id,
+            endpoint_name: job.endpoint_name,
+            aggregate_id: job.aggregate_id,
+            reason: job.reason,
+            since: job.since,
+            until: job.until,
+            anyway: job.anyway,
+            new_ids: job.new_ids,
+            rate: job.rate,
+            items_total: job.items_total,
+            items_done: job.items_done,
+            items_taken_up: job.items_taken_up,
+            skipped: job.skipped,
+            next_at: job.next_at,
+            failures: job.failures,
+            last_error: job.last_error,
+            worked_by: job.worked_by,
+            created_at: job.created_at,
+            updated_at: job.updated_at,
+            ended_at: job.ended_at,
+        }
+    }
+}
+
+impl JobView {
+    pub(crate) fn items_skipped(&self) -> i64 {
+        self.skipped.values().sum()
+    }
+}
+
+/// A job that has just been created.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct StartedJob {
+    #[serde(flatten)]
+    pub(crate) job: JobView,
+    /// The number of running workers. Without one, the job waits.
+    pub(crate) workers: i64,
+}
+
+/// Lists jobs, newest first.
+pub(crate) async fn list(app: &App, query: JobQuery, page: PageRequest) -> Result<Page<JobView>, AppError> {
+    let rows = jobs::list_after(&app.database, query.state, page.rows_to_read(), page.after()?).await?;
+    Ok(page.page(rows, |last| (last.created_at, last.job_id)).map(JobView::from))
+}
+
+pub(crate) async fn show(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    jobs::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
+}
+
+/// Stops a running job. Deliveries that it has queued are still sent.
+pub(crate) async fn cancel(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    changed(job_id, jobs::cancel(&app.database, job_id).await?, "Only a running job can be cancelled.")
+}
+
+pub(crate) async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    changed(job_id, jobs::resume(&app.database, job_id).await?, "Only a cancelled or failed job can be resumed.")
+}
+
+/// Runs a job's next step in this process, or waits briefly if none is due. Workers may be running the job too.
+pub(crate) async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    let process = format!("{} (process {})", crate::config::node_name(), std::process::id());
+    let wait = match jobs::step_routed(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
+        Stepped::Did { .. } => None,
+        Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
+        Stepped::Failed { .. } => Some(POLL_MIN),
+    };
+    let job = show(app, job_id).await?;
+    if let (Some(wait), JobState::Running) = (wait, job.state) {
+        tokio::time::sleep(wait).await;
+    }
+    Ok(job)
+}
+
+pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
+    Ok(StartedJob { job: job.into(), workers: workers::count_alive(&app.database).await? })
+}
+
+/// Validates a requested rate, or returns the default.
+pub(super) fn rate(requested: Option<i32>) -> Result<i32, AppError> {
+    match requested.unwrap_or(DEFAULT_RATE) {
+        rate @ 1..=RATE_MAX => Ok(rate),
+        _ => Err(AppError::invalid(format!("The rate must be between 1 and {RATE_MAX} per second."))),
+    }
+}
+
+fn changed(job_id: Uuid, outcome: OnJob, rule: &str) -> Result<JobView, AppError> {
+    match outcome {
+        OnJob::Done(job) => Ok((*job).into()),
+        OnJob::AlreadySo(job) => {
+            Err(AppError::conflict(format!("The state of job {job_id} is {}.", job.state)).hint(rule))
+        }
+        OnJob::Refused { why } => Err(AppError::conflict(format!("Job {job_id} cannot continue: {why}."))
+            .hint("To start a new one, see: surehook endpoint backfill --help")),
+        OnJob::Unknown => Err(not_found(job_id)),
+    }
+}
+
+fn not_found(job_id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no job {job_id}.")).hint("List jobs with: surehook job list")
+}

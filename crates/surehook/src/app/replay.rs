@@ -1,0 +1,187 @@
+//! Sends webhooks again: one dead letter, many through a job, or any finished delivery.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::jobs::{NewReplay, create_replay};
+use surehook_outbox::store::operate::{self, DeadLetterCount, DeadLetterReason, HowToReplay, Replayed};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::dead_letters::{self, DeadLetterQuery};
+use super::jobs::{self, StartedJob};
+use super::{App, AppError, deliveries};
+use crate::payload::subject::subject_of;
+
+/// Options of a replay or redelivery.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ReplayOptions {
+    /// Send it even if a newer push to the same ref was delivered or is pending, or an earlier replay was delivered.
+    pub(crate) force: bool,
+    /// Use a new delivery id, so that a receiver that drops duplicates processes it again.
+    pub(crate) new_id: bool,
+}
+
+impl From<&ReplayOptions> for HowToReplay {
+    fn from(options: &ReplayOptions) -> Self {
+        Self { subject_of: (!options.force).then_some(subject_of), new_id: options.new_id }
+    }
+}
+
+/// A request to replay many dead letters.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct BulkReplay {
+    pub(crate) filter: DeadLetterQuery,
+    pub(crate) options: ReplayOptions,
+    /// Maximum dead letters per second, from 1 to 100,000. The default is 100.
+    pub(crate) rate: Option<i32>,
+}
+
+/// A dead letter that has been queued again.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct QueuedReplay {
+    /// The id under which it is sent.
+    pub(crate) delivery_id: Uuid,
+    /// The original id, if it has a new one.
+    pub(crate) replaces: Option<Uuid>,
+    /// Always `replaying`.
+    pub(crate) result: String,
+    /// The number of deliveries ahead of it in its lane.
+    pub(crate) ahead: i64,
+}
+
+/// A finished delivery that has been queued again.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct QueuedRedelivery {
+    /// The id under which it is sent.
+    pub(crate) delivery_id: Uuid,
+    /// The original id.
+    pub(crate) redelivery_of: Uuid,
+    /// Always `queued`.
+    pub(crate) result: String,
+    /// The number of deliveries ahead of it in its lane.
+    pub(crate) ahead: i64,
+}
+
+/// The outcome that a bulk replay would have now.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ReplayPreview {
+    /// Always true.
+    pub(crate) dry_run: bool,
+    /// Dead letters that match the filter.
+    pub(crate) letters: i64,
+    /// Those that would be replayed.
+    pub(crate) replayable: i64,
+    /// Those that would be skipped, by reason: `outdated`, `endpoint_removed` or `body_missing`.
+    pub(crate) skipped: BTreeMap<String, i64>,
+    /// The matching dead letters by endpoint and reason.
+    pub(crate) counts: Vec<DeadLetterGroup>,
+}
+
+/// The number of dead letters with one endpoint and reason.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct DeadLetterGroup {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) endpoint_name: String,
+    #[schema(value_type = String)]
+    pub(crate) reason: DeadLetterReason,
+    pub(crate) letters: i64,
+}
+
+impl From<DeadLetterCount> for DeadLetterGroup {
+    fn from(group: DeadLetterCount) -> Self {
+        Self {
+            endpoint_id: group.endpoint_id,
+            endpoint_name: group.endpoint_name,
+            reason: group.reason,
+            letters: group.letters,
+        }
+    }
+}
+
+/// Queues a dead letter again.
+pub(crate) async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedReplay, AppError> {
+    let outcome = operate::replay(&app.database, id, &HowToReplay::from(&options)).await?;
+    let (delivery_id, ahead) =
+        queued(id, outcome, "dlq replay", &options)?.ok_or_else(|| dead_letters::not_found(id))?;
+    app.wake_workers().await;
+    Ok(QueuedReplay { delivery_id, replaces: (delivery_id != id).then_some(id), result: "replaying".into(), ahead })
+}
+
+/// Queues a published, skipped or failed delivery again.
+pub(crate) async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
+    let outcome = operate::redeliver(&app.database, id, &HowToReplay::from(&options)).await?;
+    let (delivery_id, ahead) =
+        queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| deliveries::not_found(id))?;
+    app.wake_workers().await;
+    Ok(QueuedRedelivery { delivery_id, redelivery_of: id, result: "queued".into(), ahead })
+}
+
+/// Creates a job that replays the matching dead letters, oldest event first.
+pub(crate) async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, AppError> {
+    let replay = NewReplay {
+        rate: jobs::rate(request.rate)?,
+        filter: request.filter.resolve_bulk(app).await?,
+        anyway: request.options.force,
+        new_ids: request.options.new_id,
+    };
+    jobs::started(app, create_replay(&app.database, &replay).await?).await
+}
+
+/// Counts what [`start`] would replay and skip. It checks every matching dead letter, and changes nothing.
+pub(crate) async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, AppError> {
+    jobs::rate(request.rate)?;
+    let filter = request.filter.resolve_bulk(app).await?;
+    let counts = operate::count_dead_letters(&app.database.session().await?, &filter).await?;
+    let preview =
+        operate::preview_replay(&app.database, &filter, HowToReplay::from(&request.options).subject_of).await?;
+    Ok(ReplayPreview {
+        dry_run: true,
+        letters: counts.iter().map(|group| group.letters).sum(),
+        replayable: preview.replayable,
+        skipped: preview.skipped,
+        counts: counts.into_iter().map(Into::into).collect(),
+    })
+}
+
+/// Returns the queued id and the number of deliveries ahead of it, or `None` for an unknown id.
+fn queued(
+    id: Uuid,
+    outcome: Replayed,
+    command: &str,
+    options: &ReplayOptions,
+) -> Result<Option<(Uuid, i64)>, AppError> {
+    let new_id = if options.new_id { " --new-id" } else { "" };
+    let force = format!("To send it anyway, run: surehook {command} {id} --force{new_id}");
+    let (message, hint) = match outcome {
+        Replayed::Appended { delivery_id, ahead } => return Ok(Some((delivery_id, ahead))),
+        Replayed::Revived { delivery_id } => return Ok(Some((delivery_id, 0))),
+        Replayed::Unknown => return Ok(None),
+        Replayed::AlreadyReplaying => {
+            (format!("Delivery {id} is still pending."), format!("Find out why with: surehook delivery explain {id}"))
+        }
+        Replayed::AlreadyDelivered => (format!("A replay of {id} has already been delivered."), force),
+        Replayed::AlreadyReplaced { by } => (
+            format!("Delivery {id} was replayed under a new id."),
+            format!("See: surehook dlq show {}", by.unwrap_or(id)),
+        ),
+        Replayed::Outdated { by, published, subject } => {
+            let state = if published { "was delivered" } else { "is pending" };
+            (
+                format!("A newer event for {subject} {state} (delivery {by}), so this one would arrive out of order."),
+                force,
+            )
+        }
+        Replayed::EndpointRemoved => (
+            format!("The endpoint of delivery {id} was removed."),
+            "Add a new endpoint with --backfill to send it earlier events.".into(),
+        ),
+        Replayed::BodyMissing => (
+            format!("The body of delivery {id} is no longer stored."),
+            "Only events within the retention period can be sent again.".into(),
+        ),
+    };
+    Err(AppError::conflict(message).hint(hint))
+}

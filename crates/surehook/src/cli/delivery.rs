@@ -1,0 +1,220 @@
+//! `surehook delivery`: inspects, retries, skips and redelivers deliveries.
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use comfy_table::Table;
+use jiff::Timestamp;
+use surehook_outbox::store::operate::DeliveryStatus;
+use uuid::Uuid;
+
+use super::connect::with_app;
+use super::event::{OfArgs, no_matches};
+use super::explain::{
+    LINE_CHARS_MAX, attempts_text, commit_cell, error_cell, last_response, ref_cell, report, source_text,
+};
+use super::output::{Out, cell, page_request, properties, table, when, when_or};
+use super::replay::queued_text;
+use super::values::{Since, parse_id, parse_since};
+use super::{CliError, Globals, suggestions};
+use crate::app::deliveries::{self, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
+use crate::app::mask::Mask;
+use crate::app::pushes::parse_commit;
+use crate::app::replay::{self, ReplayOptions};
+use crate::app::time;
+
+/// Deliveries.
+#[derive(Debug, Subcommand)]
+pub enum DeliveryCommand {
+    /// List deliveries, newest first
+    #[command(after_help = "Examples:\n  \
+        surehook delivery list --state pending\n  \
+        surehook delivery list --repo team/app --endpoint ci --since 1d\n  \
+        surehook delivery list --commit 3f2a91c        find the webhooks of a push\n  \
+        surehook delivery list --state failed --json")]
+    List {
+        /// Only in this state; published means delivered, and failed means dead-lettered
+        #[arg(long, value_name = "STATE", value_parser = DeliveryStatus::WORDS.to_vec())]
+        state: Option<String>,
+        /// Only for this endpoint
+        #[arg(long, value_name = "NAME")]
+        endpoint: Option<String>,
+        /// The repository or aggregate.
+        #[command(flatten)]
+        of: OfArgs,
+        /// Only for this event
+        #[arg(long, value_name = "ID", value_parser = parse_id, conflicts_with = "commit")]
+        event: Option<Uuid>,
+        /// Only for pushes that contain this commit (at least 7 digits)
+        #[arg(long, value_name = "SHA", value_parser = parse_commit)]
+        commit: Option<String>,
+        /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        since: Option<Since>,
+        /// Maximum number of rows
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
+        limit: i64,
+        /// Continue a previous list from this cursor
+        #[arg(long, value_name = "CURSOR")]
+        cursor: Option<String>,
+    },
+    /// Show a delivery and its attempts
+    #[command(after_help = "Example:\n  surehook delivery show 0d9bd7e6")]
+    Show {
+        /// Delivery id (X-Webhook-Id), or a unique prefix
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        delivery_id: Uuid,
+    },
+    /// Explain why a delivery is waiting or has failed, and how to fix it
+    #[command(after_help = "Example:\n  surehook delivery explain 0d9bd7e6")]
+    Explain {
+        /// Delivery id (X-Webhook-Id), or a unique prefix
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        delivery_id: Uuid,
+    },
+    /// Retry a delivery now; it must be the first in its lane (the queue of one endpoint and repository)
+    #[command(after_help = "Example:\n  surehook delivery retry 0d9bd7e6")]
+    Retry {
+        /// Delivery id (X-Webhook-Id), or a unique prefix
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        delivery_id: Uuid,
+    },
+    /// Give up on a delivery so that later ones can proceed; it must be the first in its lane
+    #[command(after_help = "Example:\n  surehook delivery skip 0d9bd7e6")]
+    Skip {
+        /// Delivery id (X-Webhook-Id), or a unique prefix
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        delivery_id: Uuid,
+        /// Skip it even while it is being sent; it may still arrive
+        #[arg(long)]
+        force: bool,
+    },
+    /// Send a published, skipped or failed delivery again
+    #[command(after_help = "Examples:\n  \
+        surehook delivery redeliver 0d9bd7e6\n  \
+        surehook delivery redeliver 0d9bd7e6 --new-id\n\n\
+        The original body is queued behind pending deliveries and signed with the endpoint's current secret.")]
+    Redeliver {
+        /// Delivery id (X-Webhook-Id), or a unique prefix
+        #[arg(value_name = "ID", value_parser = parse_id)]
+        delivery_id: Uuid,
+        /// Use a new delivery id, so that a receiver that drops duplicates builds again
+        #[arg(long)]
+        new_id: bool,
+        /// Send it even if a newer push of the same ref was delivered or is pending
+        #[arg(long = "force", alias = "anyway")]
+        anyway: bool,
+    },
+}
+
+pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -> Result<ExitCode, CliError> {
+    let mask = globals.mask();
+    with_app(globals, async |app| match command {
+        DeliveryCommand::List { state, endpoint, of, event, commit, since, limit, cursor } => {
+            let if_empty = no_matches("deliveries", commit.is_some());
+            let query = DeliveryQuery {
+                status: state.as_deref().and_then(DeliveryStatus::from_word),
+                endpoint,
+                repository: of.repo,
+                aggregate_id: of.aggregate,
+                event_id: event,
+                commit,
+                since: since.map(Into::into),
+            };
+            let page = deliveries::list(app, query, page_request(limit, cursor)).await?;
+            let now = time::now(app).await?;
+            out.page(&page, &if_empty, |deliveries| list_table(deliveries, now, mask))
+        }
+        DeliveryCommand::Show { delivery_id } => {
+            let (detail, now) = (deliveries::show(app, delivery_id).await?, time::now(app).await?);
+            out.verbatim(&detail, || detail_text(&detail, now, mask))
+        }
+        DeliveryCommand::Explain { delivery_id } => {
+            print_explanation(deliveries::explain(app, delivery_id).await?, mask, out)
+        }
+        DeliveryCommand::Retry { delivery_id: id } => out.one(&deliveries::retry(app, id).await?, || {
+            format!("Delivery {id} is due now.\nFollow it with: surehook delivery explain {id}")
+        }),
+        DeliveryCommand::Skip { delivery_id, force } => {
+            out.one(&deliveries::skip(app, delivery_id, force).await?, || format!("Skipped delivery {delivery_id}."))
+        }
+        DeliveryCommand::Redeliver { delivery_id, new_id, anyway } => {
+            let queued = replay::redeliver(app, delivery_id, ReplayOptions { force: anyway, new_id }).await?;
+            out.one(&queued, || queued_text(delivery_id, queued.delivery_id, queued.ahead))
+        }
+    })
+    .await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn list_table(deliveries: &[DeliveryView], now: Timestamp, mask: Mask) -> Table {
+    let mut table = table(&[
+        "DELIVERY",
+        "STATE",
+        "SOURCE",
+        "REF",
+        "COMMIT",
+        "ENDPOINT",
+        "ATTEMPTS",
+        "CREATED",
+        "NEXT",
+        "LAST ERROR",
+    ]);
+    for delivery in deliveries {
+        table.add_row([
+            delivery.delivery_id.to_string(),
+            delivery.status.to_string(),
+            cell(delivery.source(), 40),
+            ref_cell(&delivery.push),
+            commit_cell(&delivery.push),
+            delivery.endpoint_name.clone(),
+            delivery.attempts.to_string(),
+            when(delivery.created_at, now),
+            next_attempt(delivery, now),
+            error_cell(delivery.last_error.as_deref(), mask, 60),
+        ]);
+    }
+    table
+}
+
+fn next_attempt(delivery: &DeliveryView, now: Timestamp) -> String {
+    match (delivery.status, delivery.next_attempt_at) {
+        (DeliveryStatus::Pending, Some(at)) if at <= now => "due".into(),
+        (DeliveryStatus::Pending, Some(at)) => when(at, now),
+        (DeliveryStatus::Pending, None) if delivery.is_head => "in flight".into(),
+        (DeliveryStatus::Pending, None) => "queued".into(),
+        _ => "-".into(),
+    }
+}
+
+fn heading(delivery: &DeliveryView, mask: Mask) -> Vec<(&'static str, String)> {
+    vec![
+        ("delivery", delivery.delivery_id.to_string()),
+        ("source", source_text(delivery.source(), &delivery.push)),
+        ("endpoint", format!("{} ({})", delivery.endpoint_name, mask.url(&delivery.webhook_url))),
+    ]
+}
+
+fn detail_text(DeliveryDetail { delivery, attempt_list }: &DeliveryDetail, now: Timestamp, mask: Mask) -> String {
+    let mut rows = heading(delivery, mask);
+    rows.extend([
+        ("state", delivery.status.to_string()),
+        ("event", format!("{} ({})", delivery.event_id, delivery.event_type.as_deref().unwrap_or("expired"))),
+        ("webhook", delivery.webhook_name.clone()),
+        ("attempts", delivery.attempts.to_string()),
+        ("next attempt", next_attempt(delivery, now)),
+        ("created", when(delivery.created_at, now)),
+        ("published", when_or(delivery.published_at, now, "-")),
+        ("last error", error_cell(delivery.last_error.as_deref(), mask, LINE_CHARS_MAX)),
+        ("replay", if delivery.replay { "yes" } else { "no" }.into()),
+    ]);
+    let mut sections = vec![properties(&rows)];
+    sections.extend(attempts_text(attempt_list, now, mask));
+    sections.extend(last_response(attempt_list, mask));
+    sections.join("\n\n")
+}
+
+fn print_explanation(mut view: DeliveryExplanation, mask: Mask, out: Out) -> Result<(), CliError> {
+    view.next = view.next.iter().map(|command| suggestions::command(command)).collect();
+    out.verbatim(&view, || report(heading(&view.delivery, mask), &view.diagnosis, &view.attempts, view.as_of, mask))
+}
