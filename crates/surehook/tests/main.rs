@@ -7,6 +7,7 @@ mod cli;
 mod crash;
 mod databases;
 mod disk;
+mod doctor_advice;
 mod documents;
 mod embedded;
 mod git_http;

@@ -39,7 +39,7 @@ const SESSIONS_MAX: usize = 8;
         surehook receive --secret-file secret.txt --branch main --tag 'v*' --exec ./deploy.sh\n  \
         surehook receive list\n  \
         surehook receive log 17\n\n\
-        Responds with 202 to a new webhook, 409 to a duplicate, 200 to one that the filters skip, and 401 to a\n\
+        Responds with 202 to a new webhook, 409 to a duplicate, 200 to one that the filters skip, and 401 to a \
         wrong signature. The command gets the push in its environment, and as JSON on standard input."
 )]
 pub struct ReceiveArgs {

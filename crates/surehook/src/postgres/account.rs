@@ -78,7 +78,7 @@ impl Account {
     /// Checks that this account can enter `directory`. The error names the first ancestor that blocks it.
     pub(super) fn check_access(&self, directory: &Path) -> Result<(), EmbeddedError> {
         // Modes, ACLs and mount options all matter, so try it in a shell that runs as the account.
-        let script = r#"for folder; do cd "$folder" 2>/dev/null || exit 1; printf .; done"#;
+        let script = r#"for dir; do cd "$dir" 2>/dev/null || exit 1; printf .; done"#;
         let mut ancestors: Vec<PathBuf> = directory.ancestors().map(Path::to_owned).collect();
         ancestors.reverse();
         let shell = Path::new("/bin/sh");

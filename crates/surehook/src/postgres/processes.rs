@@ -12,19 +12,19 @@ pub(super) enum Running {
     /// The cluster is open in single-user mode.
     SingleUser(Pid),
     /// The file names no running process of the cluster.
-    Nobody,
+    Stopped,
 }
 
 /// Finds the process that runs `cluster`.
 pub(super) fn running(cluster: &Path) -> Running {
-    let Ok(text) = std::fs::read_to_string(cluster.join("postmaster.pid")) else { return Running::Nobody };
+    let Ok(text) = std::fs::read_to_string(cluster.join("postmaster.pid")) else { return Running::Stopped };
     let Some(number) = text.lines().next().and_then(|line| line.trim().parse::<i32>().ok()) else {
-        return Running::Nobody;
+        return Running::Stopped;
     };
     match Pid::from_raw(number.saturating_abs()) {
         Some(pid) if belongs(pid, cluster) && number > 0 => Running::Postmaster(pid),
         Some(pid) if belongs(pid, cluster) => Running::SingleUser(pid),
-        _ => Running::Nobody,
+        _ => Running::Stopped,
     }
 }
 

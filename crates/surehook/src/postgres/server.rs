@@ -83,7 +83,7 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
                     return Ok(socket);
                 }
             }
-            Running::Nobody if kill_orphans(&cluster, started_at.elapsed())? == Orphans::None => {
+            Running::Stopped if kill_orphans(&cluster, started_at.elapsed())? == Orphans::None => {
                 let socket = layout.socket()?;
                 layout.remove_stale_files(&socket);
                 let (log, before) = layout.open_log()?;
@@ -98,7 +98,7 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
                     return Err(EmbeddedError::Start { cluster, log: layout.log(), words });
                 }
             }
-            Running::Nobody => {}
+            Running::Stopped => {}
         }
         if started_at.elapsed() > LEFTOVERS_WITHIN + READY_WITHIN {
             return Err(EmbeddedError::NotReady { cluster, log: layout.log(), waited: started_at.elapsed() });

@@ -45,7 +45,7 @@ fn evaluate(health: &Health) -> Vec<Finding> {
         dead => Finding::warn(
             "dead letters",
             format!("{dead} to replay or dismiss"),
-            "List them: surehook dlq list\nSend them again: surehook dlq replay",
+            "List them: surehook dlq list\nSend them again: surehook dlq replay --all",
         ),
     });
     findings.push(partitions(health.weeks_ahead));
