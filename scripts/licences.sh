@@ -1,6 +1,6 @@
 #!/bin/sh
-# Checks that every crate we depend on can be had under a licence that deny.toml allows. A small stand-in for cargo-deny:
-# of "A OR B" one must be allowed, of "A AND B" both; brackets as in "(A OR B) AND C" are understood one level deep.
+# Checks the license of every dependency against deny.toml, for machines without cargo-deny.
+# Supports OR, AND and one level of parentheses.
 set -eu
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd -P)
 cd "$root"
@@ -12,11 +12,11 @@ cargo tree --locked --workspace --all-features --edges normal,build --prefix non
             for (i = 1; i <= n; i++) if (known(words[i])) return 1
             return 0
         }
-        function fine(text,   parts, n, i) {
-            # "A OR B AND C" without brackets binds AND first, so one side of the OR is enough to be found there.
+        function permitted(text,   parts, n, i) {
+            # AND binds more tightly than OR, so without parentheses any one alternative is enough.
             if (text !~ /\(/ && text ~ / OR /) {
                 n = split(text, parts, / OR /)
-                for (i = 1; i <= n; i++) if (fine(parts[i])) return 1
+                for (i = 1; i <= n; i++) if (permitted(parts[i])) return 1
                 return 0
             }
             n = split(text, parts, / AND /)
@@ -36,11 +36,11 @@ cargo tree --locked --workspace --all-features --edges normal,build --prefix non
         NF > 0 {
             sub(/ \(\*\)$/, "", $2)
             seen++
-            if ($2 == "" || !fine($2)) { print $1 ": " ($2 == "" ? "no licence is named" : $2); bad++ }
+            if ($2 == "" || !permitted($2)) { print $1 ": " ($2 == "" ? "no license declared" : $2); bad++ }
         }
         END {
-            if (!seen) { print "cargo tree named no crates"; exit 1 }
-            print seen " crates, " bad + 0 " with a licence that deny.toml does not allow"
+            if (!seen) { print "cargo tree listed no crates"; exit 1 }
+            print seen " crates, " bad + 0 " with a license that deny.toml does not allow"
             exit bad > 0
         }
     ' deny.toml -

@@ -1,6 +1,5 @@
-# Sourced by ./run and ./test (plain sh): finds what building and running needs, and puts it on PATH.
-# The caller has set $root, the folder of the checkout. Touches nothing if all is there. If something is missing, it is
-# installed where that is safe to do (root, with apt-get); everywhere else the command to type is printed, and that is all.
+# Finds the build and runtime prerequisites and adds them to PATH. Source it after setting $root to the checkout.
+# As root with apt-get, it installs missing packages. Otherwise it prints the command that does.
 
 postgres_at_least=15
 
@@ -12,7 +11,7 @@ have() {
     command -v "$1" >/dev/null 2>&1
 }
 
-# Succeeds if the folder $1 holds a PostgreSQL server that is new enough.
+# Succeeds if the directory $1 contains a supported PostgreSQL server.
 is_postgres_bin() {
     [ -x "$1/postgres" ] && [ -x "$1/initdb" ] || return 1
     # "postgres (PostgreSQL) 15.18 (Debian …)", "… 17beta1": the digits in front are the major version.
@@ -20,7 +19,7 @@ is_postgres_bin() {
     [ "${major:-0}" -ge "$postgres_at_least" ]
 }
 
-# Prints the folder of the PostgreSQL programs. Debian keeps them off PATH, so its folders are looked at too.
+# Prints the directory of the PostgreSQL programs, which Debian and others keep off PATH.
 postgres_bin() {
     if have pg_config && is_postgres_bin "$(pg_config --bindir)"; then
         pg_config --bindir
@@ -36,7 +35,7 @@ postgres_bin() {
     return 1
 }
 
-# Prints what is missing, as words of $packages_of.
+# Prints the missing prerequisites, as arguments for packages_of.
 missing_parts() {
     have git || echo git
     have cc || have gcc || have clang || echo compiler
@@ -53,19 +52,19 @@ packages_of() {
     done
 }
 
-# Installs with apt-get. PostgreSQL's programs are wanted, not a server that runs beside ours: Debian's packages make and
-# start a cluster unless createcluster.conf says otherwise before the server package comes.
+# Installs packages with apt-get. Only PostgreSQL's programs are needed, so this stops Debian's package from creating and
+# starting a cluster.
 install_with_apt() {
     say "installing with apt-get: $*"
     export DEBIAN_FRONTEND=noninteractive
     apt-get update -qq
     case " $* " in
     *" postgresql "*)
-        # This package brings the file, and must be there before the one that reads it.
+        # This package provides createcluster.conf, which must be edited before the server is installed.
         apt-get install -y -qq --no-install-recommends postgresql-common >&2
         clusters=/etc/postgresql-common/createcluster.conf
         if ! grep -qs '^ *create_main_cluster' "$clusters"; then
-            say "telling postgresql-common not to create a cluster ($clusters)"
+            say "disabling automatic cluster creation ($clusters)"
             mkdir -p "${clusters%/*}"
             echo 'create_main_cluster = false' >>"$clusters"
         fi
@@ -74,28 +73,28 @@ install_with_apt() {
     apt-get install -y -qq --no-install-recommends "$@" >&2
 }
 
-# What to type, for the people who have to do it themselves.
+# Prints installation instructions.
 explain_missing() {
     say "missing: $*"
-    # Word splitting is wanted: these are lists of plain words.
+    # Word splitting is intended: these are lists of plain words.
     # shellcheck disable=SC2046
     set -- $(packages_of "$@")
     if have apt-get; then
-        say "type:  sudo apt-get update && sudo apt-get install -y --no-install-recommends $*"
+        say "install with: sudo apt-get update && sudo apt-get install -y --no-install-recommends $*"
     elif have dnf; then
-        say "type:  sudo dnf install -y $(echo "$*" | sed 's/libc6-dev/glibc-devel/; s/postgresql/postgresql-server/')"
+        say "install with: sudo dnf install -y $(echo "$*" | sed 's/libc6-dev/glibc-devel/; s/postgresql/postgresql-server/')"
     elif have pacman; then
-        say "type:  sudo pacman -S --needed $(echo "$*" | sed 's/libc6-dev//')"
+        say "install with: sudo pacman -S --needed $(echo "$*" | sed 's/libc6-dev//')"
     elif have apk; then
-        say "type:  sudo apk add $(echo "$*" | sed 's/libc6-dev/musl-dev/; s/postgresql/postgresql16/')"
+        say "install with: sudo apk add $(echo "$*" | sed 's/libc6-dev/musl-dev/; s/postgresql/postgresql16/')"
     elif have brew; then
-        say "type:  brew install git postgresql@17; a compiler comes with xcode-select --install"
+        say "install with: brew install git postgresql@17; a compiler comes with xcode-select --install"
     else
-        say "install git, a C compiler and PostgreSQL $postgres_at_least or newer (its server programs), then start this again"
+        say "install git, a C compiler and PostgreSQL $postgres_at_least or newer (its server programs), then try again"
     fi
     case " $* " in
     *" postgresql "*)
-        say "needed is PostgreSQL $postgres_at_least or newer; if your system has only an older one, see https://www.postgresql.org/download/"
+        say "PostgreSQL $postgres_at_least or newer is required; if your system has only an older one, see https://www.postgresql.org/download/"
         ;;
     esac
 }
@@ -103,8 +102,8 @@ explain_missing() {
 find_cargo() {
     have cargo || PATH="$PATH:${CARGO_HOME:-$HOME/.cargo}/bin"
     have cargo && return 0
-    say "missing: cargo, the build tool of Rust"
-    say "type:  curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal"
+    say "missing: cargo (the Rust toolchain)"
+    say "install with: curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal"
     return 1
 }
 
@@ -112,10 +111,10 @@ prepare() {
     # Cargo is never installed here: it belongs to the user, not to the system.
     find_cargo || exit 1
     parts=$(missing_parts)
-    # Word splitting is wanted here too.
+    # Word splitting is intended here too.
     # shellcheck disable=SC2046,SC2086
     if [ -n "$parts" ] && have apt-get && [ "$(id -u)" = 0 ]; then
-        install_with_apt $(packages_of $parts) || say "apt-get did not get through"
+        install_with_apt $(packages_of $parts) || say "apt-get failed"
         hash -r
         parts=$(missing_parts)
     fi
@@ -125,16 +124,16 @@ prepare() {
         exit 1
     fi
     PATH="$PATH:$(postgres_bin)"
-    # A checkout that belongs to somebody else can still be built, beside it.
+    # A read-only checkout is built in the user's cache directory.
     if [ -z "${CARGO_TARGET_DIR:-}" ] && [ ! -w "$root/target" ] && { [ -e "$root/target" ] || [ ! -w "$root" ]; }; then
         CARGO_TARGET_DIR="${XDG_CACHE_HOME:-$HOME/.cache}/surehook/target"
         export CARGO_TARGET_DIR
-        say "this checkout is not yours to write: building in $CARGO_TARGET_DIR"
+        say "the checkout is not writable; building in $CARGO_TARGET_DIR"
     fi
     export PATH
 }
 
-# Prints the folder that cargo builds into, wherever its settings put it. Call it from the checkout.
+# Prints cargo's target directory. Call it from the checkout.
 target_dir() {
     cargo metadata --no-deps --format-version 1 --locked | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }

@@ -1,11 +1,11 @@
-//! Compares the records. Pure: the same records give the same verdict.
+//! Compares the records of a run. No I/O.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::records::{Arrival, Records, Repository, Status, Step, Told, ZEROS};
 use crate::verdict::{Kind, Verdict};
 
-/// What is wrong with the records, if anything.
+/// Finds all inconsistencies between the records.
 pub fn audit(records: &Records) -> Verdict {
     let mut verdict = Verdict { events: records.told.len(), replayed: records.replayed.len(), ..Verdict::default() };
     let mut told: BTreeMap<&str, Vec<&Told>> = BTreeMap::new();
@@ -16,7 +16,7 @@ pub fn audit(records: &Records) -> Verdict {
         told_is_what_happened(name, repository, told.get(name.as_str()).map_or(&[], Vec::as_slice), &mut verdict);
     }
     for (name, events) in told.iter().filter(|(name, _)| !records.repositories.contains_key(**name)) {
-        verdict.find(Kind::Invented, events.len(), || format!("events of {name}, which is not there"));
+        verdict.find(Kind::Invented, events.len(), || format!("events for the unknown repository {name}"));
     }
     arrived_is_what_was_told(records, &mut verdict);
     order_of_arrival(records, &mut verdict);
@@ -44,36 +44,36 @@ fn told_is_what_happened(repository: &str, happened: &Repository, told: &[&Told]
     for name in names {
         let chain = chains.get(name).map_or(&[][..], Vec::as_slice);
         let missing = missing_values(happenings.get(name), chain);
-        verdict.find(Kind::Lost, missing.values().sum(), || format!("{repository} {name}: not told: {missing:?}"));
+        verdict.find(Kind::Lost, missing.values().sum(), || format!("{repository} {name}: no event for {missing:?}"));
         let unheard = chain.iter().filter(|event| never_happened(happened, event)).count();
         verdict.find(Kind::Invented, unheard, || {
-            format!("{repository} {name}: told of values that nobody pushed, or that were refused")
+            format!("{repository} {name}: events for values that were never pushed, or were rejected")
         });
         let breaks = breaks(chain);
         let ends_elsewhere = chain.last().is_some_and(|last| last.after != on_disk(happened, name));
-        // Where something is missing, or never was, the rest cannot join on.
+        // A lost or invented event also breaks the chain, and must not be counted twice.
         if missing.is_empty() && unheard == 0 {
-            verdict.find(Kind::OutOfOrder, breaks, || format!("{repository} {name}: its events do not join on"));
+            verdict.find(Kind::OutOfOrder, breaks, || format!("{repository} {name}: events do not form a chain"));
             if breaks == 0 && ends_elsewhere {
-                verdict.find(Kind::Lost, 1, || format!("{repository} {name}: told to be elsewhere than on disk"));
+                verdict.find(Kind::Lost, 1, || format!("{repository} {name}: the last event differs from the ref"));
             } else if breaks == 0 {
                 let surplus = surplus(happened, name, chain);
-                verdict.find(Kind::Invented, surplus, || format!("{repository} {name}: its log knows fewer steps"));
+                verdict.find(Kind::Invented, surplus, || format!("{repository} {name}: events differ from the reflog"));
             }
         }
     }
-    // Numbers that nobody was given stand for events that are gone, also those of refs that are gone.
+    // Sequence gaps reveal lost events even for deleted refs.
     let gaps = gaps(told).saturating_sub(verdict.lost - lost_before);
-    verdict.find(Kind::Lost, gaps, || format!("{repository}: numbers of events are missing"));
+    verdict.find(Kind::Lost, gaps, || format!("{repository}: sequence numbers are missing"));
 }
 
-/// What surely happened, and how often: what a client was told, or what a log has.
+/// Counts the updates that a client's result or a reflog confirms.
 fn sure_steps(happened: &Repository) -> BTreeMap<(&str, &str), usize> {
     let mut heard: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for (name, value) in &happened.accepted {
         *heard.entry((name, value)).or_default() += 1;
     }
-    // Several clients may each hear that they deleted a ref, and one of them did.
+    // git can report one deletion as successful to several clients.
     heard.iter_mut().filter(|((_, value), _)| *value == ZEROS).for_each(|(_, count)| *count = 1);
     let mut logged: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for (name, path) in &happened.paths {
@@ -99,7 +99,7 @@ fn missing_values<'a>(happened: Option<&BTreeMap<&'a str, usize>>, chain: &[&Tol
     missing
 }
 
-/// Nobody asked for it, or everybody who asked for it was refused.
+/// Whether the update was never requested, or always rejected.
 fn never_happened(happened: &Repository, event: &Told) -> bool {
     let step: Step = (event.name.clone(), event.after.clone());
     let Some(asked) = happened.attempted.get(&step) else { return true };
@@ -122,7 +122,7 @@ fn on_disk<'a>(happened: &'a Repository, name: &str) -> &'a str {
     happened.refs.get(name).map_or(ZEROS, String::as_str)
 }
 
-/// Steps that a ref that is there was told to have made since its log begins, and that the log does not have.
+/// Returns 1 if the ref's latest events differ from its reflog, and otherwise 0.
 fn surplus(happened: &Repository, name: &str, chain: &[&Told]) -> usize {
     let Some(path) = happened.paths.get(name) else { return 0 };
     let mut told = vec![ZEROS];
@@ -159,7 +159,7 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
         let name = || format!("event {} of {} ({})", event.sequence, event.repository, event.event_id);
         let status = sent.get(event.event_id.as_str());
         if let Some(came) = arrivals.get(event.event_id.as_str()) {
-            verdict.find(Kind::BuiltTwice, came.len() - 1, || format!("{} came under several ids", name()));
+            verdict.find(Kind::BuiltTwice, came.len() - 1, || format!("{} arrived under several ids", name()));
             let changed = came.iter().filter(|arrival| arrival.body_hash != event.body_hash).count();
             verdict.find(Kind::Changed, changed, name);
             verdict.find(Kind::Pending, usize::from(status == Some(&Status::Pending)), name);
@@ -168,7 +168,9 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
         match status {
             Some(Status::Pending) => verdict.find(Kind::Pending, 1, name),
             Some(Status::Dead) => verdict.find(Kind::Dead, 1, name),
-            Some(Status::Published) => verdict.find(Kind::Lost, 1, || format!("{} is published", name())),
+            Some(Status::Published) => {
+                verdict.find(Kind::Lost, 1, || format!("{} is published but never arrived", name()))
+            }
             None => verdict.find(Kind::Lost, 1, || format!("{} has no delivery", name())),
         }
     }
@@ -176,7 +178,7 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
         let unknown = !told.contains_key(arrival.event_id.as_str())
             || !records.deliveries.is_empty() && !known.contains(arrival.webhook_id.as_str());
         verdict.find(Kind::Invented, usize::from(unknown), || {
-            format!("{} arrived, and nobody sent it", arrival.webhook_id)
+            format!("{} arrived without a matching delivery", arrival.webhook_id)
         });
     }
 }
@@ -206,20 +208,20 @@ fn built_is_what_arrived(records: &Records, verdict: &mut Verdict) {
     for built in &records.builds {
         *builds.entry(&built.webhook_id).or_default() += 1;
         let early = usize::from(!built.found_commit);
-        verdict.find(Kind::BuiltEarly, early, || format!("{}: its commit was not there", built.webhook_id));
+        verdict.find(Kind::BuiltEarly, early, || format!("{}: the commit did not exist yet", built.webhook_id));
     }
     for arrival in &records.arrivals {
         let id = &arrival.webhook_id;
         match builds.remove(id.as_str()) {
             None if arrival.is_finished => {
-                verdict.find(Kind::Lost, 1, || format!("{id} is said to be built, and left no result"));
+                verdict.find(Kind::Lost, 1, || format!("{id} is marked as built but has no result"));
             }
             Some(1) if arrival.is_finished => verdict.delivered += 1,
             Some(times) if times > 1 => {
                 verdict.find(Kind::BuiltTwice, times - 1, || format!("{id} was built {times} times"));
             }
-            _ => verdict.find(Kind::Pending, 1, || format!("{id} arrived and is not built")),
+            _ => verdict.find(Kind::Pending, 1, || format!("{id} arrived but was not built")),
         }
     }
-    verdict.find(Kind::Invented, builds.len(), || format!("builds of what did not arrive: {builds:?}"));
+    verdict.find(Kind::Invented, builds.len(), || format!("builds without a webhook: {builds:?}"));
 }

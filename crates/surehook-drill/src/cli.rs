@@ -16,12 +16,12 @@ use surehook_drill::run::{Choice, Outcome, run};
 use surehook_drill::scenario::Scenario;
 use surehook_testkit::dice::fresh_seed;
 
-/// Something was found, or it could not run.
+/// The audit failed, or the drill could not run.
 const FAILED: u8 = 1;
-/// It ran, and has tried nothing.
+/// The run was inconclusive.
 const VOID: u8 = 3;
 
-/// Push for real while everything fails, then compare the books.
+/// Push with real git clients while injecting faults, then check that every push was built exactly once.
 #[derive(Debug, Parser)]
 #[command(
     name = "surehook-drill",
@@ -30,81 +30,81 @@ const VOID: u8 = 3;
     args_conflicts_with_subcommands = true,
     after_help = "Scenarios:\n  \
         acceptance       100 pushes at once while half of all requests time out: into 100 repositories, then into one\n  \
-        acceptance-spread, acceptance-one     one of the two alone\n  \
-        outage           the receiver is away for 2 s and for 2 min\n  \
-        flaky            resets, lost and late answers, 5xx, garbage, a slow drip\n  \
-        kill-git         processes of git are killed, of clients and of the host\n  \
-        kill-server      serve is killed, alone and with its gits\n  \
-        kill-worker      workers are killed and made to stand still\n  \
+        acceptance-spread, acceptance-one     only the first or the second part\n  \
+        outage           the receiver is down for 2 s or 2 min at a time\n  \
+        flaky            resets, 5xx, and slow, lost or malformed responses\n  \
+        kill-git         client and server git processes are killed\n  \
+        kill-server      the server is killed, with or without its git processes\n  \
+        kill-worker      workers are killed or suspended\n  \
         kill-receiver    the receiver and its database are killed\n  \
-        kill-postgres    PostgreSQL is killed, stopped, made to stand still, its sessions ended, its disk filled\n  \
-        restart-storm    serve is restarted softly, again and again\n  \
+        kill-postgres    PostgreSQL is killed, stopped, suspended, disconnected or out of space\n  \
+        restart-storm    the server is repeatedly restarted with SIGTERM\n  \
         mirror           pushes of a thousand refs\n  \
         race             many clients on one ref\n  \
-        race-deletions   the same, and they delete it too, and with it the log of what the others did\n  \
-        imported         pushes past the server, over SSH and file://\n  \
-        everything       all of it at once\n  \
-        all              every one of these that must pass, one after another\n\n\
+        race-deletions   many clients update and delete one ref\n  \
+        imported         pushes to an imported repository, over SSH and file://\n  \
+        everything       network, process and database faults together\n  \
+        all              each scenario in turn, except race-deletions\n\n\
         Examples:\n  \
         surehook-drill\n  \
         surehook-drill everything --duration 10m --report drill.html\n  \
         surehook-drill acceptance --against naive\n\n\
-        Exit codes: 0 nothing is wrong, 1 something is, or it could not run, 2 wrong usage, 3 it ran and proves nothing."
+        Exit codes: 0 passed, 1 failed or could not run, 2 invalid arguments, 3 inconclusive (VOID)."
 )]
 struct Cli {
     #[command(subcommand)]
     inner: Option<Inner>,
-    /// What fails; see below
+    /// The scenario to run (listed below)
     #[arg(value_name = "SCENARIO", default_value = "acceptance", value_parser = scenarios)]
     scenarios: Scenarios,
-    /// The same as an option
+    /// Alternative to the SCENARIO argument
     #[arg(long = "scenario", value_name = "SCENARIO", value_parser = scenarios)]
     scenario_option: Option<Scenarios>,
-    /// What the plan is made from: the same seed gives the same plan. Default: a fresh one, which is printed
+    /// Seed of the fault plan [default: random, and printed]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// How long pushes and faults go on (90s, 10m) [default: by scenario]
+    /// How long to push and inject faults, such as 90s or 10m [default: depends on the scenario]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     duration: Option<Duration>,
-    /// End after so many pushes; of the acceptance run: how many there are
+    /// Stop after this many pushes; in acceptance scenarios, the number of concurrent pushes
     #[arg(long, value_name = "N")]
     pushes: Option<usize>,
-    /// What sends the webhooks
+    /// The sender to test
     #[arg(long, value_enum, default_value_t = Against::Surehook, value_name = "SENDER")]
     against: Against,
     /// Add a second endpoint with this format and a branch and tag filter, and audit it too
     #[arg(long, value_enum, value_name = "FORMAT", conflicts_with = "against")]
     forge: Option<Format>,
-    /// Write a report that a browser shows
+    /// Write an HTML report
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     /// Print JSON: one array with an object for each run
     #[arg(long)]
     json: bool,
-    /// Print what would be done when, and do nothing
+    /// Print the fault plan without running it
     #[arg(long)]
     plan: bool,
-    /// The program to try [default: surehook beside this one, else on PATH]
+    /// The binary to test [default: surehook next to this program, or on PATH]
     #[arg(long, value_name = "PROGRAM")]
     surehook: Option<PathBuf>,
-    /// Use the small fault proxy of this program also where Toxiproxy could be had
+    /// Use the built-in fault proxy even if Toxiproxy is available
     #[arg(long)]
     builtin_proxy: bool,
-    /// How long to wait for the last delivery when all faults are over
+    /// How long to wait for deliveries after the last push
     #[arg(long, value_name = "TIME", default_value = "6m", value_parser = duration)]
     settle: Duration,
-    /// Leave repositories, logs and the receiver's folders
+    /// Keep the repositories, logs and build directories
     #[arg(long)]
     keep: bool,
 }
 
-/// What other programs of a run are started with.
+/// Internal commands that the drill runs as child processes.
 #[derive(Debug, Subcommand)]
 enum Inner {
     /// A post-receive hook
     #[command(hide = true)]
     Hook(hook::HookArgs),
-    /// A worker of the textbook
+    /// The textbook outbox's worker
     #[command(hide = true)]
     TextbookWorker(textbook::WorkerArgs),
 }
@@ -133,7 +133,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let result = runtime.context("no threads could be started").and_then(|runtime| {
+    let result = runtime.context("cannot start the async runtime").and_then(|runtime| {
         runtime.block_on(async {
             tokio::select! {
                 result = dispatch(cli) => result,
@@ -182,9 +182,9 @@ async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
         }
         outcomes.push(outcome);
         if let Some(report) = &cli.report {
-            // After each run, so that a long series can be looked at before its end.
+            // Written after each run, so that a long series has partial results.
             std::fs::write(report, html::page(&outcomes))
-                .with_context(|| format!("the report {} cannot be written", report.display()))?;
+                .with_context(|| format!("cannot write the report {}", report.display()))?;
         }
     }
     if cli.json {
@@ -219,14 +219,14 @@ fn print_plans(cli: &Cli, scenarios: &[Scenario], seed: u64) -> anyhow::Result<E
 fn find_surehook(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(named) = named {
         if !named.is_file() {
-            bail!("{} is no program", named.display());
+            bail!("{} is not a file; pass the path of the surehook binary", named.display());
         }
         return Ok(std::path::absolute(named)?);
     }
-    let itself = std::env::current_exe().context("this program's own file cannot be found")?;
+    let itself = std::env::current_exe().context("cannot find the path of this program")?;
     let beside = itself.parent().map(|folder| folder.join("surehook"));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).map(|folder| folder.join("surehook"));
     let found = beside.into_iter().chain(on_path).find(|file| file.is_file());
-    found.context("surehook is neither beside this program nor on PATH; build it with: cargo build --package surehook")
+    found.context("cannot find surehook next to this program or on PATH; build it with: cargo build --package surehook")
 }

@@ -1,4 +1,4 @@
-//! Reads the four sides after a run, and waits until nothing moves any more.
+//! Collects and audits the records after a run, until they stop changing.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -15,17 +15,17 @@ use crate::stack::Stack;
 use crate::store::{self, Attempts};
 use crate::verdict::Verdict;
 
-/// Between two looks at the books.
+/// The interval between audits.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Where nothing has changed for so long, nothing will.
+/// Records that are unchanged for this long are final.
 const STILL: Duration = Duration::from_secs(20);
 
-/// What the books say in the end.
+/// The final result of a run.
 #[derive(Clone, Debug)]
 pub struct Settled {
-    /// What the audit found.
+    /// The audit's findings.
     pub verdict: Verdict,
-    /// What the sender has written down of its requests.
+    /// The sender's request counts.
     pub attempts: Attempts,
 }
 
@@ -52,7 +52,7 @@ pub async fn settle(
         }
         for (place, tries) in stack.places.iter().zip(tries) {
             let diary = stack.folder().join(format!("diary-{}.txt", place.name));
-            // For a person who looks at what was left; the verdict does not depend on it.
+            // Only for debugging; the verdict does not depend on it.
             let _ = std::fs::write(diary, tries.diary.join("\n"));
         }
         let still = last_change.elapsed() > STILL && verdict.pending == 0;
@@ -72,8 +72,8 @@ async fn audit_forge(stack: &Stack, records: &Records, verdict: &mut Verdict) ->
     Ok(())
 }
 
-/// A delivery with which three workers in a row vanished is held to be the reason, and waits for a person. Chance can do that
-/// too: then this is the person. What is dead for another reason stays dead. Gives the events.
+/// Replays `crashed_worker` dead letters, which random kills can cause, unless there are others. Returns their event
+/// ids.
 async fn replay_suspects(stack: &Stack) -> anyhow::Result<HashSet<String>> {
     if stack.against != Against::Surehook {
         return Ok(HashSet::new());
@@ -102,7 +102,7 @@ async fn collect(stack: &Stack, tries: &[Tries], replayed: &HashSet<String>) -> 
         Against::Surehook => {
             (store::told(&sender).await?, store::deliveries(&sender).await?, store::attempts(&sender).await?)
         }
-        // It keeps no books: what arrived is all that it can have told.
+        // The naive sender records nothing, so its events are the arrivals.
         Against::Naive => (arrivals.iter().map(|(_, told)| told.clone()).collect(), Vec::new(), requests(stack)),
         Against::Textbook => textbook::books(&sender).await?,
     };
@@ -115,14 +115,14 @@ async fn collect(stack: &Stack, tries: &[Tries], replayed: &HashSet<String>) -> 
     Ok((records, attempts))
 }
 
-/// What the front door saw, of one that counts nothing itself.
+/// The gateway's request counts, for a sender that has none.
 fn requests(stack: &Stack) -> Attempts {
     let passed = stack.gate.passed();
     let requests = i64::try_from(passed.requests).unwrap_or(i64::MAX);
     Attempts { requests, failed: 0, known: i64::try_from(passed.suppressed).unwrap_or(i64::MAX) }
 }
 
-/// Numbers of all repositories together become numbers of each.
+/// Converts global sequence numbers to numbers per repository.
 fn renumber(told: &mut [Told]) {
     let mut newest: HashMap<String, i64> = HashMap::new();
     for event in told {
@@ -132,7 +132,7 @@ fn renumber(told: &mut [Told]) {
     }
 }
 
-/// What disk and clients say of a repository.
+/// Combines a repository's refs and reflogs with its clients' results.
 async fn repository(stack: &Stack, path: &Path, tries: &Tries) -> Repository {
     let refs = ledger::refs(&stack.git.at(path)).await;
     let paths = refs.iter().map(|(name, value)| (name.clone(), path_to(path, name, value))).collect();
@@ -147,7 +147,7 @@ async fn repository(stack: &Stack, path: &Path, tries: &Tries) -> Repository {
 
 fn path_to(git_dir: &Path, name: &str, value: &str) -> Vec<String> {
     let mut path = ledger::path_to(git_dir, name, value);
-    // Repeated lines of a value that stays are no steps.
+    // An entry that repeats a value is not an update.
     path.dedup();
     if path.is_empty() {
         path.push(ZEROS.to_owned());

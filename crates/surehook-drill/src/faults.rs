@@ -1,4 +1,4 @@
-//! Brings the faults of a plan about, each at its time, and makes them good again.
+//! Injects the faults of a plan on schedule, and recovers from them.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use crate::stack::Stack;
 use crate::stack::process::{Seen, descendants, processes, send};
 use crate::timeline::{Happened, Timeline};
 
-/// A soft stop must come to its end within this time: two seconds of grace, and a machine that is busy.
+/// The limit for a graceful shutdown, with allowance for a busy machine.
 const SOFT_STOP_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_FOR_END_EVERY: Duration = Duration::from_millis(100);
 
-/// Carries a plan out; ends when the last fault is made good. Where the load ends earlier, what is left is left out.
+/// Runs a plan until its last fault has ended. Remaining faults are skipped if the load ends first.
 pub async fn carry_out(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timeline) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut dice = Dice::new(plan.seed ^ 0x5eed);
@@ -40,7 +40,7 @@ pub async fn carry_out(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timel
     join_all(steps.collect::<Vec<_>>()).await.into_iter().collect()
 }
 
-/// Waits, but not longer than the load goes on. Whether it is due.
+/// Waits until `due`. Returns false if the load ends first.
 async fn until(due: Instant, load: &Load) -> bool {
     while Instant::now() < due {
         if load.is_over() {
@@ -84,7 +84,7 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
         Fault::RestartServer => {
             if let Some(server) = stack.take_server().await {
                 let ended = server.stop(SOFT_STOP_WITHIN).await;
-                note = if ended { String::new() } else { "it did not end by itself, and was killed".into() };
+                note = if ended { String::new() } else { "shutdown timed out; killed".into() };
                 stack.start_server().await?;
             }
         }
@@ -93,7 +93,7 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
                 worker.kill().await;
                 stack.start_worker().await?;
             }
-            None => "there is none".clone_into(&mut note),
+            None => "skipped: no worker is running".clone_into(&mut note),
         },
         Fault::FreezeWorker { for_ms } => match stack.take_worker().await {
             Some(worker) => {
@@ -102,11 +102,11 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
                 worker.signal(Signal::CONT);
                 stack.return_worker(worker).await;
             }
-            None => "there is none".clone_into(&mut note),
+            None => "skipped: no worker is running".clone_into(&mut note),
         },
         Fault::KillReceiver => {
             if let Some(receiver) = stack.take_receiver().await {
-                // Its builds go on.
+                // Its builds keep running.
                 receiver.kill().await;
                 stack.start_receiver().await?;
             }
@@ -137,13 +137,13 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
                 volume.empty()?;
                 stack.sender.resume().await;
             }
-            None => "left out: no small volume can be mounted here".clone_into(&mut note),
+            None => "skipped: cannot mount a tmpfs".clone_into(&mut note),
         },
     }
     Ok(note)
 }
 
-/// Half of those that get no answer are not heard; the answers of the other half are not heard.
+/// Makes `percent` of requests time out. Half lose the request, and half the response.
 pub async fn silence(stack: &Stack, percent: u64) -> anyhow::Result<()> {
     #[expect(clippy::cast_precision_loss, reason = "it is at most 100")]
     let share = percent as f64;
@@ -176,7 +176,7 @@ async fn toxic_for(
 fn kill_git(stack: &Stack, dice: &mut Dice) -> String {
     let victims: Vec<Seen> = processes().into_iter().filter(|seen| is_push(stack, seen)).collect();
     if victims.is_empty() {
-        return "nobody was at work".into();
+        return "skipped: no git process is running".into();
     }
     let victim = dice.pick(&victims);
     send(victim.id, Signal::KILL);
@@ -188,7 +188,7 @@ fn is_push(stack: &Stack, seen: &Seen) -> bool {
     let is_git = seen.name == "git" || seen.name.starts_with("git-");
     let folder = stack.folder();
     let of_host = seen.folder.starts_with(folder) || seen.line.contains(&*folder.to_string_lossy());
-    // Clients also make commits, which are none of our business.
+    // Excludes client processes that only create commits.
     let of_client = seen.line.contains("push") && seen.line.contains(stack.mark_of_clients())
         || seen.name.starts_with("git-remote") && seen.line.contains(stack.mark_of_clients());
     // A build asks for its commit.
@@ -203,12 +203,12 @@ async fn kill_host(stack: &Stack, tree: bool) -> anyhow::Result<String> {
         victims.iter().for_each(|victim| send(victim.id, Signal::KILL));
         return Ok(format!("{} processes", victims.len()));
     }
-    let Some(server) = stack.take_server().await else { return Ok("it was just being started".into()) };
+    let Some(server) = stack.take_server().await else { return Ok("skipped: the server is starting".into()) };
     let below = server.id().filter(|_| tree).map(descendants).unwrap_or_default();
     server.kill().await;
     below.iter().for_each(|id| send(*id, Signal::KILL));
-    // A moment for a client to notice, now and then, that nobody is there.
+    // Gives clients a chance to see the server down.
     sleep(LOOK_FOR_END_EVERY).await;
     stack.start_server().await?;
-    Ok(if tree { format!("with {} gits", below.len()) } else { String::new() })
+    Ok(if tree { format!("with {} git processes", below.len()) } else { String::new() })
 }

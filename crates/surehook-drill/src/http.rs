@@ -1,4 +1,4 @@
-//! One HTTP/1.1 exchange on a connection of its own: all that the drill needs of a client.
+//! A minimal HTTP/1.1 client with one connection per request.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// An answer.
+/// A response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     /// Its status.
@@ -15,7 +15,7 @@ pub struct Answer {
     pub body: String,
 }
 
-/// Sends a request to `address` (host:port) and reads the answer to its end.
+/// Sends a request to `address` (host:port) and reads the whole response.
 pub async fn exchange(
     address: &str,
     method: &str,
@@ -38,10 +38,10 @@ pub async fn exchange(
         std::io::Result::Ok(answer)
     };
     let answer = tokio::time::timeout(within, exchange).await;
-    let answer = answer.with_context(|| format!("{address} does not answer within {within:?}"))?;
+    let answer = answer.with_context(|| format!("no response from {address} within {within:?}"))?;
     let answer = answer.with_context(|| format!("{address} cannot be reached"))?;
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let (head, body) = answer.split_once("\r\n\r\n").with_context(|| format!("{address} does not speak HTTP"))?;
-    let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).context("an answer without a status")?;
+    let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).context("the response has no status")?;
     Ok(Answer { status, body: body.to_owned() })
 }

@@ -1,4 +1,4 @@
-//! The parts of the drill, as a library so that tests reach them. Never linked into the product.
+//! The drill's components, as a library for its tests. Not part of the product.
 
 pub mod against;
 pub mod audit;

@@ -1,4 +1,4 @@
-//! The pushes: real git clients, all at the same time.
+//! Generates pushes with concurrent git clients.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -16,24 +16,24 @@ use crate::scenario::Shape;
 use crate::stack::{Place, Stack};
 use crate::store;
 
-/// How long a deletion in a repository of others waits until what it takes along was told.
+/// How long a deletion in an imported repository waits for capture.
 const TOLD_WITHIN: Duration = Duration::from_secs(10);
 
-/// What clients have done so far, and whether they are to end.
+/// The clients' progress and stop conditions.
 #[derive(Debug, Default)]
 pub struct Load {
     /// Pushes that were begun.
     pub pushes: AtomicUsize,
     /// Pushes that git called successful.
     pub succeeded: AtomicUsize,
-    /// Set when it is enough.
+    /// Set to stop the clients.
     pub over: AtomicBool,
     /// End after so many pushes; 0: never.
     pub pushes_max: usize,
 }
 
 impl Load {
-    /// Whether clients are to end.
+    /// Whether clients should stop.
     pub fn is_over(&self) -> bool {
         let enough = self.pushes_max > 0 && self.pushes.load(Ordering::SeqCst) >= self.pushes_max;
         enough || self.over.load(Ordering::SeqCst)
@@ -79,14 +79,13 @@ impl Host for There<'_> {
     async fn ended(&self, target: &Target, succeeded: bool) {
         self.load.succeeded.fetch_add(usize::from(succeeded), Ordering::SeqCst);
         if !succeeded {
-            // Most likely the server is gone: the next one is elsewhere.
+            // The server was probably killed, and restarts on another port.
             let moved = async || (self.target(0).url != target.url).then_some(());
             let _ = try_eventually(Duration::from_millis(100), moved).await;
         }
     }
 
-    /// In a repository that is only followed, a deletion takes its log along. As the manual says, what nobody has looked at by
-    /// then is told by nobody: so this client waits.
+    /// Waits for capture, because deleting a ref in an imported repository loses its uncaptured updates.
     async fn may_delete(&self, branch: &str) -> bool {
         let bare = self.stack.git.at(&self.place.path);
         let log = bare.path().join("logs").join(branch);
@@ -102,7 +101,7 @@ impl Host for There<'_> {
     }
 }
 
-/// Clients that push until it is over, some for each repository; gives what they tried and heard, by repository.
+/// Runs clients until the load ends, and returns their results by repository.
 pub async fn many(stack: &Stack, load: &Load, shape: &Shape, mut dice: Dice) -> Vec<Tries> {
     let follows = |place: &Place| stack.against == crate::against::Against::Surehook && !place.is_hosted;
     let theirs: Vec<There<'_>> = stack

@@ -1,6 +1,5 @@
-//! `surehook-drill`: real git clients push while networks, processes and databases fail; afterwards four records that do not know
-//! each other are compared. Proves that surehook loses nothing and invents nothing, and, against other senders, that it could
-//! have found out.
+//! `surehook-drill` pushes with real git clients while networks, processes and databases fail. It then compares four
+//! independent records to detect lost, invented or reordered webhooks.
 
 mod cli;
 

@@ -1,5 +1,4 @@
-//! What is done to whom, and when: made from a seed, before anything runs. Pure: the same seed gives the same plan. What the
-//! machine makes of it is different every time.
+//! The schedule of faults, derived deterministically from a seed. No I/O.
 
 use serde::Serialize;
 use surehook_testkit::dice::Dice;
@@ -10,35 +9,35 @@ use crate::scenario::Scenario;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "fault", rename_all = "snake_case")]
 pub enum Fault {
-    /// Nobody listens where the receiver was.
+    /// The receiver's address refuses connections.
     ReceiverAway {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// So many of a hundred connections to the receiver get no answer; of half of them the request arrives.
+    /// Some requests time out. Half of those still reach the receiver.
     Timeouts {
-        /// How many of a hundred.
+        /// The share of connections affected.
         percent: u64,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// So many of a hundred connections are reset.
+    /// Some connections are reset.
     Resets {
-        /// How many of a hundred.
+        /// The share of connections affected.
         percent: u64,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// Every answer is late by so much.
+    /// Every response is delayed.
     Slow {
-        /// How late.
+        /// The delay.
         by_ms: u64,
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// The receiver's front door answers half of all requests with one of the ways in which front doors fail.
+    /// The gateway fails half of all requests, in various ways.
     FrontDoor {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
     /// SIGKILL for one of git's processes, of a client or of the host.
@@ -54,30 +53,30 @@ pub enum Fault {
     KillWorker,
     /// SIGSTOP for a worker, and SIGCONT later.
     FreezeWorker {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// SIGKILL for `surehook receive`; its builds go on. Then it is started again.
+    /// SIGKILL for `surehook receive`, and a restart. Its builds keep running.
     KillReceiver,
     /// SIGKILL for the sender's PostgreSQL, and a start at once.
     KillPostgres,
-    /// The sender's PostgreSQL stands still.
+    /// The sender's PostgreSQL is suspended.
     FreezePostgres {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
     /// The sender's PostgreSQL is stopped.
     StopPostgres {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
-    /// An administrator ends every session with the sender's database.
+    /// All connections to the sender's database are terminated.
     CutSessions,
     /// SIGKILL for the receiver's PostgreSQL, and a start at once.
     KillReceiverPostgres,
     /// The volume of the sender's PostgreSQL is full.
     FillDisk {
-        /// For how long.
+        /// The duration.
         for_ms: u64,
     },
 }
@@ -85,21 +84,21 @@ pub enum Fault {
 /// A fault at its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// When, from the first push on.
+    /// The time since the first push.
     pub at_ms: u64,
-    /// What.
+    /// The fault.
     #[serde(flatten)]
     pub fault: Fault,
 }
 
-/// All that is going to happen, by its beginning.
+/// The faults of a run, ordered by start time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Plan {
-    /// What it was made from.
+    /// The random seed.
     pub seed: u64,
-    /// Which kind of faults.
+    /// The scenario.
     pub scenario: Scenario,
-    /// When the last of them is to be over.
+    /// The time by which all faults end.
     pub duration_ms: u64,
     /// The faults.
     pub steps: Vec<Step>,
@@ -140,7 +139,7 @@ impl Plan {
         let mut dice = Dice::new(seed);
         let mut steps = Vec::new();
         if let Scenario::AcceptanceSpread | Scenario::AcceptanceOne = scenario {
-            // From before the first push until all is delivered: that is asked of the sender, and nothing else.
+            // This fault lasts from before the first push until everything is delivered.
             steps.push(Step { at_ms: 0, fault: Fault::Timeouts { percent: 50, for_ms: duration_ms } });
         }
         for track in tracks(scenario) {
@@ -204,7 +203,7 @@ fn fault(kind: Kind, dice: &mut Dice, left_ms: u64) -> Fault {
         Kind::Server => Fault::KillServer { tree: dice.one_in(2) },
         Kind::Restart => Fault::RestartServer,
         Kind::Worker => Fault::KillWorker,
-        // Longer than others need to hold it for dead, as often as not.
+        // Often long enough for the worker to be declared dead.
         Kind::Freeze => Fault::FreezeWorker { for_ms: lasting(500, 15_000) },
         Kind::Receiver => Fault::KillReceiver,
         Kind::Postgres => Fault::KillPostgres,
@@ -217,7 +216,7 @@ fn fault(kind: Kind, dice: &mut Dice, left_ms: u64) -> Fault {
 }
 
 impl Fault {
-    /// How long it lasts; 0 if it is done as soon as it has begun.
+    /// Its duration, or 0 if it is instantaneous.
     pub fn lasts_ms(self) -> u64 {
         match self {
             Self::ReceiverAway { for_ms }
@@ -233,31 +232,31 @@ impl Fault {
         }
     }
 
-    /// In words, for people.
+    /// Describes the fault.
     pub fn words(self) -> String {
         match self {
-            Self::ReceiverAway { .. } => "the receiver is away".into(),
+            Self::ReceiverAway { .. } => "the receiver is down".into(),
             Self::Timeouts { percent, .. } => format!("{percent} % of the requests time out"),
             Self::Resets { percent, .. } => format!("{percent} % of the connections are reset"),
-            Self::Slow { by_ms, .. } => format!("answers are late by {by_ms} ms"),
-            Self::FrontDoor { .. } => "the front door fails: 503, 502, 500, lost answers, garbage, a drip".into(),
+            Self::Slow { by_ms, .. } => format!("responses are delayed by {by_ms} ms"),
+            Self::FrontDoor { .. } => "gateway errors, and slow, lost or malformed responses".into(),
             Self::KillGit => "a git process is killed".into(),
             Self::KillServer { tree: false } => "serve is killed".into(),
-            Self::KillServer { tree: true } => "serve is killed with all its gits".into(),
-            Self::RestartServer => "serve is restarted softly".into(),
+            Self::KillServer { tree: true } => "serve is killed with its git processes".into(),
+            Self::RestartServer => "serve is restarted gracefully".into(),
             Self::KillWorker => "a worker is killed".into(),
-            Self::FreezeWorker { .. } => "a worker stands still".into(),
+            Self::FreezeWorker { .. } => "a worker is suspended".into(),
             Self::KillReceiver => "the receiver is killed".into(),
             Self::KillPostgres => "PostgreSQL is killed".into(),
-            Self::FreezePostgres { .. } => "PostgreSQL stands still".into(),
+            Self::FreezePostgres { .. } => "PostgreSQL is suspended".into(),
             Self::StopPostgres { .. } => "PostgreSQL is stopped".into(),
-            Self::CutSessions => "all sessions with PostgreSQL are ended".into(),
+            Self::CutSessions => "all database connections are terminated".into(),
             Self::KillReceiverPostgres => "the receiver's PostgreSQL is killed".into(),
             Self::FillDisk { .. } => "PostgreSQL's disk is full".into(),
         }
     }
 
-    /// The row of the picture that it stands in.
+    /// Its row in the report's chart.
     pub fn lane(self) -> &'static str {
         match self {
             Self::ReceiverAway { .. }

@@ -1,39 +1,38 @@
-//! What is known after a run, from four sides that do not know each other: git's clients and the refs on disk; the events; the
-//! deliveries; the receiver's table and the results of its builds. Plain values, no I/O.
+//! The four independent records of a run: client results and refs, events, deliveries, and arrivals with their builds.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// The object id of nothing.
+/// The null object id.
 pub const ZEROS: &str = "0000000000000000000000000000000000000000";
 
-/// The four sides.
+/// The input of the audit.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     /// Clients and disk, by the name of the repository.
     pub repositories: BTreeMap<String, Repository>,
-    /// What was told, in the order of the teller.
+    /// Events, in the sender's order.
     pub told: Vec<Told>,
-    /// What became of the deliveries.
+    /// The sender's deliveries.
     pub deliveries: Vec<Delivery>,
-    /// What the receiver believed, in the order of arrival.
+    /// Accepted webhooks, in order of arrival.
     pub arrivals: Vec<Arrival>,
-    /// What its builds left, in the order of their ends.
+    /// Build results, in order of completion.
     pub builds: Vec<Built>,
-    /// Events that a person let out again after they had died: their place in the order is lost, as the manual says.
+    /// Replayed events, which are exempt from the order check.
     pub replayed: HashSet<String>,
 }
 
 /// A ref and a value that it got, or was to get.
 pub type Step = (String, String);
 
-/// What happened to a repository, as its clients and its disk say.
+/// A repository's history according to its clients and its files.
 #[derive(Clone, Debug, Default)]
 pub struct Repository {
-    /// What clients asked for, and how often.
+    /// Requested updates, with their counts.
     pub attempted: HashMap<Step, usize>,
-    /// What git told clients had happened.
+    /// Updates that git reported as accepted.
     pub accepted: Vec<Step>,
-    /// What git told clients had been refused.
+    /// Updates that git reported as rejected.
     pub refused: Vec<Step>,
     /// The refs on disk.
     pub refs: BTreeMap<String, String>,
@@ -50,13 +49,13 @@ pub struct Told {
     pub repository: String,
     /// The ref.
     pub name: String,
-    /// Where it stood.
+    /// The old value.
     pub before: String,
-    /// Where it went.
+    /// The new value.
     pub after: String,
     /// Its number in the repository.
     pub sequence: i64,
-    /// Within what the number counts.
+    /// The epoch of that number.
     pub epoch: String,
     /// SHA-256 of its bytes, hex.
     pub body_hash: String,
@@ -65,15 +64,15 @@ pub struct Told {
 /// A delivery as the sender sees it.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// What is sent as `X-Webhook-Id`.
+    /// The `X-Webhook-Id`.
     pub delivery_id: String,
     /// The event.
     pub event_id: String,
-    /// Where it stands.
+    /// Its status.
     pub status: Status,
 }
 
-/// Where a delivery stands.
+/// The status of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     /// The sender believes that it arrived.
@@ -99,10 +98,10 @@ pub struct Arrival {
     pub is_finished: bool,
 }
 
-/// What one run of a build left.
+/// The result of one build attempt.
 #[derive(Clone, Debug)]
 pub struct Built {
-    /// What it was for.
+    /// The webhook that started it.
     pub webhook_id: String,
     /// Whether the commit was there to be built.
     pub found_commit: bool,

@@ -1,4 +1,4 @@
-//! One run: a stack, pushes and faults at the same time, then quiet, then the audit.
+//! Runs one scenario: starts the stack, pushes under faults, waits for delivery, and audits.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -23,24 +23,24 @@ use crate::store::Attempts;
 use crate::timeline::{Happened, Sample, Timeline};
 use crate::verdict::Verdict;
 
-/// Fewer failed requests of a hundred than this, and an acceptance run has tried nothing.
+/// An acceptance run with a lower failure rate is inconclusive.
 const FAILED_PERCENT_MIN: f64 = 40.0;
 /// An acceptance run is to be delivered within this time.
 const DELIVERED_WITHIN_MS: u64 = 300_000;
 const GET_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a person may choose.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Choice {
-    /// Which kind of faults.
+    /// The scenario.
     pub scenario: Scenario,
-    /// What the plan is made from.
+    /// The seed of the plan.
     pub seed: u64,
-    /// How long faults and pushes go on.
+    /// The duration of pushes and faults.
     pub duration: Option<Duration>,
     /// How many pushes.
     pub pushes: Option<usize>,
-    /// What sends.
+    /// The sender under test.
     pub against: Against,
     /// The format of a second, filtered endpoint.
     pub forge: Option<Format>,
@@ -48,20 +48,20 @@ pub struct Choice {
     pub surehook: PathBuf,
     /// Take the testkit's fault proxy.
     pub builtin_proxy: bool,
-    /// Leave the folder.
+    /// Keep the working directory.
     pub keep: bool,
     /// How long to wait for the end of all deliveries.
     pub settle_within: Duration,
-    /// Whether a bar moves on standard error.
+    /// Show a progress bar on standard error.
     pub progress: bool,
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Outcome {
     /// The plan.
     pub plan: Plan,
-    /// What sent.
+    /// The sender under test.
     pub against: Against,
     /// The format of a second, filtered endpoint.
     pub forge: Option<Format>,
@@ -71,30 +71,30 @@ pub struct Outcome {
     pub pushes: usize,
     /// Pushes that git called successful.
     pub pushes_accepted: usize,
-    /// What the audit found.
+    /// The audit's findings.
     pub verdict: Verdict,
     /// The sender's own count of its requests.
     pub attempts: Attempts,
-    /// How many of a hundred requests failed, by the sender's count.
+    /// The percentage of failed requests, by the sender's count.
     pub failed_percent: f64,
-    /// The count at the receiver's front door.
+    /// The gateway's request counts.
     pub front_door: Passed,
     /// When the last delivery and the last build had ended, from the first push on.
     pub drained_ms: u64,
-    /// Faults that were brought about.
+    /// The injected faults.
     pub happened: Vec<Happened>,
-    /// How far everybody was when.
+    /// Progress over time.
     pub samples: Vec<Sample>,
-    /// Why it proves nothing, if so.
+    /// The reason that the run is inconclusive, if it is.
     pub void: Option<String>,
-    /// What is wrong; nothing: it passed.
+    /// The failed checks.
     pub wrong: Vec<String>,
-    /// Where everything was left, if it was to be.
+    /// The working directory, if it was kept.
     pub kept: Option<PathBuf>,
 }
 
 impl Outcome {
-    /// Whether nothing is wrong and it proves something.
+    /// Whether the run is conclusive and has no failures.
     pub fn has_passed(&self) -> bool {
         self.wrong.is_empty() && self.void.is_none()
     }
@@ -139,7 +139,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
                 load.over.store(true, Ordering::SeqCst);
                 tries
             };
-            // Where the clients are done sooner, the time is over too.
+            // The run also ends when the clients finish early.
             let pushing = async {
                 let (mut ending, mut pushing) = (std::pin::pin!(ending), std::pin::pin!(pushing));
                 tokio::select! {
@@ -148,7 +148,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
                 }
             };
             let (tries, faults) = tokio::join!(pushing, carry_out(&plan, &stack, &load, &timeline));
-            faults.context("a fault could not be brought about or made good")?;
+            faults.context("cannot inject or recover from a fault")?;
             tries
         };
         let settled = settle(&stack, &tries, choice.settle_within, |verdict| {
@@ -172,7 +172,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
         Err(error) => {
             let left = stack.close(true).await;
             let left = left.map(|folder| folder.display().to_string()).unwrap_or_default();
-            return Err(error.context(format!("the run broke down; what it left is in {left}")));
+            return Err(error.context(format!("the run was aborted; its logs are in {left}")));
         }
     };
     let (happened, samples) = timeline.told();
@@ -225,7 +225,7 @@ fn words(sample: &Sample, load: &Load) -> String {
     )
 }
 
-/// From when on nothing waited any more.
+/// The time after which the backlog stayed empty.
 fn drained_ms(samples: &[Sample]) -> u64 {
     let idle = |sample: &Sample| sample.pending == Some(0) && sample.to_build == Some(0);
     let busy = samples.iter().rposition(|sample| !idle(sample));
@@ -235,15 +235,14 @@ fn drained_ms(samples: &[Sample]) -> u64 {
 
 fn void(outcome: &Outcome) -> Option<String> {
     if outcome.verdict.transitions == 0 {
-        return Some("nothing was pushed, so nothing was tried".into());
+        return Some("no ref was updated".into());
     }
     if outcome.forge.is_some() && outcome.verdict.forge_delivered == 0 {
         return Some("no event reached the forge-format endpoint".into());
     }
     let share = outcome.failed_percent;
-    (outcome.plan.scenario.is_acceptance() && outcome.against != Against::Naive && share < FAILED_PERCENT_MIN).then(
-        || format!("only {share:.0} % of the requests failed, under {FAILED_PERCENT_MIN} %: it has tried nothing"),
-    )
+    (outcome.plan.scenario.is_acceptance() && outcome.against != Against::Naive && share < FAILED_PERCENT_MIN)
+        .then(|| format!("only {share:.0} % of the requests failed; the scenario needs {FAILED_PERCENT_MIN} %"))
 }
 
 async fn wrong(outcome: &Outcome, stack: &Stack) -> Vec<String> {
@@ -267,13 +266,13 @@ async fn wrong(outcome: &Outcome, stack: &Stack) -> Vec<String> {
     }
     let ended = stack.ended_by_themselves().await;
     if !ended.is_empty() {
-        wrong.push(format!("ended by itself: {}", ended.join(", ")));
+        wrong.push(format!("exited unexpectedly: {}", ended.join(", ")));
     }
     if stack.against == Against::Surehook {
         let gauge = exchange(&stack.server_address(), "GET", "/metrics", &[], b"", GET_WITHIN).await;
         let gauge = gauge.map(|answer| answer.body);
         if !gauge.is_ok_and(|body| body.lines().any(|line| line == "outbox_pending_count 0")) {
-            wrong.push("the gauge outbox_pending_count does not say 0".into());
+            wrong.push("outbox_pending_count is not 0, or cannot be read".into());
         }
     }
     wrong

@@ -1,10 +1,10 @@
-//! The scenarios: what each sets up, and how much of it. Pure.
+//! The scenarios and their workloads. No I/O.
 
 use clap::ValueEnum;
 use serde::Serialize;
 use surehook_testkit::pusher::{HABITS_OF_PEOPLE, Habit};
 
-/// What a run is about.
+/// A combination of workload and faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
@@ -12,44 +12,44 @@ pub enum Scenario {
     AcceptanceSpread,
     /// The same into 100 branches of one repository: one strict order
     AcceptanceOne,
-    /// The receiver is away for 2 s and for 2 min
+    /// The receiver is down for 2 s or 2 min at a time
     Outage,
-    /// Resets, lost and late answers, 5xx, garbage, a slow drip
+    /// Resets, 5xx, and slow, lost or malformed responses
     Flaky,
-    /// Processes of git are killed, of clients and of the host
+    /// Client and server git processes are killed
     KillGit,
-    /// serve is killed, alone and with its gits
+    /// The server is killed, with or without its git processes
     KillServer,
-    /// Workers are killed and made to stand still
+    /// Workers are killed or suspended
     KillWorker,
     /// The receiver and its database are killed
     KillReceiver,
-    /// PostgreSQL is killed, stopped, made to stand still, its sessions ended, its disk filled
+    /// PostgreSQL is killed, stopped, suspended, disconnected or out of space
     KillPostgres,
-    /// serve is restarted softly, again and again
+    /// The server is repeatedly restarted with SIGTERM
     RestartStorm,
     /// Pushes of a thousand refs
     Mirror,
     /// Many clients on one ref
     Race,
-    /// The same, and they delete it too, and with it the log of what the others did
+    /// Many clients update and delete one ref
     RaceDeletions,
-    /// Pushes past the server, over SSH and file://, to a repository that it follows
+    /// Pushes to an imported repository, over SSH and file://
     Imported,
-    /// All of it at once
+    /// Network, process and database faults together
     Everything,
 }
 
-/// What a scenario sets up.
+/// The workload of a scenario.
 #[derive(Clone, Debug)]
 pub struct Shape {
     /// Repositories that surehook hosts.
     pub hosted: usize,
-    /// Repositories that it follows elsewhere.
+    /// Imported repositories.
     pub imported: usize,
     /// Clients of each repository; 0: each pushes once, all of them at the same moment.
     pub clients_each: usize,
-    /// What they do.
+    /// The clients' actions.
     pub habits: Vec<Habit>,
     /// Whether the branch that all clients move is deleted now and then.
     pub deletes_shared: bool,
@@ -57,9 +57,9 @@ pub struct Shape {
     pub workers: usize,
     /// Further options of the endpoint.
     pub endpoint: Vec<&'static str>,
-    /// How long it goes on unless somebody says otherwise.
+    /// The default duration.
     pub duration_s: u64,
-    /// Pushes of those that push once.
+    /// The number of pushes if `clients_each` is 0.
     pub pushes: usize,
 }
 
@@ -67,7 +67,7 @@ const PATIENT: [&str; 8] =
     ["--timeout", "2s", "--retry-max-delay", "2s", "--max-attempts", "1000", "--max-unanswered", "1000"];
 
 impl Scenario {
-    /// Every one that must pass, in the order of the manual.
+    /// The scenarios that `all` runs.
     pub const ALL: [Self; 14] = [
         Self::AcceptanceSpread,
         Self::AcceptanceOne,
@@ -95,7 +95,7 @@ impl Scenario {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// What it sets up.
+    /// Its workload.
     pub fn shape(self) -> Shape {
         let people = Shape {
             hosted: 2,

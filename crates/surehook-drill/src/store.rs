@@ -1,5 +1,5 @@
-//! The drill's SQL: it reads what sender and receiver have written, and keeps the outbox of the textbook.
-#![expect(clippy::disallowed_methods, reason = "here SQL stands")]
+//! Queries on the sender's and the receiver's databases.
+#![expect(clippy::disallowed_methods, reason = "the drill's SQL module")]
 
 use std::collections::HashSet;
 
@@ -16,19 +16,19 @@ pub struct Attempts {
     pub requests: i64,
     /// Those that did not deliver.
     pub failed: i64,
-    /// Those that were answered with 409: the receiver knew them.
+    /// Those that got a 409.
     pub known: i64,
 }
 
 impl Attempts {
-    /// How many of a hundred failed.
+    /// The percentage of failed requests.
     pub fn failed_percent(&self) -> f64 {
         #[expect(clippy::cast_precision_loss, reason = "there are not that many")]
         if self.requests == 0 { 0.0 } else { 100.0 * self.failed as f64 / self.requests as f64 }
     }
 }
 
-/// How far everybody is.
+/// The sender's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     /// Events.
@@ -40,7 +40,7 @@ pub struct Standing {
 /// Makes an empty database.
 pub async fn create_database(admin: &Client, name: &str) -> anyhow::Result<()> {
     let create = format!("CREATE DATABASE {name} TEMPLATE template0 ENCODING 'UTF8'");
-    admin.batch_execute(&create).await.context("a database cannot be made")
+    admin.batch_execute(&create).await.context("cannot create a database")
 }
 
 /// The events, by repository and number.
@@ -98,7 +98,7 @@ pub async fn dead(sender: &Client) -> anyhow::Result<(HashSet<String>, usize)> {
     Ok((crashed, others))
 }
 
-/// How far surehook is.
+/// Counts surehook's events and pending deliveries.
 pub async fn standing(sender: &Client) -> Result<Standing, tokio_postgres::Error> {
     let sql = "SELECT (SELECT count(*) FROM outbox_events WHERE event_type NOT LIKE 'surehook.%'),
                       (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL)";
@@ -106,14 +106,14 @@ pub async fn standing(sender: &Client) -> Result<Standing, tokio_postgres::Error
     Ok(Standing { events: row.get(0), pending: row.get(1) })
 }
 
-/// Whether all lines of a ref's log were told, up to this value.
+/// Whether a ref's whole reflog is captured, up to this value.
 pub async fn is_told(sender: &Client, name: &str, value: &str, log_bytes: i64) -> bool {
     let sql = "SELECT FROM repository_refs WHERE ref = $1 AND value = decode($2, 'hex') AND log_offset = $3";
     let rows = sender.query(sql, &[&name.as_bytes(), &value, &log_bytes]).await;
     rows.is_ok_and(|rows| !rows.is_empty())
 }
 
-/// What the receiver believed.
+/// The webhooks that the receiver accepted.
 pub async fn arrivals(receiver: &Client) -> anyhow::Result<Vec<(Arrival, Told)>> {
     let sql = "SELECT webhook_id, coalesce(event_id, ''), coalesce(repository, ''), encode(body_hash, 'hex'),
                       state = 'finished', payload, build_id FROM inbox_builds ORDER BY build_id";

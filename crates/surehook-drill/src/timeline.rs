@@ -1,4 +1,4 @@
-//! What happened when: faults with their beginnings and ends, and how far everybody was, looked at again and again.
+//! Records the faults of a run and samples its progress.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,27 +13,27 @@ use crate::stack::Stack;
 use crate::store;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A database that does not answer within this time is away.
+/// A database that takes longer counts as unavailable.
 const LOOK_WITHIN: Duration = Duration::from_secs(1);
 
-/// A fault that was brought about.
+/// An injected fault.
 #[derive(Clone, Debug, Serialize)]
 pub struct Happened {
     /// When it began, from the first push on.
     pub from_ms: u64,
-    /// When it was made good: the process is there again, the network whole.
+    /// When the process or network had recovered.
     pub until_ms: u64,
-    /// What.
+    /// The fault.
     #[serde(flatten)]
     pub fault: Fault,
-    /// What there was to say of it: who was hit, or why nobody was.
+    /// The affected process, or the reason that there was none.
     pub note: String,
 }
 
-/// How far everybody was at a moment. None: the database was away.
+/// Progress at one moment. A count is `None` if its database was unavailable.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Sample {
-    /// When, from the first push on.
+    /// The time since the first push.
     pub at_ms: u64,
     /// Pushes begun.
     pub pushes: usize,
@@ -47,7 +47,7 @@ pub struct Sample {
     pub to_build: Option<i64>,
 }
 
-/// Written by all, read in the end.
+/// The shared history of a run.
 #[derive(Debug)]
 pub struct Timeline {
     begun: Mutex<Instant>,
@@ -81,19 +81,19 @@ impl Timeline {
         locked(&self.happened).push(happened);
     }
 
-    /// The newest look.
+    /// The latest sample.
     pub fn newest(&self) -> Sample {
         locked(&self.samples).last().copied().unwrap_or_default()
     }
 
-    /// All of it, in the order of time.
+    /// Returns the faults and samples in time order.
     pub fn told(&self) -> (Vec<Happened>, Vec<Sample>) {
         let mut happened = locked(&self.happened).clone();
         happened.sort_by_key(|happened| happened.from_ms);
         (happened, locked(&self.samples).clone())
     }
 
-    /// Looks at everybody until the future that this runs beside has ended.
+    /// Takes samples until it is cancelled.
     pub async fn watch(&self, stack: &Stack, load: &Load, looked: impl Fn(&Sample)) -> ! {
         let (mut sender, mut receiver) = (None, None);
         let mut tick = tokio::time::interval(LOOK_EVERY);

@@ -1,4 +1,4 @@
-//! What the audit found, and whether that is good. Plain values, no I/O.
+//! The findings of an audit.
 
 use serde::Serialize;
 
@@ -8,15 +8,15 @@ const EXAMPLES_MAX: usize = 20;
 /// The counts of the table, and some findings in words.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Verdict {
-    /// Changes of refs that happened, as clients and disk say.
+    /// Ref updates confirmed by clients or reflogs.
     pub transitions: usize,
-    /// Events that were told.
+    /// Recorded events.
     pub events: usize,
-    /// Changes that nobody was told of, or events that neither arrived nor wait.
+    /// Updates without an event, and events that neither arrived nor are pending.
     pub lost: usize,
-    /// Events of what did not happen; arrivals and builds of what was not sent.
+    /// Events without an update, and arrivals or builds without a delivery.
     pub invented: usize,
-    /// Events or first arrivals that stand before one that came earlier.
+    /// Events or first arrivals in the wrong order.
     pub out_of_order: usize,
     /// Arrivals whose bytes are not those of the event.
     pub changed: usize,
@@ -26,7 +26,7 @@ pub struct Verdict {
     pub built_twice: usize,
     /// Builds whose commit was not in the repository yet.
     pub built_early: usize,
-    /// What is still on its way, or still to be built.
+    /// Unfinished deliveries and builds.
     pub pending: usize,
     /// Dead letters that nobody has replayed.
     pub dead: usize,
@@ -62,12 +62,12 @@ pub enum Kind {
 }
 
 impl Verdict {
-    /// Whether nothing is wrong. Dead letters are not wrong by themselves: a person was told of them, and can replay them.
+    /// Whether all checks pass. Dead letters do not count, because they raise an alert and can be replayed.
     pub fn is_clean(&self) -> bool {
         self.wrong().iter().all(|(_, count)| *count == 0)
     }
 
-    /// What must be nothing, with its name.
+    /// The counts that must be zero, with their labels.
     pub fn wrong(&self) -> [(&'static str, usize); 7] {
         [
             ("lost", self.lost),

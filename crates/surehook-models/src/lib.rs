@@ -1,9 +1,8 @@
-//! Models of the two protocols that surehook's promise rests on, checked over every state that small bounds allow.
+//! Models of surehook's protocols, checked exhaustively within small bounds. Not part of the product.
 //!
-//! [`announce`]: refs on disk become events, while gits, servers and databases die. [`delivery`]: workers share lanes, while they
-//! are killed, paused and cut off. A step of a model bears the name of the function that it mirrors. What is pure in the
-//! product is called and not mirrored. Each protection of the code is a field of `Guards`; with one taken away the same model
-//! must fail, else it proves nothing. Touches nothing outside of memory; no part of the product.
+//! [`announce`] models capture, and [`delivery`] the workers. Each step is named after the function that it mirrors,
+//! and pure product code is called directly. Each safeguard is a field of `Guards`, and disabling it must produce a
+//! counterexample.
 
 pub mod announce;
 pub mod delivery;

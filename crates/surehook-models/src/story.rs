@@ -1,5 +1,4 @@
-//! Runs the checker over a model and tells what it found: how many states there are, and the shortest way to what is wrong.
-//! May use all cores and print.
+//! Runs the model checker on all cores, and prints state counts and counterexamples.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -9,33 +8,33 @@ use std::time::Instant;
 
 use stateright::{Checker, HasDiscoveries, Model};
 
-/// A model that can be walked through on several cores, and whose steps can be told.
+/// A model that can be checked in parallel and has printable steps.
 pub trait Walkable: Model<State: Part + Hash, Action: Part> + Clone + Send + Sync + 'static {}
 
 impl<M: Model<State: Part + Hash, Action: Part> + Clone + Send + Sync + 'static> Walkable for M {}
 
-/// What a model is made of.
+/// The bounds on a model's states and actions.
 pub trait Part: Clone + Debug + PartialEq + Send + Sync + 'static {}
 
 impl<P: Clone + Debug + PartialEq + Send + Sync + 'static> Part for P {}
 
-/// What a complete walk found.
+/// The result of an exhaustive search.
 #[derive(Debug)]
 pub struct Checked {
-    /// Different states visited.
+    /// Distinct states visited.
     pub states: usize,
-    /// Broken properties, each with the shortest story that breaks it.
+    /// Violated properties, each with its shortest counterexample.
     pub broken: Vec<(&'static str, String)>,
-    /// What a `sometimes` property was seen to reach.
+    /// The `sometimes` properties that were reached.
     pub reached: BTreeSet<&'static str>,
 }
 
-/// Visits every state. Prints what it took under the name of the run.
+/// Visits every state, and prints statistics labeled with `run`.
 pub fn check(run: &str, model: impl Walkable) -> Checked {
     walk(run, model, HasDiscoveries::AllFailures, std::thread::available_parallelism().map_or(1, NonZero::get))
 }
 
-/// Visits states, those nearest to the beginning first, until this property is broken; returns the shortest story that does it.
+/// Searches breadth-first for a counterexample to `property`.
 pub fn find(run: &str, model: impl Walkable, property: &'static str) -> Option<String> {
     let checked = walk(run, model, HasDiscoveries::AnyOf(BTreeSet::from([property])), 1);
     let story = checked.broken.into_iter().find(|(name, _)| *name == property).map(|(_, story)| story);

@@ -1,17 +1,17 @@
-//! Chance that can be repeated. Touches nothing but the variable of the environment that names a seed.
+//! Seeded random numbers.
 #![expect(clippy::disallowed_methods, reason = "it reads the seed that a person gave")]
 
-/// A generator of numbers that look random (splitmix64): the same from the same seed.
+/// A deterministic splitmix64 generator.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// The generator of this seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// From the seed in `SUREHOOK_SEED`, else from one of chance. It is printed, so that a failed run can be tried again.
+    /// Uses `SUREHOOK_SEED` or a random seed, and prints it so that a failure can be reproduced.
     pub fn from_environment() -> Self {
         let given = std::env::var("SUREHOOK_SEED").ok().map(|text| text.parse().expect("SUREHOOK_SEED is a number"));
         let seed = given.unwrap_or_else(fresh_seed);
@@ -19,7 +19,7 @@ impl Dice {
         Self(seed)
     }
 
-    /// Another generator, for somebody who throws at the same time.
+    /// Derives a generator for a concurrent task.
     #[must_use]
     pub fn split(&mut self) -> Self {
         Self(self.next())
@@ -43,14 +43,14 @@ impl Dice {
         self.below(sides) == 0
     }
 
-    /// One of these.
+    /// Picks a random element.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         let at = self.below(from.len() as u64);
         &from[usize::try_from(at).expect("a place in memory")]
     }
 }
 
-/// A seed that nobody chose, short enough to be typed.
+/// Returns a random seed that is short enough to type.
 pub fn fresh_seed() -> u64 {
     let random = uuid::Uuid::new_v4().as_u128() % 1_000_000;
     u64::try_from(random).expect("it is below a million")

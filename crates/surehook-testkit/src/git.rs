@@ -1,5 +1,4 @@
-//! A real git client for tests, away from the settings of whoever runs them: a home of its own, a cleared environment, an
-//! identity, no prompts. May start git; touches nothing outside its own temporary folder and the URLs it is given.
+//! An isolated git client, with a temporary home, a cleared environment, a fixed identity and no prompts.
 #![expect(clippy::disallowed_methods, reason = "it starts git")]
 
 use std::{
@@ -45,53 +44,53 @@ impl Sandbox {
         Self { folder, environment: Vec::new() }
     }
 
-    /// One more variable in the environment of every git that this sandbox starts.
+    /// Sets an environment variable for every git process of this sandbox.
     #[must_use]
     pub fn with_env(mut self, name: impl Into<OsString>, value: impl Into<OsString>) -> Self {
         self.environment.push((name.into(), value.into()));
         self
     }
 
-    /// The sandbox's folder.
+    /// The sandbox's directory.
     pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    /// A new repository with a work tree, in the folder `name`, on the branch `main`.
+    /// A new repository with a work tree, in the directory `name`, on the branch `main`.
     pub async fn init(&self, name: &str) -> Checkout<'_> {
         self.ok(["init", "--quiet", "--", name]).await;
         self.at(self.path().join(name))
     }
 
-    /// A new bare repository in the folder `name`.
+    /// A new bare repository in the directory `name`.
     pub async fn init_bare(&self, name: &str) -> Checkout<'_> {
         self.ok(["init", "--quiet", "--bare", "--", name]).await;
         self.at(self.path().join(name))
     }
 
-    /// A clone of `url` in the folder `name`.
+    /// A clone of `url` in the directory `name`.
     pub async fn clone(&self, url: &str, name: &str) -> Checkout<'_> {
         self.ok(["clone", "--quiet", "--", url, name]).await;
         self.at(self.path().join(name))
     }
 
-    /// A repository that is there already.
+    /// Opens an existing repository.
     pub fn at(&self, folder: impl Into<PathBuf>) -> Checkout<'_> {
         Checkout { sandbox: self, folder: folder.into() }
     }
 
-    /// Runs git in the sandbox's folder.
+    /// Runs git in the sandbox's directory.
     pub async fn run(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Output {
         self.at(self.path()).run(arguments).await
     }
 
-    /// Runs git in the sandbox's folder; gives its output without the last line end. Panics if git fails.
+    /// Runs git in the sandbox and returns its output without the final newline. Panics if git fails.
     pub async fn ok(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> String {
         self.at(self.path()).ok(arguments).await
     }
 }
 
-/// A repository of a [`Sandbox`], and git in its folder.
+/// A repository in which to run the git of a [`Sandbox`].
 #[derive(Clone, Debug)]
 pub struct Checkout<'a> {
     sandbox: &'a Sandbox,
@@ -99,12 +98,12 @@ pub struct Checkout<'a> {
 }
 
 impl Checkout<'_> {
-    /// The folder.
+    /// The directory.
     pub fn path(&self) -> &Path {
         &self.folder
     }
 
-    /// git with these arguments, not yet started: for tests that feed it, watch it or kill it. Killed when dropped.
+    /// Builds a git command without starting it. The process is killed when dropped.
     pub fn command(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
         // With a bare name and a new PATH, the standard library would fork the whole test process.
         let mut command = Command::new(crate::prerequisite::locate("git").expect("git is on PATH"));
@@ -124,12 +123,12 @@ impl Checkout<'_> {
         command
     }
 
-    /// Runs git; gives its exit code, output and messages.
+    /// Runs git and returns its status and output.
     pub async fn run(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Output {
         self.command(arguments).output().await.expect("git starts")
     }
 
-    /// Runs git; gives its output without the last line end. Panics with git's messages if git fails.
+    /// Runs git and returns its output without the final newline. Panics with git's errors if it fails.
     pub async fn ok(&self, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> String {
         let arguments: Vec<OsString> = arguments.into_iter().map(|argument| argument.as_ref().to_owned()).collect();
         let output = self.run(&arguments).await;
@@ -143,7 +142,7 @@ impl Checkout<'_> {
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
     }
 
-    /// Writes `text` to `file` and commits it; gives the commit's id.
+    /// Commits `text` as `file` and returns the commit's id.
     pub async fn commit(&self, file: &str, text: &str) -> String {
         let path = self.folder.join(file);
         if let Some(parent) = path.parent() {

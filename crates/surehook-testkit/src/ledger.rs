@@ -1,4 +1,4 @@
-//! Holds what was told of a repository against what happened to it: refs and reflogs on disk, and what clients saw.
+//! Compares a repository's events with its refs, its reflogs and the clients' results.
 #![expect(clippy::disallowed_methods, reason = "tests speak SQL, and note the time of day for a person")]
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -8,28 +8,28 @@ use std::process::Output;
 use crate::git::Checkout;
 use crate::postgres::Client;
 
-/// The object id of nothing.
+/// The null object id.
 pub const ZEROS: &str = "0000000000000000000000000000000000000000";
 
-/// An event, as its payload says it.
+/// An event, parsed from its payload.
 #[derive(Clone, Debug)]
 pub struct Told {
     /// Its id.
     pub event_id: String,
     /// The ref.
     pub name: String,
-    /// Where the ref stood.
+    /// The old value.
     pub before: String,
-    /// Where it went.
+    /// The new value.
     pub after: String,
-    /// Its number.
+    /// Its sequence number.
     pub sequence: i64,
-    /// Within what the number counts.
+    /// The epoch of that number.
     pub epoch: String,
 }
 
 impl Told {
-    /// Reads a payload of the native format; panics if it is none.
+    /// Parses a native payload. Panics if it is invalid.
     pub fn parse(payload: &[u8]) -> Self {
         let payload: serde_json::Value = serde_json::from_slice(payload).expect("a payload is JSON");
         let text = |field: &str| payload[field].as_str().unwrap_or_default().to_owned();
@@ -44,7 +44,7 @@ impl Told {
     }
 }
 
-/// What was told of a repository, by number.
+/// Returns a repository's events in sequence order.
 pub async fn told(sql: &Client, repository: &str) -> Vec<Told> {
     let events = "SELECT payload FROM outbox_events WHERE aggregate_name = $1";
     let rows = sql.query(events, &[&repository]).await.expect("the events of the repository");
@@ -53,27 +53,27 @@ pub async fn told(sql: &Client, repository: &str) -> Vec<Told> {
     told
 }
 
-/// What clients tried, and what they were told that they had done: pairs of ref and value.
+/// The clients' requests and results, as pairs of ref and value.
 #[derive(Debug, Default)]
 pub struct Tries {
-    /// What was asked for, and how often.
+    /// Requested updates, with their counts.
     pub attempted: HashMap<(String, String), usize>,
-    /// What git said had happened, as often as it said so.
+    /// Updates that git reported as accepted, including repeats.
     pub accepted: Vec<(String, String)>,
-    /// What it said had been refused, as often as it said so. Of what stands in neither list nobody knows.
+    /// Updates that git reported as rejected. An update in neither list has an unknown outcome.
     pub refused: Vec<(String, String)>,
-    /// What clients did and heard, in order: read by a person when something is wrong.
+    /// A log of client activity, for debugging.
     pub diary: Vec<String>,
 }
 
 impl Tries {
-    /// A push is about to ask for these.
+    /// Records the updates that a push is about to request.
     pub fn attempt(&mut self, wanted: &[(String, String)]) {
         wanted.iter().for_each(|wanted| *self.attempted.entry(wanted.clone()).or_default() += 1);
         self.diary.extend(wanted.iter().map(|(name, value)| format!("{} pushes {name} to {value}", clock())));
     }
 
-    /// What `git push --porcelain` said about the refs that it was asked for.
+    /// Records the results from the output of `git push --porcelain`.
     pub fn note(&mut self, wanted: &[(String, String)], output: &Output) {
         let said = String::from_utf8_lossy(&output.stdout);
         for line in said.lines() {
@@ -93,12 +93,12 @@ impl Tries {
     }
 }
 
-/// The time of day, as it stands in the log of the server.
+/// The time of day, formatted as in the server's log.
 fn clock() -> String {
     jiff::Timestamp::now().to_string()
 }
 
-/// All that is known of a ref, for a person.
+/// Describes a ref's history for a failure message.
 fn story(git_dir: &Path, name: &str, told: &[Told], tries: &Tries) -> String {
     let events = told.iter().filter(|event| event.name == name);
     let events = events.map(|event| format!("told as {}: {} -> {}", event.sequence, event.before, event.after));
@@ -107,15 +107,15 @@ fn story(git_dir: &Path, name: &str, told: &[Told], tries: &Tries) -> String {
     format!("{}\nlog: {log}", events.chain(diary).collect::<Vec<_>>().join("\n"))
 }
 
-/// The refs of a repository that nobody writes to at the moment.
+/// Reads the refs of an idle repository.
 pub async fn refs(bare: &Checkout<'_>) -> BTreeMap<String, String> {
     let list = bare.ok(["for-each-ref", "--format=%(objectname) %(refname)"]).await;
     list.lines().filter_map(|line| line.split_once(' ')).map(|(id, name)| (name.into(), id.into())).collect()
 }
 
-/// What the log of a ref tells of the way to its value: the values, oldest first, the first of them being where the log
-/// begins. That is nothing for a ref that was created, and a value where a deletion was cut off: git removes the log
-/// before the ref. Lines that do not join on are pushes that were cut off between the line and the ref.
+/// Returns the values in a ref's reflog that lead to `value`, oldest first. The first is null for a created ref, but
+/// not after an interrupted deletion, because git removes the reflog before the ref. Entries of pushes that were killed
+/// before updating the ref are skipped.
 pub fn path_to(git_dir: &Path, name: &str, value: &str) -> Vec<String> {
     let log = std::fs::read_to_string(git_dir.join("logs").join(name)).unwrap_or_default();
     let mut values = Vec::new();
@@ -133,7 +133,7 @@ pub fn path_to(git_dir: &Path, name: &str, value: &str) -> Vec<String> {
     values
 }
 
-/// What is wrong with what was told, if anything: each transition once, in order, none that was not.
+/// Describes a lost, invented, repeated or reordered update, if there is one.
 pub fn disagreement(git_dir: &Path, refs: &BTreeMap<String, String>, told: &[Told], tries: &Tries) -> Option<String> {
     let mut chains: BTreeMap<&str, Vec<&Told>> = BTreeMap::new();
     for (index, event) in told.iter().enumerate() {

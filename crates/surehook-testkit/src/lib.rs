@@ -1,7 +1,5 @@
-//! What surehook's tests and its drill share: a real PostgreSQL, a real git client and clients that push like people, a
-//! recording HTTP receiver, a fault proxy, a ledger of what happened, chance that can be repeated, waiting on conditions.
-//! Never part of the product. Everything here panics with a sentence when the world does not play along: a test that
-//! cannot be set up has failed.
+//! Fixtures for surehook's tests and drill: PostgreSQL, git clients, a recording receiver, a fault proxy, an event
+//! audit, seeded randomness and polling. Setup failures panic. Not part of the product.
 
 pub mod dice;
 pub mod fault_proxy;

@@ -1,5 +1,5 @@
-//! Git clients that push whatever people push, for as long as they may, and write down what they tried and were told. Starts
-//! git; where it pushes to, and when it ends, is its [`Host`]'s.
+//! Git clients that make random, realistic pushes and record their results. A [`Host`] controls the target and
+//! duration.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -10,15 +10,15 @@ use crate::dice::Dice;
 use crate::git::{Checkout, Sandbox};
 use crate::ledger::{Tries, ZEROS};
 
-/// Where clients push to, and what they and their host must know of each other.
+/// The target and rules for a group of clients.
 pub trait Host: Sync {
-    /// Whether clients are to end after the push that they are at.
+    /// Whether clients should stop after their current push.
     fn is_over(&self) -> bool;
 
-    /// Where client `number` pushes to at present.
+    /// The current target of client `number`.
     fn target(&self, number: usize) -> Target;
 
-    /// What clients do, each as likely as it is often in the list.
+    /// The possible actions. Repeating one makes it more likely.
     fn habits(&self) -> &[Habit];
 
     /// Whether branches may be deleted at any moment, also in pushes that do other things.
@@ -26,35 +26,35 @@ pub trait Host: Sync {
         true
     }
 
-    /// Whether the branch that all share may be deleted too, where [`Host::deletes_freely`].
+    /// Whether the shared branch may be deleted too. Requires [`Host::deletes_freely`].
     fn deletes_shared(&self) -> bool {
         true
     }
 
-    /// A push begins; what is given is held until it has ended.
+    /// Called before a push. The returned guard is held until it ends.
     fn entered(&self) -> impl Future<Output = Option<RwLockReadGuard<'_, ()>>> {
         async { None }
     }
 
-    /// A push has ended, well or not; `target` is where it went.
+    /// Called after a push to `target`.
     fn ended(&self, target: &Target, succeeded: bool) -> impl Future<Output = ()>;
 
-    /// Asked before a branch is deleted by itself, where not [`Host::deletes_freely`].
+    /// Approves a deletion if [`Host::deletes_freely`] is false.
     fn may_delete(&self, _branch: &str) -> impl Future<Output = bool> {
         async { true }
     }
 }
 
-/// Where a push goes.
+/// The destination of a push.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Target {
-    /// What `git push` is given.
+    /// The remote URL.
     pub url: String,
-    /// Settings of git for it, as `name=value`.
+    /// Git settings, as `name=value`.
     pub settings: Vec<String>,
 }
 
-/// What a client does at a time.
+/// One action of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Habit {
     /// Add a commit to one of its branches.
@@ -63,7 +63,7 @@ pub enum Habit {
     Rewrite,
     /// Delete one of its branches.
     Delete,
-    /// Delete one and make it again, in two pushes.
+    /// Delete a branch and recreate it, in two pushes.
     DeleteAndMakeAgain,
     /// Make, move or delete a tag of either kind.
     Tag,
@@ -71,13 +71,13 @@ pub enum Habit {
     Many(usize),
     /// Push a ref beside one that a hook refuses, with `--atomic`.
     RefusedAtomic,
-    /// The same without.
+    /// The same without `--atomic`.
     Refused,
     /// Force the branch that all clients share.
     MoveShared,
 }
 
-/// What people do, more or less; for a [`Host`] whose hook refuses `refs/heads/refused-*`.
+/// A realistic mix of actions, for a [`Host`] whose hook rejects `refs/heads/refused-*`.
 pub const HABITS_OF_PEOPLE: [Habit; 12] = [
     Habit::StepForward,
     Habit::StepForward,
@@ -103,7 +103,7 @@ pub struct Pusher<'a, H> {
     work: Checkout<'a>,
     tree: String,
     commits: usize,
-    /// What it believes of its branches; wrong where a push was cut off, and then git says so.
+    /// The client's view of its branches. After an interrupted push it can be stale, and git then rejects the next one.
     tips: BTreeMap<String, Vec<String>>,
 }
 
@@ -118,7 +118,7 @@ impl<'a, H: Host> Pusher<'a, H> {
         Self { host, number, dice, tries, work, tree, commits: 0, tips: BTreeMap::new() }
     }
 
-    /// Pushes again and again.
+    /// Pushes until [`Host::is_over`].
     pub async fn push_until_it_is_over(mut self) {
         while !self.host.is_over() {
             match *self.dice.pick(self.host.habits()) {
@@ -139,7 +139,7 @@ impl<'a, H: Host> Pusher<'a, H> {
         format!("refs/heads/client-{}/{}", self.number, self.dice.below(3))
     }
 
-    /// A commit that nobody else has.
+    /// Creates a unique commit.
     async fn commit(&mut self, parent: Option<&String>) -> String {
         self.commits += 1;
         let message = format!("{}.{}", self.number, self.commits);
@@ -220,7 +220,7 @@ impl<'a, H: Host> Pusher<'a, H> {
         self.push(&[(branch, Some(commit), true), refused], options).await;
     }
 
-    /// Everybody moves it at once: the old value is another's, and some are refused for it.
+    /// Races with the other clients, so some pushes are rejected for a stale old value.
     async fn move_the_shared_one(&mut self) {
         let commit = self.commit(None).await;
         let gone = self.host.deletes_freely() && self.host.deletes_shared() && self.dice.one_in(8);

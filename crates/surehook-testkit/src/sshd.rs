@@ -1,5 +1,5 @@
-//! An SSH server for one test: OpenSSH with keys and settings of its own, on a port from the system. Each connection gets an
-//! `sshd -i`, which ends with it; when this is dropped no further one is accepted.
+//! An isolated OpenSSH server on a free port. Each connection runs its own `sshd -i`. Dropping it stops new
+//! connections.
 #![expect(clippy::disallowed_methods, reason = "it starts OpenSSH's programs")]
 
 use std::net::TcpListener;
@@ -25,7 +25,7 @@ pub struct SshServer {
 
 pub use crate::prerequisite::programs as are_installed;
 
-/// Whether OpenSSH's server and client and git-shell are there.
+/// Whether sshd, ssh and git-shell are installed.
 pub fn is_installed() -> bool {
     are_installed(&[SSHD, "ssh", "ssh-keygen", "git-shell"])
 }
@@ -36,7 +36,7 @@ fn run(command: &mut Command) {
 }
 
 impl SshServer {
-    /// `folder` is the home of the account on the other side, and holds the keys.
+    /// Starts a server that keeps its keys and the remote account's home in `folder`.
     pub fn start(folder: &Path) -> Self {
         let home = folder.join("home");
         std::fs::create_dir_all(home.join(".ssh")).expect("OpenSSH is set up");
@@ -93,14 +93,14 @@ impl SshServer {
         self.folder.join("client.pub")
     }
 
-    /// Lets the client in for git alone, as an administrator does who gives out accounts with git-shell.
+    /// Authorizes the client's key, restricted to git-shell.
     pub fn allow_git_shell(&self) {
         let key = std::fs::read_to_string(self.public_key()).expect("OpenSSH is set up");
         let line = format!("restrict,command=\"git-shell -c \\\"$SSH_ORIGINAL_COMMAND\\\"\" {key}");
         std::fs::write(self.home().join(".ssh/authorized_keys"), line).expect("OpenSSH is set up");
     }
 
-    /// The URL of a path on the other side.
+    /// Returns the SSH URL of a remote path.
     pub fn url(&self, path: &str) -> String {
         format!("ssh://{}@127.0.0.1:{}/{}", self.user, self.port, path.trim_start_matches('/'))
     }
@@ -114,7 +114,7 @@ impl SshServer {
         )
     }
 
-    /// What the servers have logged.
+    /// Returns the server's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.folder.join("sshd.log")).unwrap_or_default()
     }

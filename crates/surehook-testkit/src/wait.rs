@@ -1,19 +1,19 @@
-//! Waiting on a condition. The only place of the repository that sleeps: between two looks, never instead of one.
+//! Polling for a condition, so that tests need no fixed sleeps.
 
 use std::time::{Duration, Instant};
 
 const BETWEEN_LOOKS: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// Looks at `condition` until it gives something, at most for `deadline`; panics after that.
+/// Polls `condition` until it returns a value. Panics after `deadline`.
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
 /// use std::time::Duration;
-/// let mut looks = 0;
+/// let mut polls = 0;
 /// let third = surehook_testkit::eventually(Duration::from_secs(5), async || {
-///     looks += 1;
-///     (looks == 3).then_some(looks)
+///     polls += 1;
+///     (polls == 3).then_some(polls)
 /// })
 /// .await;
 /// assert_eq!(third, 3);
@@ -33,8 +33,7 @@ where
     }
 }
 
-/// Like [`eventually`], but gives `None` when the deadline has passed. The condition is looked at at least once, and a
-/// look that hangs is given up at the deadline.
+/// Like [`eventually`], but returns `None` at the deadline. Polls at least once, and cancels a poll that hangs.
 pub async fn try_eventually<T>(deadline: Duration, mut condition: impl AsyncFnMut() -> Option<T>) -> Option<T> {
     let end = Instant::now() + deadline;
     loop {

@@ -1,5 +1,4 @@
-//! The `post-receive` of those that surehook is compared with. Naive: it sends, once, and goes on. Textbook: it writes a row.
-//! Whatever happens, the push has happened.
+//! The `post-receive` hook of the baseline senders. The naive one sends once, and the textbook one inserts a row.
 
 use std::time::Duration;
 
@@ -13,34 +12,34 @@ use uuid::Uuid;
 use super::{payload, textbook};
 use crate::http::exchange;
 
-/// What people give `curl` in such a hook.
+/// A typical `curl` timeout in such a hook.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Options of the hidden command `hook`.
 #[derive(Clone, Debug, Args)]
 pub struct HookArgs {
-    /// Whose hook it is.
+    /// The repository's name.
     #[arg(long)]
     repository: String,
-    /// Send there.
+    /// The webhook URL.
     #[arg(long, required_unless_present = "database", requires = "secret")]
     url: Option<String>,
-    /// Sign with this.
+    /// The signing secret.
     #[arg(long)]
     secret: Option<String>,
-    /// Write a row there instead.
+    /// Insert a row into this database instead of sending.
     #[arg(long)]
     database: Option<String>,
 }
 
-/// Tells what git says on standard input.
+/// Handles the ref updates on standard input.
 pub async fn run(args: HookArgs) -> anyhow::Result<()> {
-    let lines = std::io::read_to_string(std::io::stdin()).context("what git says")?;
+    let lines = std::io::read_to_string(std::io::stdin()).context("cannot read the ref updates from git")?;
     for line in lines.lines() {
         let mut words = line.split(' ');
         let (Some(before), Some(after), Some(name)) = (words.next(), words.next(), words.next()) else { continue };
         if let Some(database) = &args.database {
-            let client = try_connect(database).await.context("the database is away")?;
+            let client = try_connect(database).await.context("cannot connect to the database")?;
             textbook::write(&client, &args.repository, before, after, name).await?;
             client.close().await;
         } else if let (Some(url), Some(secret)) = (&args.url, &args.secret) {
@@ -55,10 +54,10 @@ pub async fn run(args: HookArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One signed POST; gives the status.
+/// Sends a signed POST and returns the status.
 pub(super) async fn send(url: &str, secret: &str, id: Uuid, body: &[u8], within: Duration) -> anyhow::Result<u16> {
     let address = url.trim_start_matches("http://").trim_end_matches('/');
-    let secrets = Secrets::from(Secret::parse(secret).context("the secret")?);
+    let secrets = Secrets::from(Secret::parse(secret).context("invalid secret")?);
     let headers = envelope::headers(id, jiff_now(), body, &secrets);
     Ok(exchange(address, "POST", "/", &headers, body, within).await?.status)
 }

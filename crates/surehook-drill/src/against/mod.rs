@@ -1,5 +1,4 @@
-//! What surehook is compared with, on the same plan: a hook that sends, and the outbox of the textbook. None of it is ever part
-//! of the product. Their repositories are plain bare ones, pushed to by `file://`.
+//! Baseline senders for comparison: a plain hook and a textbook outbox. Both use bare repositories over `file://`.
 
 pub mod hook;
 pub mod textbook;
@@ -12,24 +11,24 @@ use uuid::Uuid;
 
 use crate::stack::{Place, Stack};
 
-/// What sends the webhooks of a run.
+/// The sender under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Against {
     /// surehook
     Surehook,
-    /// A post-receive hook that sends, with a deadline of 5 s
+    /// A post-receive hook that sends once, with a 5 s timeout
     Naive,
-    /// A hook that writes a row, and a worker: 1 s tick, ten rows, POST inside the transaction that holds them, five attempts
+    /// A basic outbox: polls ten rows a second, sends inside the transaction, tries five times
     Textbook,
 }
 
 impl Against {
     /// The `post-receive` of a repository.
     pub fn hook(self, stack: &Stack, place: &Place) -> anyhow::Result<String> {
-        let program = std::env::current_exe().context("this program's own file cannot be found")?;
+        let program = std::env::current_exe().context("cannot find the path of this program")?;
         let how = match self {
-            Self::Surehook => anyhow::bail!("surehook brings its own"),
+            Self::Surehook => anyhow::bail!("surehook installs its own hook"),
             Self::Naive => format!("--url {} --secret '{}'", stack.webhook_url(), stack.secret()),
             Self::Textbook => format!("--database '{}'", stack.sender_url()),
         };

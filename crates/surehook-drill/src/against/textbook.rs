@@ -1,6 +1,5 @@
-//! The outbox in its plainest form: a table, a tick of a second, ten rows at a time, a POST for each inside the transaction that
-//! holds them, five attempts.
-#![expect(clippy::disallowed_methods, reason = "its SQL stands here, beside what it is compared for")]
+//! A textbook outbox. It polls ten rows a second, sends them inside the claiming transaction, and tries five times.
+#![expect(clippy::disallowed_methods, reason = "the baseline has its own SQL")]
 
 use std::time::Duration;
 
@@ -35,8 +34,8 @@ pub struct WorkerArgs {
 
 /// Delivers until it is killed.
 pub async fn work(args: WorkerArgs) -> anyhow::Result<()> {
-    try_connect(&args.database).await?.batch_execute(TABLE).await.context("its table cannot be made")?;
-    println!("the textbook delivers");
+    try_connect(&args.database).await?.batch_execute(TABLE).await.context("cannot create the outbox table")?;
+    println!("textbook worker started");
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -91,7 +90,7 @@ pub(super) async fn write(
     Ok(())
 }
 
-/// How far it is.
+/// Counts events and pending deliveries.
 pub async fn standing(client: &Client) -> Result<Standing, tokio_postgres::Error> {
     let sql = "SELECT count(*), count(*) FILTER (WHERE status = 'pending') FROM outbox";
     let row = client.query_one(sql, &[]).await?;

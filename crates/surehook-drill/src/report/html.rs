@@ -1,4 +1,4 @@
-//! A page that a browser shows, in one file, with nothing from elsewhere.
+//! A self-contained HTML report.
 
 use std::fmt::Write as _;
 
@@ -29,12 +29,11 @@ pub fn page(outcomes: &[Outcome]) -> String {
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>surehook drill</title>\n\
          <meta name=\"viewport\" content=\"width=device-width\"><style>{STYLE}</style></head><body>\n<h1>surehook drill</h1>\n\
-         <p>Real git clients pushed while the faults below were brought about. Then all faults ended, what waited was delivered, \
-         and four records were compared that do not know each other: what each client heard and what the refs and their logs on \
-         disk say; the events; the deliveries; the receiver's table and the results of its builds.</p>\n"
+         <p>Real git clients pushed while the faults below were injected. Four independent records were then compared: \
+         client results and refs, events, deliveries, and the receiver's builds.</p>\n"
     );
     for outcome in outcomes {
-        // Cannot fail: it is memory.
+        // Writing to a string cannot fail.
         let _ = write!(page, "{}", section(outcome));
     }
     page.push_str("</body></html>\n");
@@ -50,9 +49,8 @@ fn section(outcome: &Outcome) -> String {
     }
     let _ = write!(
         section,
-        "<p>The picture goes from left to right, from the first push to the end. Blue: events that were committed; green: those that \
-         the receiver has built; between them, orange: what waited for it. Where a curve has a gap, its database was away. Red, below: \
-         the faults, from their beginning until they were made good; a pointer over one tells its times.</p>\n{}",
+        "<p>Blue shows committed events, green finished builds, and orange the backlog. A gap means that a database was \
+         unavailable. Red bars are faults; hover over one for details.</p>\n{}",
         svg::picture(outcome)
     );
     section.push_str("<table>\n");
@@ -60,17 +58,17 @@ fn section(outcome: &Outcome) -> String {
         let _ = writeln!(section, "<tr><td>{name}</td><td>{}</td></tr>", escaped(&value));
     }
     let _ = writeln!(section, "<tr><td>fault proxy</td><td>{}</td></tr>", escaped(&outcome.proxy));
-    let _ = writeln!(section, "<tr><td>again</td><td><code>{}</code></td></tr>", escaped(&command(outcome)));
+    let _ = writeln!(section, "<tr><td>repeat with</td><td><code>{}</code></td></tr>", escaped(&command(outcome)));
     section.push_str("</table>\n");
     if !outcome.verdict.examples.is_empty() {
-        section.push_str("<h3>What was found</h3>\n<ul>\n");
+        section.push_str("<h3>Findings</h3>\n<ul>\n");
         for example in &outcome.verdict.examples {
             let _ = writeln!(section, "<li>{}</li>", escaped(example));
         }
         section.push_str("</ul>\n");
     }
     section.push_str(
-        "<details><summary>What happened when</summary>\n<table>\n<tr><th>from</th><th>until</th><th>what</th></tr>\n",
+        "<details><summary>Fault timeline</summary>\n<table>\n<tr><th>from</th><th>until</th><th>fault</th></tr>\n",
     );
     for happened in outcome.happened.iter().take(LISTED_MAX) {
         let (from, until) = (seconds(happened.from_ms), seconds(happened.until_ms));
@@ -87,7 +85,7 @@ fn section(outcome: &Outcome) -> String {
     section
 }
 
-/// Text that stays text.
+/// Escapes text for HTML.
 pub(super) fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

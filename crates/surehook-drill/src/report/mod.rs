@@ -1,4 +1,4 @@
-//! What came of runs, for people: a table for the terminal, a page for a browser with a picture of each run. Pure.
+//! Formats results as terminal tables and HTML. No I/O.
 
 pub mod html;
 pub mod svg;
@@ -6,7 +6,7 @@ pub mod table;
 
 use crate::run::Outcome;
 
-/// A time for people.
+/// Formats a duration.
 fn seconds(ms: u64) -> String {
     match ms {
         0..10_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
@@ -24,12 +24,12 @@ fn word(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// The rows of the verdict, as they stand in every kind of report.
+/// The result rows that all reports share.
 fn rows(outcome: &Outcome) -> Vec<(&'static str, String)> {
     let (verdict, door) = (&outcome.verdict, &outcome.front_door);
     let mut rows = vec![
         ("pushes, accepted", format!("{}, {}", outcome.pushes, outcome.pushes_accepted)),
-        ("changes of refs", verdict.transitions.to_string()),
+        ("ref updates", verdict.transitions.to_string()),
         ("events", verdict.events.to_string()),
         ("lost", verdict.lost.to_string()),
         ("invented", verdict.invented.to_string()),
@@ -37,15 +37,15 @@ fn rows(outcome: &Outcome) -> Vec<(&'static str, String)> {
         ("changed bodies", verdict.changed.to_string()),
         ("delivered and built", verdict.delivered.to_string()),
         ("built twice", verdict.built_twice.to_string()),
-        ("built before the commit was there", verdict.built_early.to_string()),
+        ("built before the commit existed", verdict.built_early.to_string()),
         ("still pending", verdict.pending.to_string()),
         ("dead, replayed", format!("{}, {}", verdict.dead, verdict.replayed)),
         (
             "requests, failed",
             format!("{}, {} ({:.0} %)", outcome.attempts.requests, outcome.attempts.failed, outcome.failed_percent),
         ),
-        ("repeated on the wire, answered 409", format!("{}, {}", door.repeated, door.suppressed)),
-        ("all delivered and built after", seconds(outcome.drained_ms)),
+        ("duplicate requests, 409 responses", format!("{}, {}", door.repeated, door.suppressed)),
+        ("time until the last build", seconds(outcome.drained_ms)),
     ];
     if outcome.forge.is_some() {
         rows.push((
@@ -56,7 +56,7 @@ fn rows(outcome: &Outcome) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// How to do it again.
+/// The command that repeats the run.
 fn command(outcome: &Outcome) -> String {
     let against = match outcome.against {
         crate::against::Against::Surehook => "",

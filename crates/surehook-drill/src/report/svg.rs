@@ -1,4 +1,4 @@
-//! The picture of a run: what waited, over time, with the faults as bars below. Made of text, so that it needs nothing.
+//! An SVG chart of the backlog over time, with the faults below it.
 
 use std::fmt::Write as _;
 
@@ -24,10 +24,10 @@ pub fn picture(outcome: &Outcome) -> String {
     let height = CURVE_TOP + CURVE_HEIGHT + 34.0 + ROW_HEIGHT * rows.len() as f64 + 10.0;
     let mut svg = format!(
         "<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" xmlns=\"http://www.w3.org/2000/svg\">\n\
-         <title>What waited over time, and the faults of {}</title>\n",
+         <title>Backlog and faults of {}</title>\n",
         outcome.plan.scenario.name()
     );
-    // Cannot fail: it is memory.
+    // Writing to a string cannot fail.
     let _ = write!(svg, "{}", axes(&scale));
     let waiting = |sample: &Sample| Some(sample.pending? + sample.to_build?);
     let _ = writeln!(svg, "<path class=\"backlog\" d=\"{}\"/>", area(&outcome.samples, &scale, waiting));
@@ -75,7 +75,7 @@ fn most(samples: &[Sample]) -> i64 {
     round_up(samples.iter().filter_map(of).max().unwrap_or(0).max(1))
 }
 
-/// To 1, 2 or 5 with zeros behind.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_up(value: i64) -> i64 {
     let mut step = 1;
     loop {
@@ -107,7 +107,7 @@ fn axes(scale: &Scale) -> String {
 fn legend() -> String {
     let mut legend = String::new();
     for (at, (class, words)) in
-        [("events", "events committed"), ("built", "built by the receiver"), ("backlog", "waiting between the two")]
+        [("events", "events committed"), ("built", "built by the receiver"), ("backlog", "backlog")]
             .into_iter()
             .enumerate()
     {
@@ -119,7 +119,7 @@ fn legend() -> String {
     legend
 }
 
-/// Where the database was away there is a gap.
+/// Leaves a gap where the database was unavailable.
 fn line(samples: &[Sample], scale: &Scale, value: impl Fn(&Sample) -> Option<i64>) -> String {
     let mut path = String::new();
     let mut pen_is_down = false;

@@ -23,18 +23,18 @@ pub fn one(outcome: &Outcome) -> String {
     table.add_row(["faults".to_owned(), outcome.happened.len().to_string()]);
     let mut text = table.to_string();
     for wrong in &outcome.wrong {
-        text.push_str(&format!("\nwrong: {wrong}"));
+        text.push_str(&format!("\nfailed: {wrong}"));
     }
     for example in &outcome.verdict.examples {
         text.push_str(&format!("\n  {example}"));
     }
     if let Some(void) = &outcome.void {
-        text.push_str(&format!("\nvoid: {void}"));
+        text.push_str(&format!("\ninconclusive: {void}"));
     }
     if let Some(kept) = &outcome.kept {
-        text.push_str(&format!("\nleft in {}", kept.display()));
+        text.push_str(&format!("\nfiles kept in {}", kept.display()));
     }
-    text.push_str(&format!("\nagain: {}\n", command(outcome)));
+    text.push_str(&format!("\nrepeat with: {}\n", command(outcome)));
     text
 }
 
@@ -44,7 +44,7 @@ pub fn all(outcomes: &[Outcome]) -> String {
     table.set_header([
         "scenario",
         "pushes",
-        "changes",
+        "updates",
         "events",
         "lost",
         "invented",
@@ -79,7 +79,7 @@ pub fn all(outcomes: &[Outcome]) -> String {
     table.to_string()
 }
 
-/// What is going to happen.
+/// The schedule of faults.
 pub fn plan(plan: &Plan) -> String {
     let mut table = table();
     table.set_header(["at", "for", &format!("{} with seed {}", plan.scenario.name(), plan.seed)]);

@@ -1,5 +1,5 @@
-//! The receiver's front door: passes each request on, one to a connection, and counts it. Behind the fault proxy, which draws
-//! once for each connection, so that each request is drawn for. On demand it fails as front doors do.
+//! A gateway in front of the receiver that counts requests and can inject HTTP failures. It closes each connection
+//! after one request, because the fault proxy chooses faults per connection.
 #![expect(clippy::disallowed_methods, reason = "the tasks started here end with the gate")]
 
 use std::collections::{HashMap, HashSet};
@@ -15,17 +15,17 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-/// Between two bytes of an answer that drips.
+/// The delay between the bytes of a slow response.
 const DRIP: Duration = Duration::from_millis(50);
 
-/// What passed.
+/// Request counts.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Passed {
-    /// Requests that reached the front door.
+    /// All requests.
     pub requests: usize,
-    /// Those among them whose id had been there before.
+    /// Requests with an id that was seen before.
     pub repeated: usize,
-    /// Requests whose answer the receiver gave with 409: it knew them, and started nothing.
+    /// Requests that the receiver reported as duplicates, with 409.
     pub suppressed: usize,
 }
 
@@ -52,17 +52,17 @@ struct State {
     statuses: HashMap<u16, usize>,
 }
 
-/// What becomes of a request.
+/// The handling of one request.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Pass,
-    /// An answer of the door itself; the receiver hears nothing.
+    /// The gateway responds without forwarding.
     Status(&'static str),
     Garbage,
     Close,
-    /// The receiver answers, and nobody hears it.
+    /// The receiver's response is dropped.
     LoseAnswer,
-    /// The answer comes a byte at a time.
+    /// The response is sent a byte at a time.
     Drip,
 }
 
@@ -84,12 +84,12 @@ impl Gate {
         Ok(Self { address, shared, task })
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// From now on the receiver is there.
+    /// Sets the receiver's address.
     pub fn lead_to(&self, upstream: &str) {
         upstream.clone_into(&mut self.shared.state().upstream);
     }
@@ -99,7 +99,7 @@ impl Gate {
         self.shared.state().fails = fails;
     }
 
-    /// What passed so far.
+    /// The counts so far.
     pub fn passed(&self) -> Passed {
         self.shared.state().passed
     }
@@ -116,7 +116,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a request, and says what becomes of it and where the receiver is.
+    /// Counts a request, and returns its handling and the receiver's address.
     fn admit(&self, request: &Request) -> (Fate, String) {
         let mut state = self.state();
         state.passed.requests += 1;
@@ -179,7 +179,7 @@ async fn serve(mut client: TcpStream, shared: &Shared) -> std::io::Result<()> {
     }
     let mut receiver = TcpStream::connect(upstream).await?;
     receiver.write_all(&written(&request)).await?;
-    // The receiver closes after its answer, so that this is all of it.
+    // The receiver closes the connection after its response.
     let mut answer = Vec::new();
     receiver.read_to_end(&mut answer).await?;
     let status = std::str::from_utf8(answer.get(9..12).unwrap_or_default()).ok().and_then(|text| text.parse().ok());
@@ -197,7 +197,7 @@ async fn serve(mut client: TcpStream, shared: &Shared) -> std::io::Result<()> {
     }
 }
 
-/// The request as it came, but for the connection, which ends with it.
+/// Serializes the request with `Connection: close`.
 fn written(request: &Request) -> Vec<u8> {
     let mut bytes = format!("{} {} HTTP/1.1\r\n", request.method, request.path).into_bytes();
     for (name, value) in &request.headers {

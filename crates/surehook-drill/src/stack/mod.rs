@@ -1,5 +1,5 @@
-//! A private stack: two PostgreSQL, surehook as in use (or what it is compared with), the receiver behind its front door and the
-//! fault proxy, repositories. Everything is in one temporary folder and ends with the run.
+//! The temporary installation for a run: two PostgreSQL clusters, the sender, repositories, the fault proxy, the
+//! gateway and the receiver.
 
 mod forge;
 pub mod gate;
@@ -29,9 +29,9 @@ use process::{Launcher, Running};
 use toxiproxy::Proxy;
 use volume::SmallVolume;
 
-/// Stands between single quotes in the hooks of those that surehook is compared with.
+/// Must contain no single quote, because the baseline hooks quote it.
 const SECRET: &str = "the drill_s secret, long enough for everybody";
-/// What cannot be started again within this time stays away.
+/// The time allowed for a restart.
 const BACK_WITHIN: Duration = Duration::from_secs(120);
 const BETWEEN_STARTS: Duration = Duration::from_millis(200);
 /// Scans are often enough to be seen within a run, the grace short enough for many restarts.
@@ -43,15 +43,15 @@ const REFUSING_HOOK: &str = "#!/bin/sh\ncase $1 in refs/heads/refused-*) exit 1 
 pub struct Place {
     /// Its name at surehook.
     pub name: String,
-    /// Where it lies.
+    /// Its directory.
     pub path: PathBuf,
     /// Whether it is pushed to through surehook.
     pub is_hosted: bool,
 }
 
-/// All that runs.
+/// The running components.
 pub struct Stack {
-    /// What sends webhooks here.
+    /// The sender under test.
     pub against: Against,
     /// Git clients.
     pub git: Sandbox,
@@ -59,15 +59,15 @@ pub struct Stack {
     pub sender: Cluster,
     /// The receiver's PostgreSQL.
     pub receiving: Cluster,
-    /// The receiver's front door.
+    /// The gateway in front of the receiver.
     pub gate: Gate,
     /// The fault proxy.
     pub proxy: Proxy,
     /// The repositories.
     pub places: Vec<Place>,
-    /// Lines of the builds.
+    /// The file to which builds append their results.
     pub results: PathBuf,
-    /// The sender's PostgreSQL lies there, if that could be had.
+    /// The volume of the sender's PostgreSQL, if one could be mounted.
     pub volume: Option<SmallVolume>,
     /// How programs are started.
     pub launcher: Launcher,
@@ -83,16 +83,16 @@ pub struct Stack {
     folder: Option<tempfile::TempDir>,
 }
 
-/// What a stack is made for.
+/// The options of a stack.
 #[derive(Debug)]
 pub struct Wanted<'a> {
-    /// What sends.
+    /// The sender under test.
     pub against: Against,
     /// The program `surehook`.
     pub surehook: PathBuf,
-    /// Which faults are to come.
+    /// The scenario.
     pub scenario: Scenario,
-    /// How much of everything.
+    /// The workload.
     pub shape: &'a Shape,
     /// Take the testkit's fault proxy.
     pub builtin_proxy: bool,
@@ -103,7 +103,7 @@ impl Stack {
     pub async fn start(wanted: Wanted<'_>, dice: Dice, say: impl Fn(&str)) -> anyhow::Result<Self> {
         let Wanted { against, surehook, scenario, shape, builtin_proxy } = wanted;
         let folder = tempfile::Builder::new().prefix("surehook-drill-").tempdir_in("/var/tmp");
-        let folder = folder.context("no folder can be made in /var/tmp")?;
+        let folder = folder.context("cannot create a directory in /var/tmp")?;
         std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755))?;
         let path = folder.path().to_owned();
         for name in ["data", "receive", "elsewhere"] {
@@ -111,7 +111,7 @@ impl Stack {
         }
         let volume = if scenario == Scenario::KillPostgres { SmallVolume::mount(&path.join("volume")) } else { None };
         let place = volume.as_ref().map(|volume| volume.path().to_owned());
-        say("starting two PostgreSQL, the receiver and its front door …");
+        say("starting the databases, the receiver and its gateway …");
         let (sender, receiving) = tokio::join!(
             Cluster::start(Settings { durable: true, place, ..Settings::default() }),
             Cluster::start(Settings { durable: true, ..Settings::default() })
@@ -120,7 +120,7 @@ impl Stack {
             let admin = connect(&cluster.url("postgres")).await;
             crate::store::create_database(&admin, name).await?;
         }
-        let gate = Gate::open(dice).await.context("the front door cannot be opened")?;
+        let gate = Gate::open(dice).await.context("cannot start the gateway")?;
         let proxy = Proxy::start(&gate.address().to_string(), builtin_proxy, &say).await?;
         let ssh = (shape.imported > 0 && sshd::is_installed()).then(|| SshServer::start(&path.join("ssh")));
         ssh.iter().for_each(SshServer::allow_git_shell);
@@ -171,7 +171,7 @@ impl Stack {
         }
     }
 
-    /// The run's folder.
+    /// The run's directory.
     pub fn folder(&self) -> &Path {
         &self.launcher.folder
     }
@@ -211,7 +211,7 @@ impl Stack {
         }
     }
 
-    /// What tells a process of a pushing client from all others of this machine.
+    /// Text that identifies this run's clients in a command line.
     pub fn mark_of_clients(&self) -> &str {
         if self.token.is_empty() { "elsewhere" } else { &self.token }
     }
@@ -221,7 +221,7 @@ impl Stack {
         self.start_server().await?;
         let token = self.surehook(&["token", "create", "--admin", "--json"]).await?;
         let token: serde_json::Value = serde_json::from_str(&token).context("surehook token create --json")?;
-        token["token"].as_str().context("a token")?.clone_into(&mut self.token);
+        token["token"].as_str().context("token create returned no token")?.clone_into(&mut self.token);
         let webhooks = self.webhook_url();
         let endpoint =
             ["endpoint", "add", "ci", "--repo", "*", "--url", &webhooks, "--secret", SECRET, "--allow-private"];
@@ -262,7 +262,7 @@ impl Stack {
     async fn bare(&self, name: &str) -> anyhow::Result<Place> {
         let path = self.folder().join(format!("elsewhere/{name}.git"));
         self.git.ok(["init", "--quiet", "--bare", "--", &path.display().to_string()]).await;
-        // The log of every ref, so that the disk can say what happened.
+        // The audit needs a reflog for every ref.
         self.git.at(&path).ok(["config", "core.logAllRefUpdates", "always"]).await;
         Ok(Place { name: name.to_owned(), path, is_hosted: false })
     }
@@ -288,7 +288,7 @@ impl Stack {
         Ok(())
     }
 
-    /// Takes the server out, so that its end is known to be wanted.
+    /// Takes the server, so that its exit does not count as unexpected.
     pub async fn take_server(&self) -> Option<Running> {
         self.server.lock().await.take()
     }
@@ -300,7 +300,7 @@ impl Stack {
             Against::Surehook => {
                 again(async || self.launcher.start(&url, &data, "worker", &["worker"], &[]).await).await?
             }
-            Against::Naive => bail!("there are no workers"),
+            Against::Naive => bail!("the naive sender has no workers"),
             Against::Textbook => {
                 let itself = Launcher { surehook: std::env::current_exe()?, ..self.launcher.clone() };
                 let webhooks = self.webhook_url();
@@ -318,7 +318,7 @@ impl Stack {
         (!workers.is_empty()).then(|| workers.remove(0))
     }
 
-    /// Puts a worker back that was taken out and goes on.
+    /// Returns a taken worker that is still running.
     pub async fn return_worker(&self, worker: Running) {
         self.workers.lock().await.push(worker);
     }
@@ -345,7 +345,7 @@ impl Stack {
         self.receiver.lock().await.take()
     }
 
-    /// Programs that ended although nobody made them.
+    /// Names the processes that exited unexpectedly.
     pub async fn ended_by_themselves(&self) -> Vec<&'static str> {
         let mut ended = Vec::new();
         for (slot, name) in [(&self.server, "serve"), (&self.receiver, "receive")] {
@@ -362,10 +362,10 @@ impl Stack {
         self.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Ends everything; with `keep` the folder stays, and is named.
+    /// Stops everything. With `keep`, retains the directory and returns its path.
     pub async fn close(mut self, keep: bool) -> Option<PathBuf> {
         if let Some(server) = self.take_server().await {
-            // It is of no use any more, whatever it says.
+            // The audit is complete, so the result does not matter.
             let _ = server.stop(Duration::from_secs(10)).await;
         }
         while let Some(worker) = self.take_worker().await {
@@ -379,7 +379,7 @@ impl Stack {
     }
 }
 
-/// Tries until it comes up: what it needs may just be away too.
+/// Retries a start, because the database may be down too.
 async fn again(start: impl AsyncFn() -> anyhow::Result<Running>) -> anyhow::Result<Running> {
     let begun = tokio::time::Instant::now();
     loop {
@@ -400,7 +400,7 @@ fn install(repository: &Path, hook: &str, text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A build looks whether its commit is there, and leaves one line.
+/// A build checks that its commit exists, and appends one line.
 fn build_script(results: &Path, folder: &Path) -> String {
     format!(
         "set -eu\nrepository={0}/data/repositories/$SUREHOOK_REPOSITORY.git\n\

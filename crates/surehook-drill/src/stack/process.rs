@@ -1,6 +1,5 @@
-//! The programs of a run: surehook's own, each started as in use, with its log in the run's folder. Starts and signals
-//! processes; what it started ends with it.
-#![expect(clippy::disallowed_methods, reason = "here programs are started")]
+//! Starts, finds and signals the processes of a run. Their logs go to the run's directory.
+#![expect(clippy::disallowed_methods, reason = "starts the drill's processes")]
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-/// A program that does not come up within this time will not.
+/// The time allowed for startup.
 const UP_WITHIN: Duration = Duration::from_secs(60);
 
 /// How programs of the run are started.
@@ -44,17 +43,17 @@ impl Launcher {
         command
     }
 
-    /// Runs a command to its end; gives what it printed.
+    /// Runs a command and returns its output.
     pub async fn run(&self, database_url: &str, data: &Path, arguments: &[&str]) -> anyhow::Result<String> {
         let output = self.command(database_url, data, arguments).output().await;
-        let output = output.with_context(|| format!("{} cannot be started", self.surehook.display()))?;
+        let output = output.with_context(|| format!("cannot start {}", self.surehook.display()))?;
         if !output.status.success() {
             bail!("surehook {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Starts a command that goes on, and waits until it says that it is up.
+    /// Starts a service and waits for its first line of output.
     pub async fn start(
         &self,
         database_url: &str,
@@ -64,19 +63,19 @@ impl Launcher {
         environment: &[(&str, OsString)],
     ) -> anyhow::Result<Running> {
         let log = self.folder.join(format!("{name}.log"));
-        let log = std::fs::File::options().create(true).append(true).open(log).context("a log cannot be opened")?;
+        let log = std::fs::File::options().create(true).append(true).open(log).context("cannot open the log file")?;
         let mut command = self.command(database_url, data, arguments);
         command.envs(environment.iter().map(|(name, value)| (name, value))).stdout(Stdio::piped()).stderr(log);
-        let mut child = command.spawn().with_context(|| format!("{} cannot be started", self.surehook.display()))?;
+        let mut child = command.spawn().with_context(|| format!("cannot start {}", self.surehook.display()))?;
         let mut line = String::new();
         let Some(output) = child.stdout.take() else { bail!("{name} has no output") };
         let mut output = BufReader::new(output);
         tokio::time::timeout(UP_WITHIN, output.read_line(&mut line))
             .await
-            .with_context(|| format!("{name} did not come up within {UP_WITHIN:?}"))?
-            .context("the output of a program cannot be read")?;
+            .with_context(|| format!("{name} did not start within {UP_WITHIN:?}"))?
+            .context("cannot read the service's output")?;
         if line.is_empty() {
-            bail!("{name} ended as soon as it was started; its log is {}.log", self.folder.join(name).display());
+            bail!("{name} exited during startup; see {}.log", self.folder.join(name).display());
         }
         let address = line.trim().rsplit("http://").next().unwrap_or_default().to_owned();
         Ok(Running { child, address })
@@ -84,7 +83,7 @@ impl Launcher {
 }
 
 impl Running {
-    /// The process, as long as nobody has waited for its end.
+    /// The process id, until the process is reaped.
     pub fn id(&self) -> Option<u32> {
         self.child.id()
     }
@@ -96,7 +95,7 @@ impl Running {
         }
     }
 
-    /// Whether it has ended, which nobody but the drill may make it do.
+    /// Whether the process has exited.
     pub fn has_ended(&mut self) -> bool {
         !matches!(self.child.try_wait(), Ok(None))
     }
@@ -107,7 +106,7 @@ impl Running {
         let _ = self.child.kill().await;
     }
 
-    /// SIGTERM, and waits for the end, which must come within `grace`. Whether it did.
+    /// Sends SIGTERM, and returns whether the process exited within `grace`.
     pub async fn stop(mut self, grace: Duration) -> bool {
         self.signal(Signal::TERM);
         tokio::time::timeout(grace, self.child.wait()).await.is_ok()
@@ -132,11 +131,11 @@ pub struct Seen {
     pub name: String,
     /// Its command line, with spaces between the words.
     pub line: String,
-    /// The folder that it works in.
+    /// The directory that it works in.
     pub folder: PathBuf,
 }
 
-/// All processes of this machine that we may look at.
+/// Lists the visible processes.
 pub fn processes() -> Vec<Seen> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {

@@ -1,5 +1,5 @@
-//! The fault proxy between sender and receiver: the real Toxiproxy, where it can be had, else the small one of the testkit,
-//! which takes the same calls. Starts the server, or builds it once with `go`; speaks its API.
+//! Controls the fault proxy between sender and receiver. Uses Toxiproxy if it is installed or can be built with `go`,
+//! and otherwise the testkit's substitute.
 #![expect(clippy::disallowed_methods, reason = "it starts Toxiproxy, and go to build it")]
 
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ impl Proxy {
             Err(_) => match find_or_build(&say).await {
                 Ok(program) => start(&program).await?,
                 Err(reason) => {
-                    say(&format!("no Toxiproxy ({reason:#}): the testkit's own fault proxy stands in"));
+                    say(&format!("Toxiproxy is unavailable ({reason:#}); using the built-in fault proxy"));
                     ours().await?
                 }
             },
@@ -67,17 +67,17 @@ impl Proxy {
         let name = format!("{NAME}-{}", uuid::Uuid::new_v4().simple());
         let proxy = json!({"name": name, "listen": "127.0.0.1:0", "upstream": upstream, "enabled": true});
         let made = call(&api, "POST", "/proxies", Some(&proxy)).await?;
-        let address = made["listen"].as_str().context("the proxy does not say where it listens")?.to_owned();
+        let address = made["listen"].as_str().context("the proxy returned no listen address")?.to_owned();
         Ok(Self { api, name, address, is, _server: server })
     }
 
-    /// Whether anybody listens.
+    /// Starts or stops accepting connections.
     pub async fn enable(&self, enabled: bool) -> anyhow::Result<()> {
         let path = format!("/proxies/{}", self.name);
         call(&self.api, "POST", &path, Some(&json!({"enabled": enabled}))).await.map(drop)
     }
 
-    /// Adds a toxic to so many of a hundred connections.
+    /// Adds a toxic to `percent` of the connections.
     pub async fn add(&self, toxic: &str, stream: &str, percent: f64, attributes: Value) -> anyhow::Result<()> {
         let body = json!({
             "name": format!("{toxic}-{stream}"), "type": toxic, "stream": stream, "toxicity": percent / 100.0,
@@ -86,13 +86,13 @@ impl Proxy {
         call(&self.api, "POST", &format!("/proxies/{}/toxics", self.name), Some(&body)).await.map(drop)
     }
 
-    /// Takes a toxic away.
+    /// Removes a toxic.
     pub async fn remove(&self, toxic: &str, stream: &str) -> anyhow::Result<()> {
         let path = format!("/proxies/{}/toxics/{toxic}-{stream}", self.name);
         call(&self.api, "DELETE", &path, None).await.map(drop)
     }
 
-    /// Removes the proxy where the server goes on without us.
+    /// Removes the proxy, because an external server outlives the run.
     pub async fn close(&self) {
         // What is left is a proxy to nowhere.
         let _ = call(&self.api, "DELETE", &format!("/proxies/{}", self.name), None).await;
@@ -106,15 +106,15 @@ async fn ours() -> anyhow::Result<(Server, String)> {
 }
 
 async fn start(program: &Path) -> anyhow::Result<(Server, String)> {
-    // Its API takes no port of the system's choice; this one is free a moment before.
+    // Toxiproxy cannot choose a free API port itself.
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let mut command = Command::new(program);
     command.args(["-host", "127.0.0.1", "-port", &port.to_string()]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    let child = command.spawn().with_context(|| format!("{} cannot be started", program.display()))?;
+    let child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
     let api = format!("127.0.0.1:{port}");
     let up = try_eventually(UP_WITHIN, async || call(&api, "GET", "/version", None).await.ok()).await;
-    up.context("Toxiproxy does not come up")?;
+    up.context("Toxiproxy did not start")?;
     Ok((Server::Child(child), api))
 }
 
@@ -125,25 +125,25 @@ async fn find_or_build(say: &impl Fn(&str)) -> anyhow::Result<PathBuf> {
     if let Some(found) = on_path("toxiproxy-server") {
         return Ok(found);
     }
-    let folder = cache_folder().context("there is no folder for caches: HOME is not set")?;
+    let folder = cache_folder().context("cannot find a cache directory: HOME is not set")?;
     let built = folder.join(format!("toxiproxy-server-{VERSION}"));
     if built.is_file() {
         return Ok(built);
     }
     let go = on_path("go").context("neither toxiproxy-server nor go is on PATH")?;
     say(&format!("building Toxiproxy {VERSION} with go, once (about half a minute) …"));
-    std::fs::create_dir_all(&folder).with_context(|| format!("{} cannot be made", folder.display()))?;
-    // Beside the place where it is to be, so that nobody ever sees half of it.
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    // Built on the same file system, so that the rename is atomic.
     let stage = tempfile::Builder::new().prefix("building-").tempdir_in(&folder)?;
     let mut build = Command::new(go);
     build.arg("install").arg(format!("{MODULE}@{VERSION}")).env("GOBIN", stage.path()).env("GOFLAGS", "-trimpath");
     build.stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(BUILD_WITHIN, build.output()).await.context("go takes too long")??;
+    let output = tokio::time::timeout(BUILD_WITHIN, build.output()).await.context("go install timed out")??;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
-        bail!("go did not build it: {}", said.lines().last().unwrap_or_default());
+        bail!("go install failed: {}", said.lines().last().unwrap_or_default());
     }
-    std::fs::rename(stage.path().join("server"), &built).context("what go built cannot be kept")?;
+    std::fs::rename(stage.path().join("server"), &built).context("cannot cache the Toxiproxy binary")?;
     Ok(built)
 }
 
@@ -159,10 +159,10 @@ async fn call(api: &str, method: &str, path: &str, body: Option<&Value>) -> anyh
     let body = body.map(Value::to_string).unwrap_or_default();
     let json = [("Content-Type", "application/json".to_owned())];
     let answer = exchange(api, method, path, &json, body.as_bytes(), UP_WITHIN).await;
-    let answer = answer.context("the API of the fault proxy")?;
+    let answer = answer.context("cannot call the fault proxy's API")?;
     if !(200..300).contains(&answer.status) {
-        bail!("the fault proxy answers {method} {path} with {}: {}", answer.status, answer.body.trim());
+        bail!("the fault proxy responded to {method} {path} with {}: {}", answer.status, answer.body.trim());
     }
-    // Older versions give their number as plain text; nothing else comes without JSON, but nothing at all.
+    // Only empty responses, and the version in older releases, are not JSON.
     Ok(serde_json::from_str(&answer.body).unwrap_or_else(|_| json!({"version": answer.body.trim()})))
 }

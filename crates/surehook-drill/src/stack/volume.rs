@@ -1,4 +1,4 @@
-//! A small file system of its own, which can be filled. Mounts and unmounts it; where that is not allowed there is none.
+//! A small tmpfs for the disk-full fault.
 #![expect(clippy::disallowed_methods, reason = "it starts mount and umount")]
 
 use std::io::Write as _;
@@ -12,7 +12,7 @@ pub struct SmallVolume {
 }
 
 impl SmallVolume {
-    /// `None` where nothing may be mounted.
+    /// Returns `None` if mounting is not permitted.
     pub fn mount(path: &Path) -> Option<Self> {
         std::fs::create_dir_all(path).ok()?;
         let mut mount = Command::new("mount");

@@ -1,7 +1,6 @@
-//! What git and surehook keep on disk for one ref: its value, its log, its lock, and the high-water mark. Steps of git are here.
-//! Touches the model's state alone.
+//! The modeled files of one ref: its value, reflog and lock, and the high-water mark.
 
-/// What a ref points to; 0: it is not there.
+/// The object that a ref points to, or 0 if the ref does not exist.
 pub type Value = u8;
 
 /// A line of a reflog.
@@ -11,14 +10,14 @@ pub struct Line {
     pub old: Value,
     /// The value after.
     pub new: Value,
-    /// Tells the lines of two pushes apart, as their times do; the same for all where everything happens in one second.
+    /// The timestamp, which distinguishes pushes unless all happen in one second.
     pub second: u8,
 }
 
-/// Where a cursor stands in a log; mirrors `capture::reflog::Place`, with lines in the place of bytes.
+/// A position in a reflog. Mirrors `capture::reflog::Place`, in lines instead of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Place {
-    /// How many lines lie before it.
+    /// The number of preceding lines.
     pub lines: u8,
     /// The line that ends here.
     pub line: Option<Line>,
@@ -26,23 +25,23 @@ pub struct Place {
     pub birth: Option<Line>,
 }
 
-/// A log, as a file.
+/// A reflog file.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LogFile {
-    /// Which file it is. Where numbers of inodes are used again at once, all have the same.
+    /// The file's identity. Constant if inodes are reused.
     pub inode: u8,
     /// Its lines.
     pub lines: Vec<Line>,
 }
 
 impl LogFile {
-    /// What `snapshot::Stamp` compares.
+    /// The values that `snapshot::Stamp` compares.
     pub fn stamp(log: Option<&Self>) -> Option<(u8, usize)> {
         log.map(|log| (log.inode, log.lines.len()))
     }
 }
 
-/// The newest number that was announced; `capture::folder::HighWater`.
+/// The last captured sequence number. Mirrors `HighWater` in `capture`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HighWater {
     /// The number.
@@ -78,11 +77,11 @@ pub struct Disk {
     pub log: Option<LogFile>,
     /// The push whose git holds the lock of the ref.
     pub lock: Option<u8>,
-    /// The file beside the refs.
+    /// The high-water mark.
     pub mark: Option<HighWater>,
     /// The numbers reserved before the last attempt to commit.
     pub reservation: Option<Reservation>,
-    /// How many log files there were.
+    /// The number of reflog files created so far.
     pub inodes: u8,
 }
 

@@ -1,8 +1,8 @@
-//! Announce, as a model: one ref with its log, pushes by gits that can be killed, announcers that can be killed at each step, a
-//! database that goes away, loses the answer to a commit, or is put back to an older state. Touches its own state alone.
+//! A model of capture for one ref. Git and the capturing processes can be killed at any step. The database can fail,
+//! lose the response to a commit, or be restored.
 //!
-//! `next_state` does one step of one of them, so what is between two steps is open to all others. The steps of an announcer are in
-//! [`run`], those of a push in [`push`], what must hold in [`truth`].
+//! Steps of different processes interleave freely. [`run`] has the steps of a capture, [`push`] those of a push, and
+//! [`truth`] the properties.
 
 pub mod disk;
 pub mod pure;
@@ -24,25 +24,25 @@ pub use self::settings::{Bounds, Guards, World};
 /// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Announce {
-    /// How much may happen.
+    /// The limits of the search.
     pub bounds: Bounds,
-    /// Protections.
+    /// The enabled safeguards.
     pub guards: Guards,
-    /// What the world does.
+    /// The behavior of the environment.
     pub world: World,
 }
 
 impl Announce {
-    /// The code as it is, in an ordinary world.
+    /// Creates a model with all safeguards and the default environment.
     pub fn new(bounds: Bounds) -> Self {
         Self { bounds, guards: Guards::ALL, world: World::default() }
     }
 }
 
-/// The tables `repository_refs`, `repositories` and `outbox_events`, as far as they tell of this ref.
+/// This ref's rows in `repository_refs`, `repositories` and `outbox_events`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Database {
-    /// What was announced.
+    /// The capture cursor.
     pub cursor: Cursor,
     /// The values before and after of each event, in order.
     pub events: Vec<(Value, Value)>,
@@ -52,7 +52,7 @@ pub struct Database {
     pub deletion_is_noted: bool,
 }
 
-/// An event with its number, as a receiver may have seen it. With one ref its number in the repository is that in the ref.
+/// A numbered event that a receiver may have seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Told {
     /// Epoch and number.
@@ -61,36 +61,36 @@ pub struct Told {
     pub step: (Value, Value),
 }
 
-/// Everything at one moment.
+/// The state of the whole system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
-    /// The folder of the repository.
+    /// The repository's files.
     pub disk: Disk,
     /// The database.
     pub database: Database,
-    /// A copy of it, made earlier.
+    /// A backup of the database.
     pub copy: Option<Database>,
-    /// Who announces.
+    /// The capturing processes.
     pub announcers: Vec<Announcer>,
-    /// Pushes under way.
+    /// Running pushes.
     pub pushes: Vec<Push>,
-    /// The server has announced the repository whole since it started.
+    /// The server has completed a capture since it started.
     pub is_caught_up: bool,
-    /// What really happened to the ref.
+    /// The ref's actual updates.
     pub history: Vec<(Value, Value)>,
-    /// Every event that was ever committed, also of states of the database that are gone; kept only where it is put back.
+    /// Every event ever committed, including those lost in a restore. Tracked only if restores are enabled.
     pub told: BTreeSet<Told>,
-    /// A step was told without the line that it has in the log.
+    /// An update was captured without its reflog entry.
     pub guessed: bool,
-    /// A push was reported as done before its event was there.
+    /// A push reported success before its event was committed.
     pub verdict_came_early: bool,
-    /// The server was killed when git had moved a ref and nothing of it was announced.
+    /// The server was killed between a ref update and its capture.
     pub died_untold: bool,
-    /// How much has happened.
+    /// Consumption of the bounds.
     pub used: Used,
 }
 
-/// How much of the bounds is used up.
+/// Counters for the limits in [`Bounds`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Used {
     pub(crate) pushes: u8,
@@ -102,16 +102,16 @@ pub struct Used {
     pub(crate) trims: u8,
 }
 
-/// A step; the number says whose, by its place among the announcers or pushes.
+/// One step. The index selects a capturing process or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// A client pushes this value, or deletes the ref (0).
     ClientPushes(Value),
-    /// `RefLock::acquire`: the push gets its ref, alone for a deletion, else beside others.
+    /// `RefLock::acquire`: exclusive for a deletion, otherwise shared.
     TakeRef(usize),
-    /// git takes the lock and finds the old value that the client named; or does not, and refuses.
+    /// git locks the ref, and rejects the push if the old value differs.
     GitLocks(usize),
-    /// git appends to the log; or removes it, where the ref is deleted.
+    /// git appends to the reflog, or removes it for a deletion.
     GitWritesLog(usize),
     /// git moves or removes the ref, and the lock is gone.
     GitMovesRef(usize),
@@ -123,32 +123,32 @@ pub enum Action {
     ReadLog(usize),
     /// `refs::read_loose`: reads the ref after its log.
     ReadLoose(usize),
-    /// `snapshot::log_stamp`: looks at the log again; if it is the same, `transitions::derive` says what to tell.
+    /// `snapshot::log_stamp`: if the reflog is unchanged, `transitions::derive` computes the updates.
     LogStamp(usize),
-    /// `snapshot::settle` has looked for the last time, and the log has changed again.
+    /// `snapshot::settle` gives up because the reflog keeps changing.
     GiveUpUnsettled(usize),
     /// `snapshot::confirm`: a second read where no log explains the step.
     Confirm(usize),
     /// `capture::accept::accept_push`, and its commit.
     AcceptPush(usize),
-    /// The same, but the answer to the commit is lost.
+    /// The same, but the response to the commit is lost.
     AcceptPushUnheard(usize),
     /// The same, but the transaction rolls back after the reservation is written.
     AcceptPushRolledBack(usize),
     /// `folder::write_high_water`, the last step of a run.
     WriteHighWater(usize),
-    /// The database breaks a run off.
+    /// A database failure aborts the capture.
     BreakOff(usize),
-    /// SIGKILL for the server; its gits go on, or die too.
+    /// The server is killed.
     KillServer {
-        /// They die too.
+        /// Its git processes are killed too.
         with_gits: bool,
     },
-    /// The database is copied.
+    /// The database is backed up.
     CopyDatabase,
-    /// The database is as it was when it was copied.
+    /// The backup is restored.
     RestoreDatabase,
-    /// `trim::trim` takes told lines off the log.
+    /// `trim::trim` removes captured reflog entries.
     Trim,
 }
 

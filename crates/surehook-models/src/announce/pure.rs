@@ -1,5 +1,5 @@
-//! The pure heart of capture as the product has it: `reflog::Log::read`, `transitions::derive` and `trim::keep_from` are called
-//! here, and not mirrored. Translates the model's small values for them, and remembers what they said.
+//! Calls the product's `reflog::Log::read`, `transitions::derive` and `trim::keep_from` on the model's values, and
+//! caches the results.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -16,27 +16,27 @@ use super::disk::{Line, Place, Value};
 
 const KIND: gix::hash::Kind = gix::hash::Kind::Sha1;
 
-/// What was announced of a ref; `transitions::Cursor`.
+/// The captured state of a ref. Mirrors `transitions::Cursor`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Cursor {
     /// The value.
     pub value: Value,
-    /// Up to where its log is told.
+    /// The end of the captured part of the reflog.
     pub place: Place,
-    /// How many steps were announced.
+    /// The number of captured updates.
     pub seq: u8,
 }
 
-/// One step of a ref; `transitions::Transition`.
+/// One ref update. Mirrors `transitions::Transition`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The value before.
     pub before: Value,
     /// The value after.
     pub after: Value,
-    /// How well it is known.
+    /// The evidence for the update.
     pub evidence: Evidence,
-    /// Where the cursor stands once it is announced.
+    /// The cursor's position after capturing it.
     pub place: Place,
 }
 
@@ -46,12 +46,12 @@ impl Hash for Step {
     }
 }
 
-/// What `derive` says.
+/// The result of `derive`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Derived {
-    /// What is to be told.
+    /// The updates to record.
     pub steps: Vec<Step>,
-    /// Where the cursor should stand although nothing is told.
+    /// A new cursor position that needs no event.
     pub moved: Option<Place>,
 }
 
@@ -61,7 +61,7 @@ thread_local! {
     static ANSWERS: RefCell<HashMap<Question, Derived>> = RefCell::default();
 }
 
-/// Reads the log with the cursor's place, and derives what is to be told.
+/// Derives the updates between the cursor and the disk.
 pub fn derive(cursor: Cursor, disk: Value, log: Option<&[Line]>) -> Derived {
     // The number of steps told so far changes nothing in the answer.
     let question = (Cursor { seq: 0, ..cursor }, disk, log.map(<[Line]>::to_vec));
@@ -70,7 +70,7 @@ pub fn derive(cursor: Cursor, disk: Value, log: Option<&[Line]>) -> Derived {
     })
 }
 
-/// How many lines `trim` takes off the beginning of a log.
+/// Returns the number of leading lines that `trim` removes.
 pub fn lines_to_trim(cursor: Cursor, lines: &[Line]) -> usize {
     let bytes = bytes(lines);
     let from = keep_from(&bytes, Told::Before(there(cursor.place)), i64::MAX, KIND).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The way of a push through `git/http/push.rs`, `serve/backend.rs` and git. Touches the model's state alone.
+//! The steps of a push through `web::git`, `server::backend` and git.
 //!
 //! git (files backend) takes the lock of the ref and compares the old value under it. Then it appends to the log and renames
 //! the lock over the ref; or, for a deletion, removes the log and then the ref.
@@ -7,19 +7,19 @@ use super::disk::{Line, Value};
 use super::run::{Announcer, Outcome};
 use super::{Action, Announce, State};
 
-/// A call of `Turns::take` that waits.
+/// A waiting call of `Turns::take`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Turn {
-    /// No run has begun since.
+    /// No capture has started since the call.
     Asked,
-    /// One has.
+    /// A capture has started.
     InRun,
 }
 
-/// Where a push is.
+/// The progress of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// `prepare_push`: the first push after start-up waits until the repository was announced whole.
+    /// `prepare_push`: the first push after startup waits for a full capture.
     BeforeGit(Turn),
     /// Only with `Guards::deletion_is_alone`: it waits for its ref.
     BeforeRef,
@@ -31,22 +31,22 @@ pub enum Phase {
     Locked,
     /// git has written or removed the log.
     Logged,
-    /// git has ended; `pushed` announces. The place of the step in the history says which event the verdict waits for.
+    /// git has exited, and `pushed` captures. The index into the history identifies the awaited event.
     Moved(Turn, u8),
 }
 
-/// A push under way.
+/// A running push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Push {
-    /// Which push it is.
+    /// The push's number.
     pub serial: u8,
     /// The value that the client saw.
     pub old: Value,
-    /// The value that it wants.
+    /// The requested value.
     pub new: Value,
-    /// Where it is.
+    /// Its progress.
     pub phase: Phase,
-    /// Its server lives.
+    /// Its server is still running.
     pub is_served: bool,
 }
 
@@ -61,7 +61,7 @@ impl Push {
     }
 }
 
-/// Whether it gets its ref: of two that name one ref and of which one deletes it, only one is inside.
+/// Whether the ref lock is available. A deletion excludes all other pushes.
 pub(super) fn may_take_ref(state: &State, new: Value) -> bool {
     !state.pushes.iter().any(|other| other.holds() && (new == 0 || other.new == 0))
 }
@@ -103,7 +103,7 @@ impl Announce {
         self.join_turns(state);
     }
 
-    /// Where a push goes on once the repository is known to be announced.
+    /// The phase that follows the startup capture.
     fn after_start(&self, state: &State, new: Value) -> Phase {
         if self.guards.deletion_is_alone { Phase::BeforeRef } else { self.inside(state, new) }
     }
@@ -122,7 +122,7 @@ impl Announce {
         if is_at_risk { Phase::BeforeDeletion(Turn::Asked) } else { Phase::Given }
     }
 
-    /// Without the guard, the outcome of a run that is under way counts for calls that come during it.
+    /// Without the guard, calls made during a capture share its outcome.
     pub(super) fn join_turns(&self, state: &mut State) {
         if !self.guards.turn_begins_after_call && state.announcers[0] != Announcer::Idle {
             run_begins(state);
@@ -170,7 +170,7 @@ impl Announce {
         }
     }
 
-    /// The server's announcer has ended a run: those who waited for it go on.
+    /// Resumes the pushes that waited for the server's capture.
     pub(super) fn run_ended(&self, state: &mut State, outcome: Outcome) {
         let is_told = outcome != Outcome::Failed;
         let is_unsettled = outcome == Outcome::Unsettled && self.guards.deletion_waits_for_settled;
@@ -204,7 +204,7 @@ impl Announce {
     }
 }
 
-/// A run of the server's announcer begins: it counts for all who have asked.
+/// Assigns all waiting calls to the capture that is starting.
 pub(super) fn run_begins(state: &mut State) {
     for push in &mut state.pushes {
         push.phase = match push.phase {
@@ -216,7 +216,7 @@ pub(super) fn run_begins(state: &mut State) {
     }
 }
 
-/// SIGKILL for the git of a push. What it held locked is free: its lock is removed before the next push.
+/// Kills a push's git. Its lock is freed, because stale locks are removed before the next push.
 pub(super) fn kill_git(state: &mut State, index: usize) {
     let push = state.pushes.remove(index);
     state.database.deletion_is_noted |= push.new == 0 && matches!(push.phase, Phase::Moved(..));
@@ -225,7 +225,7 @@ pub(super) fn kill_git(state: &mut State, index: usize) {
     }
 }
 
-/// SIGKILL for the server. A git that has all commands goes on without it, unless it dies too.
+/// Kills the server. A git that has received all commands continues, unless `with_gits` is set.
 pub(super) fn kill_server(state: &mut State, with_gits: bool) {
     state.announcers[0] = Announcer::Idle;
     state.is_caught_up = false;

@@ -1,12 +1,11 @@
-//! One announce of one repository: `capture::run::Run::round`, `capture::snapshot::look`, `capture::accept::accept_push`. Each
-//! variant is a moment between two steps at which the process can die. Touches the model's state alone.
+//! The steps of one capture: `Run::round`, the snapshot and `accept_push`. The process can be killed between any two.
 
 use super::disk::{HighWater, LogFile, Place, Reservation, Value};
 use super::pure::{Cursor, Derived, Evidence, Step, derive};
 use super::push::run_begins;
 use super::{Action, Announce, State, Told};
 
-/// Where an announcer is, and what it has read.
+/// The progress of a capturing process, with the data that it has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Announcer {
     /// Between two runs.
@@ -18,22 +17,22 @@ pub enum Announcer {
     LogRead(Cursor, Option<LogFile>),
     /// It has read the ref after the log.
     RefRead(Cursor, Option<LogFile>, Value),
-    /// It has steps that no log explains.
+    /// It found updates that the reflog does not explain.
     Doubtful(Cursor, Vec<Step>),
-    /// It knows what to tell, and the high-water mark; crash point `announce.disk_read`.
+    /// It has the updates and the high-water mark; crash point `announce.disk_read`.
     Prepared(Cursor, Vec<Step>, Option<HighWater>),
     /// It has committed; crash point `accept_push.committed`.
     Committed(HighWater),
 }
 
-/// How a run ended.
+/// The result of a capture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Ok: all is told.
+    /// Every update was captured.
     Told,
-    /// Ok, though the ref changed all the time.
+    /// It succeeded, but the ref kept changing.
     Unsettled,
-    /// Err.
+    /// It failed.
     Failed,
 }
 
@@ -150,7 +149,7 @@ impl Announce {
         }
     }
 
-    /// Only if the log did not change around the reading of the ref do the two belong together.
+    /// The ref and its reflog are consistent only if the reflog did not change while the ref was read.
     fn log_stamp(&self, state: &mut State, index: usize, cursor: Cursor, log: Option<&LogFile>, value: Value) {
         let is_same = LogFile::stamp(log) == LogFile::stamp(state.disk.log.as_ref());
         if self.guards.log_looked_at_again && !is_same {
@@ -189,7 +188,7 @@ impl Announce {
         state.announcers[index] = Announcer::Prepared(cursor, steps, state.disk.mark);
     }
 
-    /// The one transaction, which takes effect at once or not at all. None: raced.
+    /// The capture transaction. Returns `None` if another capture won the race.
     fn accept_push(
         &self,
         state: &mut State,

@@ -1,35 +1,34 @@
-//! What a walk through the model of announce is about: how much may happen, which protections there are, what the world does.
-//! Plain values; touches nothing.
+//! Parameters of the capture model: bounds, safeguards and environment.
 
 use super::disk::Value;
 
-/// How much may happen.
+/// The limits of the search.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Pushes in all.
+    /// Total pushes.
     pub pushes: u8,
-    /// Pushes at the same time.
+    /// Concurrent pushes.
     pub at_once: usize,
-    /// Different values that a ref may have; 0: each push brings one of its own.
+    /// Distinct values of the ref. With 0, each push has a new one.
     pub values: Value,
     /// Clients delete the ref too.
     pub deletions: bool,
-    /// Processes that announce: the server, and perhaps another (a command, or the last words of a server that was killed).
+    /// Capturing processes: the server, and optionally a command or a killed server's last transaction.
     pub announcers: usize,
-    /// How often the server is killed, alone or with its gits.
+    /// Kills of the server, with or without its git processes.
     pub kills_of_server: u8,
-    /// How often a git is killed.
+    /// Kills of a git process.
     pub kills_of_git: u8,
-    /// How often the database goes away under an announcer, before or after a commit takes effect.
+    /// Database failures during a capture, before or after its commit.
     pub outages: u8,
-    /// How often the database is put back to the state that was copied.
+    /// Restores of the database.
     pub restores: u8,
-    /// How often told lines are taken off the log.
+    /// Trims of the reflog.
     pub trims: u8,
 }
 
 impl Bounds {
-    /// Three pushes, nothing else.
+    /// Three pushes without faults.
     pub const CALM: Self = Self {
         pushes: 3,
         at_once: 2,
@@ -44,22 +43,22 @@ impl Bounds {
     };
 }
 
-/// The protections of the code; without one the model must fail.
+/// The product's safeguards. Disabling one must violate a property.
 #[derive(Clone, Copy, Debug)]
 pub struct Guards {
     /// `store::announce::advance_refs` moves a cursor only from where the steps begin.
     pub cursor_check: bool,
-    /// A cursor's place is the end of the line that produced the value, and never lies behind lines that were skipped.
+    /// The cursor stays at the entry that produced its value, and never passes later, skipped entries.
     pub place_stays: bool,
     /// `snapshot::settle` reads the state of the log again after the ref.
     pub log_looked_at_again: bool,
-    /// `Backend::note_push`: what the log says is told before git deletes it.
+    /// `Backend::note_push` captures a reflog before git deletes it.
     pub deletion_told_first: bool,
     /// `push_request::HeadError::BlindDeletion`: without the ref lock, a deletion that names no value is refused.
     pub deletion_names_value: bool,
-    /// `trim::keep_from` leaves a log alone of which something is not told.
+    /// `trim::keep_from` does not trim a reflog that has uncaptured entries.
     pub trim_only_told: bool,
-    /// `turns::Turns::take`: the outcome of an announce counts for calls that came before it began.
+    /// `Turns::take`: a capture satisfies only calls made before it started.
     pub turn_begins_after_call: bool,
     /// `accept_push` begins a new epoch where the high-water mark is ahead of the database.
     pub high_water: bool,
@@ -76,7 +75,7 @@ pub struct Guards {
 }
 
 impl Guards {
-    /// The code as it is.
+    /// All safeguards, as in the product.
     pub const ALL: Self = Self {
         cursor_check: true,
         place_stays: true,
@@ -97,9 +96,9 @@ impl Guards {
 /// Unlikely behavior of the environment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct World {
-    /// A file that is made right after another was removed gets its inode, and the log has the same length again.
+    /// A recreated reflog gets the inode of the removed one.
     pub inodes_are_reused: bool,
-    /// The log changes around each look of an announce, as often as it looks; it ends and says that all is well.
+    /// The reflog can change during every read, until the capture gives up without an error.
     pub looks_run_out: bool,
     /// All pushes happen in the same second, by the same person.
     pub one_second: bool,

@@ -1,34 +1,34 @@
-//! What must hold of an announce in every state. Reads the model's state.
+//! The properties of the capture model.
 
 use super::run::Announcer;
 use super::{Action, Announce, State, Told};
 use crate::announce::push::{Phase, Turn, may_take_ref};
 use stateright::Model;
 
-/// An event exists only for what happened.
-pub const INVENTED: &str = "nothing is invented, nothing comes twice, and the order is kept";
-/// All that happened is told.
+/// Events match the ref's actual updates.
+pub const INVENTED: &str = "no update is invented, repeated or reordered";
+/// Every update is captured.
 pub const LOST: &str = "nothing is lost";
-/// A step is told with who and when, from its own line; deletions apart, and what a restored database no longer knows of.
-pub const GUESSED: &str = "no step is told without its line";
+/// Every update is captured from its reflog entry, except for deletions and after a restore.
+pub const GUESSED: &str = "no update is captured without its reflog entry";
 /// Epoch and number name one event.
-pub const NUMBERS: &str = "a number is given once, and none is left out within an epoch";
+pub const NUMBERS: &str = "sequence numbers are unique and gap-free within an epoch";
 /// Crashes and rollbacks keep the numbering.
 pub const ONE_EPOCH: &str = "only a restore starts a new epoch";
-/// The server was killed between git and the announcement, and the event is there.
-pub const MADE_GOOD: &str = "a kill between git and announcement is made good";
-/// A database that was put back has led to a second event of the same step.
-pub const TOLD_AGAIN: &str = "a restored database tells again, in a new epoch";
+/// Reached: an update was captured although the server was killed right after it.
+pub const MADE_GOOD: &str = "an update is captured after a kill";
+/// Reached: a restore caused an update to be captured again.
+pub const TOLD_AGAIN: &str = "a restore captures an update again, in a new epoch";
 /// A push that reports success has its event.
-pub const VERDICT: &str = "no verdict comes before its event";
-/// The model is not empty.
-pub const ALL_TOLD: &str = "all pushes move the ref, and all is told";
+pub const VERDICT: &str = "no push succeeds before its event commits";
+/// Reached: every push succeeded and was captured.
+pub const ALL_TOLD: &str = "all pushes succeed and are captured";
 
 /// Steps that a recovery may take; far more than it needs.
 const RECOVERY_STEPS_MAX: usize = 200;
 
-/// What is told is what happened, step by step, as far as it is told. After a restore that much cannot be had: a step may be
-/// told again, and steps whose log is gone are told as one. Then both values of an event must be true, and in this order.
+/// Whether the events are a prefix of the history. After a restore, updates can be repeated or combined, so each event
+/// only needs two real values in the right order.
 pub fn nothing_is_invented(model: &Announce, state: &State) -> bool {
     let (events, history) = (&state.database.events, &state.history);
     if model.bounds.restores == 0 {
@@ -40,7 +40,7 @@ pub fn nothing_is_invented(model: &Announce, state: &State) -> bool {
     })
 }
 
-/// Whether nothing is left to tell.
+/// Whether every update has been captured.
 pub fn is_all_told(model: &Announce, state: &State) -> bool {
     if model.bounds.restores == 0 {
         return state.database.events == state.history;
@@ -49,14 +49,11 @@ pub fn is_all_told(model: &Announce, state: &State) -> bool {
         && state.history.iter().all(|step| state.told.iter().any(|told| told.step == *step))
 }
 
-/// From here on nothing fails and nobody pushes: all is told in the end.
+/// Whether every update is eventually captured, given no further faults or pushes.
 ///
-/// Why one way of going on is enough, and a loop in the states is no way out. The way is made of the model's own steps. Each
-/// state on every other way is a state of the model too, so this is asked there again. A way without faults on which something
-/// stays untold for ever would have to go round in a loop: pushes end, since each step brings them further; then the disk
-/// stands still; a run that begins then depends on nothing but cursor and disk, ends after a few steps, and either
-/// tells the rest, or has lost the race against one that did. Fairness is needed only for "a run begins again", which a timer
-/// does (`serve::scan`).
+/// One schedule is enough, because the states of all other schedules are checked too, and no fault-free schedule can
+/// loop. Pushes always progress and end. The disk is then constant, so a new capture either records the rest or loses
+/// the race to one that did. The only fairness assumption is that a capture starts, which the scan ensures.
 pub fn nothing_is_lost(model: &Announce, state: &State) -> bool {
     let mut state = state.clone();
     let mut idle_runs = 0;
@@ -78,7 +75,7 @@ pub fn nothing_is_lost(model: &Announce, state: &State) -> bool {
     false
 }
 
-/// The next step of something that is under way.
+/// The next step of a running push or capture.
 fn fair_step(state: &State) -> Option<Action> {
     for (index, announcer) in state.announcers.iter().enumerate() {
         match announcer {
@@ -109,13 +106,13 @@ fn fair_step(state: &State) -> Option<Action> {
     state.pushes.iter().any(|push| waits(push.phase)).then_some(Action::ReadRefs(0))
 }
 
-/// A number that a receiver may have seen names one event for ever, and within an epoch no number is left out.
+/// Whether each sequence number identifies one event, and each epoch has no gaps.
 pub fn numbers_are_given_once(_: &Announce, state: &State) -> bool {
     let told: Vec<_> = state.told.iter().map(|told| told.number).collect();
     told.windows(2).all(|pair| pair[0].0 != pair[1].0 || pair[0].1 + 1 == pair[1].1)
 }
 
-/// Whether a receiver may have seen one step in two epochs, and all is told.
+/// Whether everything is captured, and some update appeared in two epochs.
 pub fn is_told_again(model: &Announce, state: &State) -> bool {
     let in_two_epochs = |one: &Told| state.told.iter().any(|two| one.step == two.step && one.number.0 != two.number.0);
     state.told.iter().any(in_two_epochs) && is_all_told(model, state)

@@ -1,13 +1,12 @@
-//! Delivery, as a model: workers that share lanes, are killed, stopped and cut off from the database. Touches its own state alone.
+//! A model of delivery: workers share lanes while they are killed, suspended and disconnected from the database.
 //!
-//! What is in the database, in a worker and at the receiver is in [`state`], the steps of a worker in [`steps`], what must hold in
-//! [`truth`]. A step is what nobody else can get between: one statement, one request, one look at the clock with what follows from it.
+//! [`state`] has the data, [`steps`] the transitions, and [`truth`] the properties. A step is atomic: one statement,
+//! one request, or one decision based on the clock.
 //!
-//! Time goes in ticks, the same for all; only ages are kept, up to where they make no difference, so there are finitely many states.
-//! A process that runs beats once a tick while the database answers, and ends a request within a tick; one that is stopped does
-//! neither. Left out: several endpoints, windows, retention, suspects and the third crash, clean stops, locked lanes that are passed
-//! over, cut statements that commit later, that nobody is judged right after an outage (what must hold, holds without), and how
-//! long an endpoint waits before the next attempt.
+//! Time advances in shared ticks. Only capped ages are stored, so the state space is finite. Within a tick, a running
+//! worker finishes its requests and, if the database is up, sends a heartbeat. Not modeled: multiple endpoints,
+//! concurrency limits, retention, crash isolation, graceful shutdown, skipping of locked lanes, interrupted statements
+//! that commit later, the grace period after an outage (the properties hold without it), and retry delays.
 
 pub mod staging;
 pub mod state;
@@ -18,30 +17,30 @@ use stateright::{Model, Property};
 
 use self::state::{Database, Power, State};
 
-/// How much may happen.
+/// The limits of the search.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Workers.
     pub workers: usize,
     /// Lanes.
     pub lanes: usize,
-    /// Deliveries of each lane that are there from the beginning.
+    /// Initial deliveries per lane.
     pub deliveries: u8,
-    /// Deliveries that are put into some lane later on.
+    /// Deliveries enqueued later, in any lane.
     pub later: u8,
-    /// How often a lane may be claimed.
+    /// Claims per lane.
     pub claims: u8,
-    /// Ticks that a lane is held from a claim on.
+    /// The length of a lease, in ticks.
     pub lease: u8,
-    /// How many workers are killed.
+    /// Kills of a worker.
     pub kills: u8,
-    /// How often a worker is stopped, to go on at any time later.
+    /// Suspensions of a worker, each of any length.
     pub stops: u8,
-    /// How often the database goes away, or stands still with all its connections.
+    /// Database outages or freezes.
     pub outages: u8,
-    /// How often a statement takes effect and its answer is lost.
+    /// Statements that take effect but lose their response.
     pub lost_answers: u8,
-    /// How often the receiver says nothing (having heard, or not), or refuses for good.
+    /// Timeouts and final rejections.
     pub bad_answers: u8,
 }
 
@@ -62,43 +61,43 @@ impl Bounds {
     };
 }
 
-/// The protections; without one the model must fail.
+/// The product's safeguards. Disabling one must violate a property.
 #[derive(Clone, Copy, Debug)]
 pub struct Guards {
-    /// RECORD heeds only the claim that the lane bears: its epoch and its owner.
+    /// Recording requires the lane's current epoch and owner.
     pub epoch: bool,
-    /// A worker is dead only if its counter stood still for [`state::HELD_FOR_ALIVE`]; without: as soon as it is looked at.
+    /// A worker is dead only after its counter is unchanged for [`state::HELD_FOR_ALIVE`].
     pub counter: bool,
-    /// It is declared dead only if its counter still stands there at that moment.
+    /// The counter is checked again when the worker is declared dead.
     pub still_stands: bool,
-    /// Whoever was late itself forgets what it saw of others.
+    /// A worker whose own heartbeat is late discards its observations.
     pub late: bool,
-    /// Without a fresh beat a worker claims nothing and begins no request.
+    /// A worker without a recent heartbeat neither claims nor sends.
     pub fence: bool,
-    /// What was claimed before the worker was declared dead is not sent any more.
+    /// A worker that was declared dead abandons its earlier claims.
     pub life: bool,
     /// No request begins that might end after the lease.
     pub lease: bool,
     /// A delivery is sent after the one before it has ended.
     pub in_turn: bool,
-    /// Silence is no success.
+    /// A timeout does not count as success.
     pub silence: bool,
-    /// What a claim took whose answer was lost is given back.
+    /// Lanes are released if the response to their claim was lost.
     pub doubt: bool,
-    /// For that the rows are read first, and then what the worker holds; without: the other way round.
+    /// That check reads the database before the worker's own list of lanes.
     pub rows_first: bool,
-    /// A lane that is due can be claimed although it bears a name.
+    /// A due lane can be claimed even if it still has an owner.
     pub orphans: bool,
     /// A producer's transaction claims a lane only if it is idle.
     pub idle: bool,
-    /// `Waiting::add`: of the reports of two claims of a lane that of the newer claim counts; without: the later report.
+    /// `Waiting::add` prefers the report of the newer claim to the report that arrived later.
     pub newer_report: bool,
     /// `Fence::beaten` compares the start time of the worker's row; without: only its counter, which lost beats can raise.
     pub start_time: bool,
 }
 
 impl Guards {
-    /// All of them.
+    /// All safeguards, as in the product.
     pub const ALL: Self = Self {
         epoch: true,
         counter: true,
@@ -118,29 +117,29 @@ impl Guards {
     };
 }
 
-/// What the receiver does with a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Takes it and says so.
+    /// The receiver accepts it.
     Ok,
-    /// Takes it, and the answer does not come.
+    /// The receiver accepts it, but the response is lost.
     SilentHeard,
-    /// Does not get it, and no answer comes.
+    /// The request is lost.
     SilentUnheard,
-    /// Refuses it for good: a dead letter.
+    /// A final rejection, which makes a dead letter.
     Refused,
 }
 
-/// One step; the numbers are worker, then lane, or the place of a run among those of its worker.
+/// One step. The indexes select a worker, and then a lane or one of the worker's tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// A tick of time.
     Tick,
-    /// The database goes away; connections break.
+    /// The database stops, and connections break.
     DatabaseAway,
-    /// The database stands still; connections stay.
+    /// The database freezes, and connections stay open.
     DatabaseFrozen,
-    /// The database answers again.
+    /// The database recovers.
     DatabaseBack,
     /// SIGKILL.
     Kill(usize),
@@ -148,49 +147,48 @@ pub enum Step {
     Stop(usize),
     /// SIGCONT.
     Continue(usize),
-    /// Something is put into the lane.
+    /// A delivery is appended to the lane.
     Enqueue(usize),
-    /// `heartbeat::watch`: one round, a beat and a look at the others. `false`: the answer of the beat was lost.
+    /// `heartbeat::watch` sends a heartbeat and checks the other workers. `false`: the response is lost.
     Watch(usize, bool),
     /// `workers::declare_dead`.
     DeclareDead(usize),
-    /// `claims::look`, up to the statement.
+    /// The claim loop decides to claim.
     Look(usize),
-    /// `claim::claim` and the tasks begun. `false`: the answer was lost.
+    /// `claim::claim`, and the start of the lanes' tasks. `false`: the response is lost.
     Claim(usize, bool),
-    /// `workers::named`, for `doubt::give_back_unknown`.
+    /// `workers::named` lists the worker's lanes, to find orphaned ones.
     Named(usize),
-    /// `workers::give_back`, the other half of it.
+    /// `workers::give_back` releases them.
     GiveBack(usize),
-    /// `Clerk::open`: a producer in the worker's process finds it ready.
+    /// An in-process producer finds the worker ready.
     Open(usize),
-    /// `enqueue::enqueue_and_claim` of that producer, and its commit: nobody else can touch the lane in between. `false`: the answer to
-    /// the commit was lost.
+    /// `enqueue::enqueue_and_claim` and its commit, which the lane's lock makes atomic. `false`: the response is lost.
     EnqueueAndClaim(usize, usize, bool),
-    /// `LaneRun::is_clear_to_send`, or what ends the run before it.
+    /// `LaneRun::is_clear_to_send`, or an earlier exit of the task.
     IsClearToSend(usize, usize),
-    /// `LaneRun::send`, and the report of its answer.
+    /// `LaneRun::send`, and the report of its outcome.
     Send(usize, usize, Answer),
-    /// `record::record`, and what the recorder does with the answer. `false`: the answer was lost.
+    /// `record::record`, and the handling of its result. `false`: the response is lost.
     Record(usize, usize, bool),
 }
 
 /// The model.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// How much may happen.
+    /// The limits of the search.
     pub bounds: Bounds,
-    /// What protects.
+    /// The enabled safeguards.
     pub guards: Guards,
 }
 
 impl Delivery {
-    /// The code as it is.
+    /// Creates a model with all safeguards.
     pub fn new(bounds: Bounds) -> Self {
         Self { bounds, guards: Guards::ALL }
     }
 
-    /// What may happen that is no fault.
+    /// Appends the possible steps that are not faults.
     pub fn fair(&self, state: &State, steps: &mut Vec<Step>) {
         if state.database == Database::Up {
             for index in 0..state.workers.len() {
@@ -267,7 +265,7 @@ impl Delivery {
 }
 
 impl Delivery {
-    /// What producers do that run in the process of a worker.
+    /// Appends the steps of in-process producers.
     fn producers(&self, state: &State, steps: &mut Vec<Step>) {
         for (index, worker) in state.workers.iter().enumerate() {
             if worker.power != Power::Running || state.database != Database::Up {

@@ -36,7 +36,7 @@ pub struct Staging {
 }
 
 impl Staging {
-    /// The code as it is.
+    /// All safeguards, as in the product.
     pub const GUARDED: Self = Self { shared_lock: true, rescan: true, waits: true, deleted_only: true, writers: true };
 }
 

@@ -1,52 +1,52 @@
-//! What is in the database, in the workers and at the receiver. Plain values; nothing outside of them is touched.
+//! The modeled state of the database, the workers and the receiver.
 
 use super::{Bounds, Guards};
 
-/// Ticks that a counter must stand before its worker is held for dead, and that a beat keeps the fence open.
+/// Ticks without a heartbeat before a worker counts as dead. A heartbeat opens the fence for the same time.
 pub const HELD_FOR_ALIVE: u8 = 3;
-/// A beat that comes more ticks after the one before is late.
+/// The longest interval between heartbeats that is not late.
 pub const LATE: u8 = 1;
-/// Ticks that a request takes at most.
+/// The longest duration of a request, in ticks.
 pub const TIMEOUT: u8 = 1;
-/// Counters are told apart up to here: this is the newest, what was the newest before is one less.
+/// The cap on heartbeat counters. At the cap, earlier observations are decremented instead.
 pub const COUNT_MAX: u8 = 3;
 
-/// Whether the database answers.
+/// The database's availability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Database {
-    /// It does.
+    /// Available.
     Up,
-    /// It does not.
+    /// Unavailable.
     Down,
 }
 
-/// Whether a process runs.
+/// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Power {
-    /// It does.
+    /// Running.
     Running,
-    /// It stands where it stood.
+    /// Suspended.
     Stopped,
-    /// It is gone for good.
+    /// Killed.
     Dead,
 }
 
-/// What the last step brought that is worth a name.
+/// A notable effect of the last step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// Nothing.
     None,
-    /// A lane was claimed that still bore another's name.
+    /// A lane was claimed from another owner.
     TookOver,
-    /// RECORD discarded what was said of a lane that another has.
+    /// A report for a lost claim was discarded.
     Discarded,
-    /// Something arrived that had arrived before.
+    /// A duplicate arrived.
     Repeated,
-    /// A worker was declared dead that was never stopped.
+    /// A worker that was never suspended was declared dead.
     Wronged,
 }
 
-/// How much has happened of what is bounded.
+/// Counters for the limits in [`Bounds`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Used {
     /// See [`Bounds`].
@@ -63,26 +63,26 @@ pub struct Used {
     pub bad_answers: u8,
 }
 
-/// A row of `outbox_lanes`, its dead letters, and what the receiver got of it.
+/// A row of `outbox_lanes`, with its dead letters and arrivals.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lane {
     /// The newest delivery.
     pub last: u8,
     /// Every delivery up to here has ended.
     pub done: u8,
-    /// Whose it is.
+    /// The owning worker.
     pub owner: Option<usize>,
     /// Grows with each claim.
     pub epoch: u8,
-    /// Ticks until it is due; None: nothing is to do.
+    /// Ticks until it is due, or `None` if it is idle.
     pub ready: Option<u8>,
     /// Dead letters, a bit each.
     pub dead: u8,
-    /// What the receiver took, in the order of first arrivals.
+    /// Accepted deliveries, in order of first arrival.
     pub arrived: Vec<u8>,
-    /// What it refused, a bit each.
+    /// Rejected deliveries, a bit each.
     pub refused: u8,
-    /// It got something for the first time before it had got all that comes before.
+    /// A delivery first arrived before one of its predecessors.
     pub out_of_order: bool,
 }
 
@@ -98,11 +98,11 @@ impl Lane {
 pub struct Row {
     /// Its counter; None: there is no row.
     pub count: Option<u8>,
-    /// It was declared dead and has had no answer to a beat since.
+    /// It was declared dead, and no heartbeat has been acknowledged since.
     pub died: bool,
 }
 
-/// A counter as seen, and for how many ticks it stands there.
+/// An observed counter, and how long it has been unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Seen {
     /// The counter; 0: an older one.
@@ -118,30 +118,30 @@ pub struct Run {
     pub lane: usize,
     /// The epoch of its claim.
     pub epoch: u8,
-    /// What it has handled.
+    /// The last delivery that it finished.
     pub done: u8,
     /// The newest delivery that it knows of.
     pub last: u8,
     /// Ticks left of its lease.
     pub lease: u8,
-    /// The claim is of an earlier life of the worker.
+    /// The claim was made before the worker was declared dead.
     pub old_life: bool,
-    /// It was told that another has the lane.
+    /// The task knows that it lost the lane.
     pub lost: bool,
-    /// A request has begun: so many ticks ago.
+    /// The age of the request in flight, in ticks.
     pub under_way: Option<u8>,
 }
 
-/// What waits for the recorder.
+/// A result that awaits recording.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Report {
     /// The epoch of the claim.
     pub epoch: u8,
-    /// What has ended.
+    /// The last finished delivery.
     pub done: u8,
     /// Dead letters, a bit each.
     pub dead: u8,
-    /// The lane is given back.
+    /// The lane is to be released.
     pub release: bool,
 }
 
@@ -152,25 +152,25 @@ pub struct Worker {
     pub power: Power,
     /// It was stopped once.
     pub was_stopped: bool,
-    /// Its counter, as last answered.
+    /// Its last acknowledged counter.
     pub count: u8,
-    /// Ticks since its last answered beat was sent.
+    /// Ticks since it sent its last acknowledged heartbeat.
     pub fence_age: u8,
-    /// Ticks since its heartbeat last came round.
+    /// Ticks since its heartbeat loop last ran.
     pub since_beat: u8,
-    /// What it saw of the others.
+    /// Its observations of the other workers.
     pub seen: Vec<Option<Seen>>,
-    /// Whom it is about to declare dead, and where the counter stood.
+    /// The worker that it is about to declare dead, and that worker's counter.
     pub doomed: Option<(usize, u8)>,
-    /// The claim loop has looked at the fence and is about to claim.
+    /// The claim loop has checked the fence and is about to claim.
     pub chosen: bool,
     /// It was declared dead after that.
     pub chosen_in_old_life: bool,
     /// A producer in its process has found it ready and is about to enqueue; true: it was declared dead after that.
     pub opened: Option<bool>,
-    /// The answer of a claim was lost.
+    /// The response to a claim was lost.
     pub doubt: bool,
-    /// What it has seen so far of the lanes that may bear its name unknown to it: epochs, per lane.
+    /// The epoch of each lane, as read so far by the check for orphaned lanes.
     pub looked: Option<Vec<Option<u8>>>,
     /// The epochs of the lanes that it holds.
     pub held: Vec<Option<u8>>,
@@ -181,7 +181,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// One that has just started.
+    /// Creates a newly started worker.
     pub fn new(workers: usize, lanes: usize) -> Self {
         Self {
             power: Power::Running,
@@ -207,7 +207,7 @@ impl Worker {
         self.fence_age < HELD_FOR_ALIVE || !guards.fence
     }
 
-    /// Whether the run, asked now, would begin a request.
+    /// Whether the task would start a request now.
     pub fn would_send(&self, run: &Run, guards: Guards) -> bool {
         self.power == Power::Running
             && !run.lost
@@ -218,25 +218,25 @@ impl Worker {
     }
 }
 
-/// Everything.
+/// The state of the whole system.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
-    /// Whether the database answers.
+    /// The database's availability.
     pub database: Database,
     /// Its lanes.
     pub lanes: Vec<Lane>,
-    /// Its rows of workers.
+    /// The rows of `outbox_workers`.
     pub rows: Vec<Row>,
     /// The processes.
     pub workers: Vec<Worker>,
-    /// What has happened.
+    /// Consumption of the bounds.
     pub used: Used,
-    /// What the last step brought.
+    /// The effect of the last step.
     pub event: Event,
 }
 
 impl State {
-    /// Workers that have just started, lanes with something in them.
+    /// Creates new workers, and lanes with their initial deliveries.
     pub fn new(bounds: Bounds) -> Self {
         let ready = (bounds.deliveries > 0).then_some(0);
         let lane = Lane {
@@ -265,7 +265,7 @@ impl State {
         self.lanes.iter().any(|lane| lane.is_due(guards))
     }
 
-    /// Whether a tick may pass: who runs has beaten, if it could, and has ended its requests.
+    /// Whether time can advance: every running worker has finished its requests and, if possible, sent a heartbeat.
     pub fn may_tick(&self) -> bool {
         self.workers.iter().filter(|worker| worker.power == Power::Running).all(|worker| {
             (self.database == Database::Down || worker.since_beat == 0)
@@ -273,7 +273,7 @@ impl State {
         })
     }
 
-    /// The order of a worker's tasks means nothing.
+    /// Sorts each worker's tasks, so that equivalent states compare equal.
     pub fn runs_in_order(&mut self) {
         self.workers.iter_mut().for_each(|worker| worker.runs.sort_unstable());
     }

@@ -1,4 +1,4 @@
-//! The steps, named after the functions of the product that they mirror. Touch the given state alone.
+//! The transitions of the delivery model, named after the functions that they mirror.
 
 use super::state::{
     COUNT_MAX, Database, Event, HELD_FOR_ALIVE, LATE, Lane, Power, Report, Row, Run, Seen, State, TIMEOUT, Worker,
@@ -77,7 +77,7 @@ fn tick(state: &mut State) {
     }
 }
 
-/// One more beat. Counters are kept small: the newest stays where it is, and who knew it knows the one before.
+/// Records a heartbeat. At the counter's cap, observations are decremented instead.
 fn beat(state: &mut State, index: usize) -> u8 {
     let count = state.rows[index].count.map_or(1, |count| count + 1);
     if count > COUNT_MAX {
@@ -168,7 +168,7 @@ fn claim(state: &mut State, index: usize, is_answered: bool, model: &Delivery) {
     }
 }
 
-/// A lane gets the worker's name, and, if the worker hears of it, a task.
+/// Assigns a lane to the worker, and starts its task unless the response is lost.
 fn begin(
     worker: &mut Worker,
     (index, number): (usize, usize),
@@ -272,7 +272,7 @@ fn send(state: &mut State, index: usize, place: usize, answer: Answer, guards: G
     }
 }
 
-/// The receiver gets it, and takes or refuses it; it remembers ids. True: it had taken this one before.
+/// Records an arrival. Returns whether the receiver had already accepted the delivery.
 fn hear(lane: &mut Lane, seq: u8, is_refused: bool) -> bool {
     let has_had = |seq: u8| lane.arrived.contains(&seq) || lane.refused >> seq & 1 == 1;
     lane.out_of_order |= !has_had(seq) && !(1..seq).all(has_had);

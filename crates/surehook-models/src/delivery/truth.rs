@@ -1,22 +1,22 @@
-//! What must hold in every state, and what must be reached. Reads states; the recovery works on a copy.
+//! The safety and reachability properties of the delivery model.
 
 use stateright::Property;
 
 use super::state::{Database, Event, Power, Row, State, Worker};
 use super::{Answer, Delivery, Step, steps};
 
-/// What is recorded as ended has arrived, or is a dead letter.
-pub const NO_LOSS: &str = "what ended arrived or is a dead letter";
-/// Nothing arrives, and nothing is buried, that was not put in.
-pub const NO_INVENTION: &str = "only what was put in arrives";
-/// The receiver gets a delivery for the first time only after it has got, and taken or refused, all that come before in its lane.
+/// Every finished delivery has arrived or is a dead letter.
+pub const NO_LOSS: &str = "a finished delivery arrived or is a dead letter";
+/// Only enqueued deliveries arrive or become dead letters.
+pub const NO_INVENTION: &str = "only enqueued deliveries arrive";
+/// A delivery first arrives only after all its predecessors were accepted or rejected.
 pub const ORDER: &str = "first arrivals are in order";
-/// No two claims of a lane begin requests: whoever lost it knows that it may have, before another has it.
+/// At most one claim of a lane can start requests.
 pub const ONE: &str = "one claim of a lane sends";
-/// Nobody is declared dead for an outage of the database.
-pub const INNOCENT: &str = "who was never stopped is not declared dead";
-/// What bears a worker's name is being worked on, or said to be over, or looked for.
-pub const IN_HAND: &str = "what bears a name is in hand";
+/// A database outage does not get a worker declared dead.
+pub const INNOCENT: &str = "a running worker is not declared dead";
+/// An owned lane has a task, a pending report, or a pending check for orphans.
+pub const IN_HAND: &str = "no owned lane is forgotten";
 /// From everywhere, everything is delivered once faults cease. See [`recovers`].
 pub const RECOVERS: &str = "recovers";
 /// Reached: a lane was taken over.
@@ -25,16 +25,15 @@ pub const TAKEOVER: &str = "a takeover";
 pub const DISCARDED: &str = "a stale record";
 /// Reached: something was sent twice.
 pub const REPEAT: &str = "a repeat on the wire";
-/// Reached: a refusal was not written before the lease ended, so it was asked again, and this time the receiver took it, after
-/// what follows it.
-pub const CHANGED_MIND: &str = "a receiver takes late what it had refused";
+/// Reached: a rejection was not recorded within the lease, and the retry was accepted after later deliveries.
+pub const CHANGED_MIND: &str = "a rejected delivery is accepted late";
 /// Reached: everything was delivered.
 pub const FINISHED: &str = "everything delivered";
 
 /// Steps that a recovery may take; far more than it needs.
 const RECOVERY_STEPS_MAX: usize = 300;
 
-/// All of it.
+/// Returns all properties.
 pub fn properties() -> Vec<Property<Delivery>> {
     vec![
         Property::always(NO_LOSS, |_, state| is_nothing_lost(state)),
@@ -84,13 +83,11 @@ fn is_in_hand(state: &State) -> bool {
     })
 }
 
-/// Whether, once nothing fails any more, everything is delivered: the database answers, who was stopped goes on, one fresh worker
-/// joins, the receiver takes everything. Then everybody does what there is to do, in a fixed order, time last.
+/// Whether everything is delivered once faults stop: the database recovers, suspended workers resume, a new worker
+/// joins, and the receiver accepts every request. Steps then run in a fixed order, with ticks last.
 ///
-/// This stands in for "eventually". The checker's own `eventually` looks at paths that end, and takes a path that comes back to a
-/// state it was in for one that proves nothing; and without a word on fairness it would be false anyway, because faults and
-/// idling may go on for ever. What an operator needs is that no state is a dead end: whatever has happened, *one* plain
-/// way of going on, without luck and within bounded time, delivers. A state without such a way is a stuck lane.
+/// This replaces the checker's `eventually`, which ignores cycles and would need fairness assumptions. It shows that no
+/// state leaves a lane permanently stuck.
 pub fn recovers(model: &Delivery, state: &State) -> bool {
     let mut state = state.clone();
     state.database = Database::Up;

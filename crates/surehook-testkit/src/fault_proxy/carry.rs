@@ -1,4 +1,4 @@
-//! One connection through the fault proxy: two streams of bytes, each with what has befallen it.
+//! Forwards one connection through the fault proxy, applying faults in each direction.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 use crate::wait::be_slow;
 
-/// Which way the bytes go.
+/// The direction of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     /// From the client.
@@ -18,12 +18,12 @@ pub(super) enum Side {
     Downstream,
 }
 
-/// What befalls a stream.
+/// A fault applied to a stream.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Effect {
     /// No byte gets through; after this time (0: never) the connection is closed.
     Timeout { after_ms: u64 },
-    /// Each piece is late.
+    /// Each chunk is delayed.
     Latency { ms: u64 },
     /// The connection is reset, this long after the first byte.
     ResetPeer { after_ms: u64 },
@@ -33,7 +33,7 @@ pub(super) enum Effect {
 
 /// How a stream ended.
 enum End {
-    /// Its source had no more.
+    /// Its source reached the end.
     Source,
     /// Both sides are to be closed.
     Close,

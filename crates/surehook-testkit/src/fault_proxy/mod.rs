@@ -1,7 +1,6 @@
-//! A small fault proxy for where the real Toxiproxy cannot be had. It takes those calls of Toxiproxy's API that surehook's
-//! drill makes: a proxy is made, switched off and on and removed, and the toxics `timeout`, `latency`, `reset_peer` and
-//! `limit_data` are added to it, each for a share of the connections, which is drawn when a connection begins. Other than
-//! Toxiproxy it leaves connections alone that are there already when a toxic comes or goes. Listens on free ports of 127.0.0.1.
+//! A substitute for Toxiproxy on 127.0.0.1, with the part of its API that the drill uses: creating, toggling and
+//! removing proxies, and the toxics `timeout`, `latency`, `reset_peer` and `limit_data`. Toxics are chosen when a
+//! connection opens. Unlike in Toxiproxy, changing them does not affect existing connections.
 #![expect(clippy::disallowed_methods, reason = "the tasks started here end with the proxy")]
 
 mod carry;
@@ -21,7 +20,7 @@ use crate::receiver::{Request, read_request};
 
 use carry::{Effect, Side, carry};
 
-/// A running server with its proxies. All of it ends when it is dropped.
+/// A running server and its proxies. Stops when dropped.
 #[derive(Debug)]
 pub struct FaultProxy {
     api: SocketAddr,
@@ -63,7 +62,7 @@ impl FaultProxy {
         Ok(Self { api, task, proxies })
     }
 
-    /// Where its API is.
+    /// The address of the API.
     pub fn api(&self) -> SocketAddr {
         self.api
     }
@@ -121,7 +120,7 @@ async fn accept(listener: TcpListener, upstream: String, toxics: Arc<Mutex<BTree
     }
 }
 
-/// Why a call is not carried out.
+/// The error response to an API call.
 type Refusal = (&'static str, String);
 
 async fn answer(mut client: TcpStream, proxies: &Mutex<BTreeMap<String, Proxy>>) -> std::io::Result<()> {

@@ -1,5 +1,5 @@
-//! A PostgreSQL cluster of our own in a temporary folder: no TCP, one unix socket, gone with the test process.
-//! May start PostgreSQL's programs; as root it starts them as an unprivileged user, because they refuse to run as root.
+//! A temporary PostgreSQL cluster on a Unix socket, removed when the test process exits. Root runs it as an
+//! unprivileged user, because PostgreSQL refuses to run as root.
 #![expect(clippy::disallowed_methods, reason = "it starts PostgreSQL's programs")]
 
 use std::{
@@ -17,14 +17,14 @@ use crate::{eventually, try_eventually, wait::be_slow};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Between two sessions that go on after a pause.
+/// The delay between backends that resume after a pause.
 const BETWEEN_SESSIONS: Duration = Duration::from_millis(100);
 
-/// A folder in memory is used if that much is free there.
+/// The free space required to use a memory file system.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
 
-/// Makes the cluster, empty or as a replica of another, says how that went, waits for the end of the test process (which alone holds the other end of its
-/// input), then removes everything. An initdb that is cut short leaves shared memory behind, so it is always let finish.
+/// Creates the cluster or replica, reports the result, and removes everything once the test process closes its input.
+/// initdb always runs to completion, because interrupting it leaks shared memory.
 const GUARDIAN: &str = r#"
     trap '' INT TERM HUP PIPE
     if [ -z "$3" ]; then
@@ -39,19 +39,18 @@ const GUARDIAN: &str = r#"
     rm -rf "$2" || { sleep 1; rm -rf "$2"; }
 "#;
 
-/// How a [`Cluster`] is set up.
+/// The settings of a [`Cluster`].
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// Whether the server lies on a disk and waits for it (default durability), or not (quick, the default here).
+    /// Store the data on disk with fsync. Off by default, for speed.
     pub durable: bool,
-    /// Where its folder is made, instead of where there is room.
+    /// The parent directory, instead of an automatic choice.
     pub place: Option<PathBuf>,
     /// More settings, as `name=value`.
     pub more: Vec<String>,
 }
 
-/// A running cluster, started by [`Cluster::start`]. It ends, and its files are removed, when it is dropped and when the
-/// test process ends in any way.
+/// A running cluster. It is stopped and removed when dropped, or when the test process exits for any reason.
 #[derive(Debug)]
 pub struct Cluster {
     binaries: PathBuf,
@@ -62,7 +61,7 @@ pub struct Cluster {
     guardian: Child,
 }
 
-/// Who runs the server if we are root.
+/// The account under which root runs the server.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Account {
     pub(super) user: u32,
@@ -70,7 +69,7 @@ pub(super) struct Account {
 }
 
 impl Cluster {
-    /// Makes a cluster and starts it. On return it takes connections.
+    /// Creates a cluster and waits until it accepts connections.
     pub async fn start(settings: Settings) -> Self {
         let cluster =
             tokio::task::spawn_blocking(move || Self::create(settings, "")).await.expect("the cluster is made");
@@ -108,7 +107,7 @@ impl Cluster {
         Self { binaries, folder, settings, account, server: Mutex::new(None), guardian }
     }
 
-    /// Starts a replica that follows this one, and lets every commit here wait for it. On return it does.
+    /// Starts a replica and waits until it is synchronous.
     pub async fn replica(&self) -> Self {
         let origin = format!("host={} user=postgres application_name=replica", self.folder.display());
         let settings = self.settings.clone();
@@ -129,7 +128,7 @@ impl Cluster {
         replica
     }
 
-    /// Makes a replica a server of its own, which takes changes.
+    /// Promotes this replica to a primary.
     pub async fn promote(&self) {
         let admin = connect(&self.url("postgres")).await;
         let promoted = admin.query_one("SELECT pg_promote()", &[]).await.expect("the replica is promoted");
@@ -137,24 +136,24 @@ impl Cluster {
         admin.close().await;
     }
 
-    /// How to connect to one of its databases as its superuser: `host=… user=… dbname=…`.
+    /// Returns a superuser connection string for `database`.
     pub fn url(&self, database: &str) -> String {
         let port = self.settings.more.iter().find(|setting| setting.starts_with("port="));
         let port = port.map_or_else(String::new, |setting| format!(" {setting}"));
         format!("host={}{port} user=postgres dbname={database}", self.folder.display())
     }
 
-    /// The folder of its socket.
+    /// The directory of its socket.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// The folder of the cluster's data.
+    /// The directory of the cluster's data.
     pub fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
 
-    /// What the server has logged.
+    /// Returns the server's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
@@ -164,7 +163,7 @@ impl Cluster {
         self.server().as_ref().map(Child::id)
     }
 
-    /// Starts the server again after [`Cluster::stop`] or [`Cluster::kill`]. On return it takes connections.
+    /// Starts the server after [`Cluster::stop`] or [`Cluster::kill`], and waits until it accepts connections.
     pub async fn resume(&self) {
         let ready = try_eventually(READY_WITHIN, async || {
             // After a kill the last processes of the old server may still have to go: it then refuses to start at first.
@@ -187,12 +186,12 @@ impl Cluster {
         }
     }
 
-    /// Ends the server; sessions are cut, committed work is kept (a "fast" shutdown). Nothing happens if it is not running.
+    /// Performs a fast shutdown, if the server is running.
     pub async fn stop(&self) {
         self.end(rustix::process::Signal::INT).await;
     }
 
-    /// Ends the postmaster by SIGKILL, as the kernel does when memory runs out. Nothing happens if it is not running.
+    /// Sends SIGKILL to the postmaster, if it is running.
     pub async fn kill(&self) {
         self.end(rustix::process::Signal::KILL).await;
     }
@@ -203,8 +202,7 @@ impl Cluster {
         self.resume().await;
     }
 
-    /// Makes the server and all its sessions stand still, as a machine does that is frozen: connections stay open and answer
-    /// nothing. [`Cluster::go_on`] ends that.
+    /// Suspends the server and its backends until [`Cluster::go_on`]. Connections stay open.
     pub fn pause(&self) {
         let postmaster = self.pid().expect("the server runs");
         // The postmaster first: from then on it starts no other process.
@@ -212,7 +210,7 @@ impl Cluster {
         self.children().into_iter().for_each(|child| self.signal_one(child, rustix::process::Signal::STOP));
     }
 
-    /// Lets what [`Cluster::pause`] stopped go on, one process a moment after another.
+    /// Resumes the processes that [`Cluster::pause`] suspended, one at a time.
     pub async fn go_on(&self) {
         for process in self.children().into_iter().chain(self.pid()) {
             self.signal_one(process, rustix::process::Signal::CONT);
@@ -233,7 +231,7 @@ impl Cluster {
         let _ = rustix::process::kill_process(id, signal);
     }
 
-    /// Ends every session with `database`, as an administrator would.
+    /// Terminates every connection to `database`.
     pub async fn cut_sessions(&self, database: &str) {
         let admin = connect(&self.url("postgres")).await;
         admin
@@ -259,7 +257,7 @@ impl Cluster {
         let errors: File = log.try_clone().expect("the log is shared");
         let mut server = command(&self.binaries.join("postgres"), &self.folder, self.account);
         server.args(["-D", "data", "-k"]).arg(&self.folder);
-        // Shared memory in the cluster's own folder is removed with it; segments elsewhere would outlive a kill.
+        // Shared memory in the cluster's own directory is removed with it; segments elsewhere would outlive a kill.
         server.args(["-c", "dynamic_shared_memory_type=mmap"]);
         server.args(["-c", "listen_addresses=", "-c", "max_connections=300", "-c", "log_min_messages=fatal"]);
         if !self.settings.durable {
@@ -318,10 +316,10 @@ pub(super) fn unprivileged() -> Option<Account> {
     Some(find("postgres").or_else(|| find("nobody")).expect("an account to run PostgreSQL with: postgres or nobody"))
 }
 
-/// Names the folder of the programs of another PostgreSQL to test with.
+/// The variable that selects a directory of PostgreSQL programs.
 const OTHER_BINARIES: &str = "TEST_POSTGRES_BIN";
 
-/// The one that was named, else the newest installed PostgreSQL, from 15 on.
+/// Finds the selected PostgreSQL, or else the newest installed one of version 15 or later.
 fn find_binaries() -> PathBuf {
     if let Some(folder) = std::env::var_os(OTHER_BINARIES) {
         return folder.into();
@@ -339,10 +337,10 @@ fn find_binaries() -> PathBuf {
         .expect("PostgreSQL 15 or later is needed for the tests: install the package postgresql")
 }
 
-/// Where files outlive a restart of the machine, so on a disk: waiting for memory would be no durability.
+/// A directory on a real disk, where fsync has an effect.
 const ON_DISK: &str = "/var/tmp";
 
-/// Memory if there is plenty of it, else the usual place. Short, because a socket's path has at most 107 bytes.
+/// Prefers a memory file system. The path is short, because a socket's path is limited to 107 bytes.
 pub(super) fn roomy_folder() -> PathBuf {
     let memory = Path::new("/dev/shm");
     match rustix::fs::statvfs(memory) {

@@ -1,5 +1,5 @@
-//! PostgreSQL for tests: one cluster per test process, a fresh database per test, copied from a template that is
-//! prepared once. Starts the cluster at first use; it goes away with the process, however that ends.
+//! PostgreSQL for tests: one cluster per process, started on first use, and one database per test, copied from a
+//! template.
 #![expect(clippy::disallowed_methods, reason = "tests speak SQL, and the removal of databases has a thread of its own")]
 
 mod cluster;
@@ -28,7 +28,7 @@ static SHARED: OnceCell<Cluster> = OnceCell::const_new();
 static TEMPLATES: Mutex<Option<HashMap<String, Arc<OnceCell<()>>>>> = Mutex::new(None);
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
-/// How long connections of `prepare` may take to be gone after it has returned.
+/// The time allowed for the connections of `prepare` to close.
 const TEMPLATE_QUIET_WITHIN: Duration = Duration::from_secs(10);
 
 /// The cluster that the tests of this process share.
@@ -108,7 +108,7 @@ pub async fn connect(url: &str) -> Client {
     }
 }
 
-/// Like [`connect`], but gives the error: for tests in which PostgreSQL may be away.
+/// Like [`connect`], but returns the error instead of panicking.
 pub async fn try_connect(url: &str) -> Result<Client, tokio_postgres::Error> {
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     let task = tokio::spawn(async move {
@@ -148,7 +148,7 @@ impl std::ops::DerefMut for Client {
     }
 }
 
-/// A database that belongs to one test. Removed some time after it is dropped, with whoever is still connected.
+/// The database of one test. Dropping it terminates its connections and removes it in the background.
 #[derive(Debug)]
 pub struct TestDatabase {
     url: String,
@@ -157,7 +157,7 @@ pub struct TestDatabase {
 }
 
 impl TestDatabase {
-    /// How to connect to it: `host=… user=… dbname=…`.
+    /// Returns its connection string.
     pub fn url(&self) -> &str {
         &self.url
     }

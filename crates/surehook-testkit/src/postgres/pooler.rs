@@ -1,4 +1,4 @@
-//! A pgbouncer in transaction mode before a cluster: on a unix socket in a temporary folder, gone with the test process.
+//! A temporary PgBouncer in transaction mode, on a Unix socket.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,12 +11,12 @@ use super::cluster::{Account, command, roomy_folder, unprivileged};
 use super::{Cluster, try_connect};
 use crate::try_eventually;
 
-/// Where Debian has it, and others.
+/// The usual locations of PgBouncer.
 const PROGRAMS: [&str; 3] = ["/usr/sbin/pgbouncer", "/usr/bin/pgbouncer", "/usr/local/bin/pgbouncer"];
 
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
-/// Starts it, waits for the end of the test process (which alone holds the other end of its input), then ends it.
+/// Runs PgBouncer until the test process closes this script's input.
 const GUARDIAN: &str = r#"
     trap '' INT TERM HUP PIPE
     "$1" -q pgbouncer.ini >output 2>&1 &
@@ -28,7 +28,7 @@ const GUARDIAN: &str = r#"
     rm -rf "$2"
 "#;
 
-/// A running pgbouncer. It ends when it is dropped and when the test process ends in any way.
+/// A running PgBouncer. It stops when dropped, or when the test process exits for any reason.
 #[derive(Debug)]
 pub struct Pgbouncer {
     folder: PathBuf,
@@ -36,8 +36,8 @@ pub struct Pgbouncer {
 }
 
 impl Pgbouncer {
-    /// Starts one that gives each transaction any of `servers` sessions with a database of this cluster, and takes turns with them, so
-    /// that nothing stays with the same one by luck. Returns `None` and skips the test if pgbouncer is not installed.
+    /// Starts a pooler that rotates through `servers` connections, so that session state cannot survive by chance.
+    /// Returns `None` and skips the test if PgBouncer is not installed.
     pub async fn start(cluster: &Cluster, servers: u32) -> Option<Self> {
         let Some(program) = PROGRAMS.iter().map(Path::new).find(|program| program.exists()) else {
             crate::prerequisite::skip("pgbouncer");
@@ -80,7 +80,7 @@ impl Pgbouncer {
         Self { folder, guardian }
     }
 
-    /// How to connect through it to a database of its cluster: `host=… user=… dbname=…`.
+    /// Returns a connection string for `database` through the pooler.
     pub fn url(&self, database: &str) -> String {
         format!("host={} user=postgres dbname={database}", self.folder.display())
     }

@@ -1,4 +1,4 @@
-//! The ways in which a receiver answers, or fails to. Touches only the connection it is given.
+//! Scripted responses and failures of the test receiver.
 
 use std::{io::Error, time::Duration};
 
@@ -10,10 +10,10 @@ use tokio::{
 
 use crate::wait::be_slow;
 
-/// What the receiver does with a request that it has read and recorded.
+/// The receiver's reaction to a recorded request.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// A proper answer. Its length is set; the connection stays open.
+    /// A valid response with a content length. The connection stays open.
     Status {
         /// The status code.
         code: u16,
@@ -22,30 +22,29 @@ pub enum Answer {
         /// The body.
         body: Vec<u8>,
     },
-    /// Closes the connection in an orderly way, without an answer: the receiver has refused, or has done its work and
-    /// died before the answer. For the sender these are the same; what the receiver did is the test's own matter.
+    /// Closes the connection cleanly without a response.
     Close,
     /// Breaks the connection (a TCP reset).
     Reset,
-    /// Says nothing; keeps the connection until the other side closes it or the receiver is dropped.
+    /// Never responds, and keeps the connection open.
     Hang,
-    /// A proper head with status 200, then one byte of the body per interval, for ever.
+    /// Status 200, then one byte of the body per interval, forever.
     Drip {
         /// The time between two bytes.
         interval: Duration,
     },
     /// Status 200 and a body that never ends, as fast as it is taken.
     Endless,
-    /// Half a head, then closes.
+    /// Sends half of the headers, then closes.
     HalfHead,
-    /// A proper head with this status and half of the body that it announced, then closes.
+    /// Sends the headers and half of the declared body, then closes.
     HalfBody {
         /// The status code.
         code: u16,
     },
-    /// Bytes that are no HTTP, then closes.
+    /// Sends bytes that are not HTTP, then closes.
     Garbage,
-    /// Takes its time, then does the other thing.
+    /// Waits, then gives the inner response.
     Delay(Duration, Box<Answer>),
     /// 302 to this URL.
     RedirectTo(String),
@@ -80,7 +79,7 @@ impl Answer {
         Self::Status { code, headers: vec![(name.to_owned(), value.to_owned())], body: Vec::new() }
     }
 
-    /// This, but later.
+    /// Delays this response.
     #[must_use]
     pub fn after(self, delay: Duration) -> Self {
         Self::Delay(delay, Box::new(self))

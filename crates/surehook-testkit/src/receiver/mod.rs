@@ -1,6 +1,5 @@
-//! An HTTP/1.1 receiver on a free port of 127.0.0.1 that records what arrives, byte for byte, and answers by a script,
-//! also in all the ways in which a real one fails. Written on plain TCP, because a proper server library hides the bytes
-//! and does not misbehave.
+//! An HTTP/1.1 server on 127.0.0.1 that records requests exactly and responds from a script. It uses plain TCP, because
+//! a server library would normalize requests and could not send broken responses.
 #![expect(clippy::disallowed_methods, reason = "the tasks started here end with the receiver")]
 
 mod answer;
@@ -31,7 +30,7 @@ use answer::Connection;
 /// A test that waits longer than this for requests has failed.
 const REQUESTS_WITHIN: Duration = Duration::from_secs(60);
 
-/// Reads the one request of a connection, for servers that are no [`Receiver`]; `None` if it was closed before one came.
+/// Reads one request, for servers other than [`Receiver`]. Returns `None` if the connection closes first.
 pub async fn read_request(stream: &mut TcpStream, unread: &mut BytesMut) -> std::io::Result<Option<Request>> {
     request::read(stream, unread, 0).await
 }
@@ -62,12 +61,12 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Receiver {
-    /// Starts on a free port; `script` decides each answer, in the order of arrival.
+    /// Starts on a free port. `script` chooses each response, in order of arrival.
     pub async fn start(script: impl FnMut(&Request) -> Answer + Send + 'static) -> Self {
         Self::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), script).await
     }
 
-    /// Starts at an address of choice: where one that was dropped had been, for a receiver that comes back.
+    /// Starts at a given address, for example to restart a dropped receiver.
     pub async fn start_at(address: SocketAddr, script: impl FnMut(&Request) -> Answer + Send + 'static) -> Self {
         let listener = TcpListener::bind(address).await.expect("the receiver's port");
         let address = listener.local_addr().expect("the receiver's address");
@@ -83,7 +82,7 @@ impl Receiver {
         Self { address, shared, task }
     }
 
-    /// Starts with these answers, one per request, and `after` for all that come later.
+    /// Starts with one response per request, and uses `after` once they run out.
     pub async fn with_answers(answers: impl IntoIterator<Item = Answer>, after: Answer) -> Self {
         let mut answers: VecDeque<Answer> = answers.into_iter().collect();
         Self::start(move |_| answers.pop_front().unwrap_or_else(|| after.clone())).await
@@ -94,17 +93,17 @@ impl Receiver {
         Self::start(|_| Answer::status(200)).await
     }
 
-    /// From now on `script` decides.
+    /// Replaces the script.
     pub fn set_script(&self, script: impl FnMut(&Request) -> Answer + Send + 'static) {
         *locked(&self.shared.script) = Box::new(script);
     }
 
-    /// From now on everything gets this answer.
+    /// Uses this response for all further requests.
     pub fn answer_all(&self, answer: Answer) {
         self.set_script(move |_| answer.clone());
     }
 
-    /// Where it listens.
+    /// The listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -114,12 +113,12 @@ impl Receiver {
         format!("http://{}{path}", self.address)
     }
 
-    /// What has arrived so far, in the order of arrival.
+    /// Returns the requests so far, in order of arrival.
     pub fn requests(&self) -> Vec<Request> {
         locked(&self.shared.requests).clone()
     }
 
-    /// Waits until `count` requests have arrived whole, and gives all that have. Panics if they do not within a minute.
+    /// Waits for `count` complete requests and returns all so far. Panics after a minute.
     pub async fn wait_for(&self, count: usize) -> Vec<Request> {
         let mut arrived = self.shared.count.subscribe();
         let waited = tokio::time::timeout(REQUESTS_WITHIN, arrived.wait_for(|arrived| *arrived >= count)).await;
@@ -129,12 +128,12 @@ impl Receiver {
         self.requests()
     }
 
-    /// How many connections were made.
+    /// The number of connections accepted.
     pub fn connections(&self) -> usize {
         self.shared.connections.load(Ordering::SeqCst)
     }
 
-    /// How many requests were waiting for the end of their answer at once, at most.
+    /// The peak number of concurrent requests.
     pub fn in_flight_max(&self) -> usize {
         self.shared.in_flight_max.load(Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! Reads one HTTP/1.1 request and keeps its bytes as they came. Touches only the connection it is given.
+//! Reads one HTTP/1.1 request without normalizing it.
 
 use std::{
     io::{Error, ErrorKind},
@@ -14,17 +14,17 @@ use tokio::{
 /// A request as it arrived.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// `POST` and the like.
+    /// The method, such as `POST`.
     pub method: String,
-    /// The target as it stood in the request line.
+    /// The target from the request line.
     pub path: String,
-    /// Names and values in the order and with the bytes in which they came.
+    /// The raw names and values, in their original order.
     pub headers: Vec<(Bytes, Bytes)>,
     /// The body's exact bytes, without the framing of chunks.
     pub body: Bytes,
-    /// Which connection it came on, from 0 in the order of connecting.
+    /// The index of its connection, from 0.
     pub connection: usize,
-    /// When its head was there.
+    /// When its headers were complete.
     pub arrived: Instant,
 }
 
