@@ -199,7 +199,8 @@ fn is_push(stack: &Stack, seen: &Seen) -> bool {
 async fn kill_host(stack: &Stack, tree: bool) -> anyhow::Result<String> {
     if stack.against != Against::Surehook {
         let mut victims: Vec<Seen> = processes();
-        victims.retain(|seen| is_push(stack, seen) || seen.line.contains("post-receive"));
+        let is_hook = |seen: &Seen| seen.line.contains("post-receive") && seen.folder.starts_with(stack.folder());
+        victims.retain(|seen| is_push(stack, seen) || is_hook(seen));
         victims.iter().for_each(|victim| send(victim.id, Signal::KILL));
         return Ok(format!("{} processes", victims.len()));
     }

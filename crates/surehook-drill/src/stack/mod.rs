@@ -213,7 +213,7 @@ impl Stack {
 
     /// Text that identifies this run's clients in a command line.
     pub fn mark_of_clients(&self) -> &str {
-        if self.token.is_empty() { "elsewhere" } else { &self.token }
+        if self.token.is_empty() { self.folder().to_str().expect("the temporary path is ASCII") } else { &self.token }
     }
 
     async fn set_up_surehook(&mut self, shape: &Shape) -> anyhow::Result<()> {
