@@ -44,7 +44,7 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
-            tests/interop/run benches/run
+            scripts/quick-start.sh tests/interop/run benches/run
     else
         skip shellcheck shellcheck
     fi
@@ -118,7 +118,7 @@ demo() (
 
 step_readme() {
     binaries
-    sh scripts/readme-tour.sh
+    sh scripts/quick-start.sh
 }
 
 # The outbox's suites through pgbouncer in transaction mode, except those that need a session of their own.

@@ -169,7 +169,7 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
             Some(Status::Pending) => verdict.find(Kind::Pending, 1, name),
             Some(Status::Dead) => verdict.find(Kind::Dead, 1, name),
             Some(Status::Published) => {
-                verdict.find(Kind::Lost, 1, || format!("{} is published but never arrived", name()))
+                verdict.find(Kind::Lost, 1, || format!("{} is published but never arrived", name()));
             }
             None => verdict.find(Kind::Lost, 1, || format!("{} has no delivery", name())),
         }

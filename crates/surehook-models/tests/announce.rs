@@ -167,7 +167,7 @@ fn a_deletion_is_refused_while_its_ref_is_unsettled() {
     });
 }
 
-/// The reflog is gone with the ref, and so is the database that had its events. Listed in docs/reliability.md.
+/// The reflog is gone with the ref, and so is the database that had its events. Listed in docs/guarantees.md.
 #[test]
 fn limit_a_ref_is_deleted_between_backup_and_restore() {
     breaks("deleted before the restore", LOST, |m| m.bounds.restores = 1);

@@ -1,11 +1,11 @@
-//! The table in docs/reliability.md, the matrix of these tests and the points in the code are the same list.
+//! The table in docs/testing.md, the matrix of these tests and the points in the code are the same list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::matrix::{Victim, rows};
 
-const PAGE: &str = include_str!("../../../../docs/reliability.md");
+const PAGE: &str = include_str!("../../../../docs/testing.md");
 
 /// Point and victims of each row of the table.
 fn documented() -> BTreeMap<String, String> {

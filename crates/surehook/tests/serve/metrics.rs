@@ -185,17 +185,6 @@ async fn the_document_says_what_a_scrape_shows() {
     for rule in rules.iter().filter(|rule| **rule != "SurehookDown") {
         assert!(named.contains(*rule), "docs/metrics.md does not say which metric {rule} uses");
     }
-    // Where a rule sends people must exist.
-    let manual = include_str!("../../../../docs/operating.md");
-    let anchors: BTreeSet<String> = manual
-        .lines()
-        .filter(|line| line.starts_with("##"))
-        .map(|line| line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-"))
-        .collect();
-    for line in RULES.lines().filter_map(|line| line.trim().strip_prefix("runbook: \"docs/operating.md#")) {
-        let anchor = line.trim_end_matches('"');
-        assert!(anchor.contains("{{") || anchors.contains(anchor), "docs/operating.md has no section {anchor}");
-    }
 }
 
 #[tokio::test]

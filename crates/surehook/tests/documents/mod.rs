@@ -1,5 +1,6 @@
-//! What the documents say is tried: the checks for receivers run, and the settings shown are the defaults.
-//! Needs sh, curl and openssl, and python3 for one of them; a check whose tools are missing says so and passes.
+//! Checks the manual against the product: its examples run, and its defaults and alerts match the code.
+
+mod references;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -11,8 +12,11 @@ use surehook::store::alerts::KINDS;
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
-const OPERATING: &str = include_str!("../../../docs/operating.md");
-const RECEIVING: &str = include_str!("../../../docs/receiving-webhooks.md");
+const ALERTS: &str = include_str!("../../../../docs/alerts.md");
+const CONFIGURATION: &str = include_str!("../../../../docs/configuration.md");
+const OPERATING: &str = include_str!("../../../../docs/operating.md");
+const RECEIVING: &str = include_str!("../../../../docs/receiving-webhooks.md");
+const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
 
 /// A secret of each form.
 const SECRETS: [&str; 2] = ["correct horse battery staple", "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"];
@@ -24,24 +28,24 @@ fn block(page: &'static str, begin: &str) -> &'static str {
 }
 
 /// Runs the check with openssl and curl, and returns the status that it prints.
-fn send_by_hand(folder: &Path, url: &str, secret: &str, id: &str) -> String {
+fn send_by_hand(directory: &Path, url: &str, secret: &str, id: &str) -> String {
     let script = block(RECEIVING, "```sh\n# check: openssl\n");
     let mut command = Command::new("sh");
-    command.args(["-eu", "-c", script]).current_dir(folder);
+    command.args(["-eu", "-c", script]).current_dir(directory);
     let output = command.env("url", url).env("secret", secret).env("id", id).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delivery_made_by_hand_is_one_of_ours() {
+async fn the_shell_example_signs_a_valid_request() {
     if !surehook_testkit::prerequisite::programs(&["openssl", "curl"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for secret in SECRETS {
         let receiver = Receiver::start(|_| Answer::status(202)).await;
-        assert_eq!(send_by_hand(folder.path(), &receiver.url("/"), secret, "some-id"), "202");
+        assert_eq!(send_by_hand(directory.path(), &receiver.url("/"), secret, "some-id"), "202");
         let request = receiver.requests().pop().unwrap();
         assert_eq!(request.header("content-type"), Some("application/json"));
         let headers = request.headers.iter().map(|(name, value)| (std::str::from_utf8(name).unwrap(), &value[..]));
@@ -67,27 +71,27 @@ fn the_receiver_in_python_takes_each_delivery_once() {
     if !surehook_testkit::prerequisite::programs(&["openssl", "curl", "python3"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let program = folder.path().join("receiver.py");
+    let directory = tempfile::tempdir().unwrap();
+    let program = directory.path().join("receiver.py");
     std::fs::write(&program, block(RECEIVING, "```python\n# check: python\n")).unwrap();
     let mut command = Command::new("python3");
-    command.arg(&program).arg("0").arg(folder.path().join("seen.db")).args(SECRETS);
+    command.arg(&program).arg("0").arg(directory.path().join("seen.db")).args(SECRETS);
     let mut running = Running(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
     let mut line = String::new();
     BufReader::new(running.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
     let url = format!("http://127.0.0.1:{}/", line.trim().strip_prefix("listening on port ").unwrap());
     for (secret, id) in SECRETS.iter().zip(["one", "two"]) {
-        assert_eq!(send_by_hand(folder.path(), &url, secret, id), "202", "{secret}");
-        assert_eq!(send_by_hand(folder.path(), &url, secret, id), "409", "{secret}");
+        assert_eq!(send_by_hand(directory.path(), &url, secret, id), "202", "{secret}");
+        assert_eq!(send_by_hand(directory.path(), &url, secret, id), "409", "{secret}");
     }
-    assert_eq!(send_by_hand(folder.path(), &url, "another secret", "three"), "401");
+    assert_eq!(send_by_hand(directory.path(), &url, "another secret", "three"), "401");
 }
 
 #[test]
 fn the_settings_shown_are_the_defaults() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("surehook.toml");
-    let shown = block(OPERATING, "```toml\n");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("surehook.toml");
+    let shown = block(CONFIGURATION, "```toml\n");
     std::fs::write(&path, shown).unwrap();
     assert_eq!(file::read(Some(&path)).unwrap(), Config::default());
     // And all of them are shown.
@@ -98,35 +102,31 @@ fn the_settings_shown_are_the_defaults() {
 }
 
 #[test]
-fn each_kind_of_alert_has_a_section_of_the_runbook_and_its_commands_are_there() {
-    let (_, runbook) = OPERATING.split_once("\n## Runbook\n").unwrap();
-    let runbook = runbook.split("\n## ").next().unwrap();
-    let mut sections: Vec<&str> = runbook.lines().filter_map(|line| line.strip_prefix("### ")).collect();
-    let mut kinds: Vec<&str> = KINDS.iter().map(|(_, name)| *name).collect();
-    kinds.extend([runbook::DATABASE_AWAY, "The database gets slow", "A loop that died"]);
+fn every_alert_kind_is_documented() {
+    let (_, alerts) = RUNBOOK.split_once("\n## Alerts\n").unwrap();
+    let alerts = alerts.split("\n## ").next().unwrap();
+    let mut sections: Vec<&str> = alerts.lines().filter_map(|line| line.strip_prefix("### ")).collect();
+    let mut kinds: Vec<&str> = KINDS.iter().map(|(_, name)| *name).chain([runbook::DATABASE_AWAY]).collect();
     sections.sort_unstable();
     kinds.sort_unstable();
     assert_eq!(sections, kinds);
     for (kind, name) in KINDS {
-        assert!(runbook::link("", kind).ends_with(&format!("docs/operating.md#{name}")));
-        let row = OPERATING.lines().find(|line| line.starts_with('|') && line.contains(&format!("`{name}`")));
-        let severity = runbook::severity(kind).as_str();
-        assert!(row.is_some_and(|row| row.contains(&format!("| {severity} |"))), "{name} is {severity}: {row:?}");
+        assert_eq!(runbook::link("", kind), format!("docs/operating.md#{name}"));
+        let row = format!("| `{name}` | {} |", runbook::severity(kind).as_str());
+        assert!(ALERTS.contains(&row), "docs/alerts.md lacks {row}");
     }
-    // What is to be pressed at night must exist.
-    let advised = KINDS.iter().flat_map(|(kind, _)| runbook::advice(*kind, "NAME")).chain(runbook::database_away());
-    let written = runbook.split('`').skip(1).step_by(2).map(str::to_owned);
-    for text in advised.chain(written) {
-        for command in text.split("surehook ").skip(1) {
-            let is_word = |word: &&str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase());
-            let words: Vec<&str> = command.split([' ', ':', '.', ',']).take(2).take_while(is_word).collect();
-            let output = Command::new(crate::world::program()).args(&words).arg("--help").output().unwrap();
-            let help = String::from_utf8_lossy(&output.stdout);
-            assert!(output.status.success(), "{text}: surehook {words:?}");
-            for option in command.split_whitespace().filter(|word| word.starts_with("--")) {
-                let option = option.trim_end_matches([',', '.', ')']);
-                assert!(help.contains(option), "{text}: {words:?} has no {option}");
-            }
+    let in_released_rules =
+        ["retention", "a-loop-that-died", "the-database-gets-slow", "upkeep-of-hosted-repositories", "watchdog"];
+    for anchor in kinds.into_iter().chain(in_released_rules) {
+        assert!(references::has_anchor(OPERATING, anchor), "docs/operating.md lacks #{anchor}");
+    }
+}
+
+#[test]
+fn commands_suggested_by_alerts_exist() {
+    for advice in KINDS.iter().flat_map(|(kind, _)| runbook::advice(*kind, "NAME")).chain(runbook::database_away()) {
+        for arguments in advice.split("surehook ").skip(1) {
+            assert_eq!(references::unknown_word(arguments), None, "{advice}");
         }
     }
 }
