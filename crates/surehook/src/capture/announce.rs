@@ -3,17 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
+use super::changes::{Checkpoints, RefFiles};
 use super::prepare::{Doubt, FactsCache, Question, baseline as read_baseline};
 use super::run::{Confirmed, Run, blocking, hash_kind, owner_error};
 use super::snapshot;
 use super::turns::Turns;
 use super::unchanged::{self, Unchanged};
 use crate::git::owner::Owner;
+use crate::model::cursor::HighWater;
 use crate::payload::facts::Limits;
 use crate::store::alerts::{self, AlertKind};
 use crate::store::announce as store;
@@ -32,6 +34,12 @@ pub struct Announced {
     pub set_aside: usize,
     /// A description of each ref or directory that could not be read.
     pub unknown: Vec<String>,
+}
+
+impl Announced {
+    fn is_complete(&self) -> bool {
+        self.unsettled == 0 && self.set_aside == 0 && self.unknown.is_empty()
+    }
 }
 
 /// Why a capture failed. Transactions that it had committed remain, and it can be retried.
@@ -86,6 +94,7 @@ pub struct Announcer {
     pub(super) wake: Arc<dyn Fn() + Send + Sync>,
     turns: Turns<Result<Announced, AnnounceError>>,
     unchanged: Unchanged,
+    checkpoints: Mutex<Checkpoints>,
     /// The ref alerts that this process last wrote for each repository.
     ref_alerts: Mutex<HashMap<Uuid, RefAlerts>>,
 }
@@ -112,6 +121,7 @@ impl Announcer {
             wake,
             turns: Turns::default(),
             unchanged: Unchanged::default(),
+            checkpoints: Mutex::default(),
             ref_alerts: Mutex::default(),
         }
     }
@@ -124,6 +134,12 @@ impl Announcer {
     /// Captures a repository. On success, every readable update that was on disk at the time of the call is committed.
     /// Captures of one repository run one at a time, and waiting calls share the next one.
     pub async fn announce(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
+        self.checkpoints().invalidate(repository_id);
+        self.capture_push(repository_id).await
+    }
+
+    /// Like [`Self::announce`], but skips refs whose files are unchanged since the last capture.
+    pub(crate) async fn capture_push(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
         self.turns.take(repository_id, || self.run(repository_id, Confirmed::No)).await
     }
 
@@ -134,8 +150,7 @@ impl Announcer {
         repository_id: Uuid,
         names: Vec<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, AnnounceError> {
-        let Announced { unsettled, set_aside, unknown, .. } = self.announce(repository_id).await?;
-        if names.is_empty() || (unsettled == 0 && set_aside == 0 && unknown.is_empty()) {
+        if self.announce(repository_id).await?.is_complete() || names.is_empty() {
             return Ok(None);
         }
         let repository = self.repository(repository_id).await?;
@@ -226,9 +241,9 @@ impl Announcer {
         }
         let git_dir = repository.git_dir(&self.storage_root);
         let name = repository.name.clone();
-        let (noted, cache) = (Mutex::default(), FactsCache::default());
-        let run = Run { announcer: self, repository, git_dir, noted, confirmed, cache };
-        let outcome = run.all().await;
+        let (noted, captured, cache) = (Mutex::default(), Mutex::default(), FactsCache::default());
+        let run = Run { announcer: self, repository, git_dir, noted, confirmed, cache, captured };
+        let outcome = self.run_from_checkpoint(&run).await;
         if let Ok(announced) = &outcome {
             self.update_ref_alerts(repository_id, &name, announced).await?;
         }
@@ -241,9 +256,31 @@ impl Announcer {
         run.set_state(state, reason).await?;
         outcome
     }
-}
 
-impl Announcer {
+    /// Captures the refs that changed since the repository's checkpoint, and saves a new one if none is left behind.
+    async fn run_from_checkpoint(&self, run: &Run<'_>) -> Result<Announced, AnnounceError> {
+        let Repository { repository_id, last_sequence: sequence, sequence_epoch: epoch, state, .. } = run.repository;
+        let earlier = self.checkpoints().take(repository_id, HighWater { sequence, epoch });
+        let earlier = earlier.filter(|_| state == RepositoryState::Active);
+        let compare = move |git_dir: &Path| {
+            let files = RefFiles::list(git_dir).ok();
+            let changed = files.as_ref().zip(earlier).and_then(|(files, earlier)| files.changed_since(earlier));
+            Ok((files, changed))
+        };
+        let (files, changed) = run.read_as_owner(compare).await?;
+        let announced = run.all(changed.as_deref()).await?;
+        if let Some(mut files) = files.filter(|_| announced.is_complete()) {
+            files.include(std::mem::take(&mut run.captured.lock().unwrap_or_else(PoisonError::into_inner)));
+            let expected = HighWater { sequence: sequence + announced.events as i64, epoch };
+            self.checkpoints().save(repository_id, files, expected);
+        }
+        Ok(announced)
+    }
+
+    fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
+        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Opens or resolves the alerts about individual refs, if they have changed.
     async fn update_ref_alerts(
         &self,

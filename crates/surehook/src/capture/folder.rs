@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags};
 use uuid::Uuid;
 
 use super::refs::{open_file, ref_path};
@@ -13,8 +15,11 @@ pub use crate::model::cursor::HighWater;
 
 /// The file that holds the last committed sequence number, which reveals a restored database.
 pub const HIGH_WATER_FILE: &str = "surehook-highwater";
+/// Disks write this many bytes atomically. PostgreSQL relies on the same for its control file.
+pub(super) const SECTOR_BYTES: usize = 512;
 /// Above this number of files, one `syncfs` is cheaper than an `fsync` for each.
 const SYNC_EACH_MAX: usize = 64;
+const MARK_READS_MAX: usize = 4;
 
 /// Commits, trees and tags are far smaller. Reading a larger object could exhaust the server's memory.
 const OBJECT_BYTES_MAX: &str = "gitoxide.objects.allocLimit=512m";
@@ -65,7 +70,9 @@ pub fn default_branch(git_dir: &Path) -> Option<Vec<u8>> {
 
 /// Reads the high-water mark. Returns `None` if it is missing or unreadable.
 pub fn read_high_water(git_dir: &Path) -> Option<HighWater> {
-    let text = std::fs::read_to_string(git_dir.join(HIGH_WATER_FILE)).ok()?;
+    let read = || std::fs::read_to_string(git_dir.join(HIGH_WATER_FILE)).ok();
+    // A read can overlap with another process's write, so two must agree.
+    let text = (0..MARK_READS_MAX).find_map(|_| read().filter(|first| read().as_ref() == Some(first)))?;
     let (sequence, epoch) = text.trim_end().split_once(' ')?;
     Some(HighWater { sequence: sequence.parse().ok()?, epoch: epoch.parse().ok()? })
 }
@@ -80,6 +87,15 @@ pub fn write_high_water(git_dir: &Path, mark: HighWater) -> io::Result<()> {
 
 /// Replaces a file of the repository atomically and syncs it to disk.
 pub(super) fn write_durably(git_dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    // Overwriting one sector takes a single flush. A rename takes two, each with a journal commit.
+    let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    if content.len() <= SECTOR_BYTES
+        && let Ok(mut file) = rustix::fs::open(git_dir.join(name), flags, Mode::empty()).map(File::from)
+        && file.metadata().is_ok_and(|old| old.is_file() && old.nlink() == 1 && old.len() == content.len() as u64)
+    {
+        file.write_all(content)?;
+        return file.sync_data();
+    }
     let mut file = tempfile::Builder::new().prefix(name).tempfile_in(git_dir)?;
     file.write_all(content)?;
     file.as_file().sync_all()?;
@@ -122,7 +138,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let epoch = Uuid::from_u128(1);
         assert_eq!(read_high_water(directory.path()), None);
-        for (sequence, epoch, expected) in [(7, epoch, 7), (5, epoch, 7), (2, Uuid::from_u128(2), 2)] {
+        for (sequence, epoch, expected) in
+            [(7, epoch, 7), (5, epoch, 7), (8, epoch, 8), (10, epoch, 10), (2, Uuid::from_u128(2), 2)]
+        {
             write_high_water(directory.path(), HighWater { sequence, epoch }).unwrap();
             assert_eq!(read_high_water(directory.path()), Some(HighWater { sequence: expected, epoch }));
         }

@@ -6,18 +6,13 @@ use std::path::Path;
 use super::announce::AnnounceError;
 use super::folder;
 use super::reservation::Reservation;
-use super::run::{Run, blocking, owner_error};
+use super::run::{Run, blocking};
 use crate::git::owner::Owner;
 use crate::store::repositories::Origin;
 
 impl Run<'_> {
     pub(super) async fn read_reservation(&self) -> Result<Option<Reservation>, AnnounceError> {
-        let (git_dir, origin) = (self.git_dir.clone(), self.repository.origin);
-        let read = move || match origin {
-            Origin::Hosted => Ok(Reservation::read(&git_dir)),
-            Origin::Imported => Owner::read(&git_dir, || Reservation::read(&git_dir)),
-        };
-        blocking(read).await?.map_err(owner_error)
+        self.read_as_owner(|git_dir| Ok(Reservation::read(git_dir))).await
     }
 
     /// An I/O error is only logged: a full disk must not hold back events, and only a restore would go undetected.

@@ -9,10 +9,14 @@
 
 pub mod accept;
 pub mod announce;
+mod backlog;
+mod changes;
+mod commit;
 pub mod folder;
 mod marks;
 mod numbering;
 pub mod prepare;
+mod read;
 pub mod reflog;
 pub mod refs;
 pub(crate) mod reservation;

@@ -3,22 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use gix::ObjectId;
 use uuid::Uuid;
 
+use super::backlog::Backlog;
 use super::folder::{self, HighWater};
 use super::snapshot::{self, Found};
 use super::transitions::{Cursor, Disappearance, RefTransition, Transition, merge};
-use crate::payload::facts::{self, Facts, Limits};
+use crate::payload::facts::{Facts, Limits, Update};
 use crate::payload::objects::Objects;
 
-/// The most ref updates in one transaction.
-const STEPS_MAX: usize = 1_000;
-/// The first refs of a push list the new commits that they share. Later ones leave out what earlier ones brought, so that a
-/// mirror push does not walk the whole history once for each branch.
-const INDEPENDENT_REFS_MAX: usize = 32;
 /// The approximate limit on the size of the facts in one transaction.
 pub const FACTS_BYTES: usize = 32 * 1024 * 1024;
 
@@ -82,36 +78,73 @@ pub enum Doubt {
 
 /// Reads the next ref updates. The repository's identity is verified before and after, to detect an unmounted volume.
 pub fn prepare(question: &Question<'_>, limits: &Limits, cache: &FactsCache) -> Result<Prepared, Doubt> {
-    let repository = open(question)?;
-    let kind = repository.object_hash();
-    let mut found = snapshot::look(question.git_dir, kind, question.cursors, question.deletions);
-    open(question)?;
-    if let Some(reason) = found.unreadable {
-        return Err(Doubt::Unavailable(format!("its refs cannot be read: {reason}")));
+    Ok(Differences::read(question, None)?.into_backlog(question, limits, cache)?.batch)
+}
+
+/// The uncaptured updates of a repository, before their commits are read.
+pub(super) struct Differences {
+    repository: gix::Repository,
+    found: Found,
+}
+
+impl Differences {
+    /// Compares the refs in `names`, or else all refs, with their cursors.
+    pub(super) fn read(question: &Question<'_>, names: Option<&[Vec<u8>]>) -> Result<Self, Doubt> {
+        let Question { git_dir, cursors, deletions, .. } = *question;
+        let repository = open(question)?;
+        let found = match names {
+            Some(names) => snapshot::look_at(git_dir, repository.object_hash(), names, cursors, deletions),
+            None => snapshot::look(git_dir, repository.object_hash(), cursors, deletions),
+        };
+        open(question)?;
+        match found.unreadable {
+            Some(reason) => Err(Doubt::Unavailable(format!("its refs cannot be read: {reason}"))),
+            None => Ok(Self { repository, found }),
+        }
     }
-    if let Some(Disappearance::Mass { known, gone }) = found.disappearance
-        && !question.confirmed
-    {
-        return Err(Doubt::Held(format!("{gone} of {known} refs disappeared at once")));
+
+    /// Whether the cursors of unchanged refs matter: to list the commits of a new branch, or to judge a disappearance.
+    pub(super) fn need_all_cursors(&self) -> bool {
+        let mut objects = Objects::new(&self.repository);
+        self.found.chains.iter().any(|(name, chain)| {
+            chain.iter().any(|&Transition { before, after, .. }| {
+                after.is_null() || Update { name, before, after }.needs_known_commits(&mut objects)
+            })
+        })
     }
-    let mut chains = std::mem::take(&mut found.chains);
-    chains.retain(|name, _| match question.only {
-        Some(only) => name == only,
-        None => !question.aside.contains(name),
-    });
-    let mut prepared = Prepared {
-        high_water: folder::read_high_water(question.git_dir),
-        default_branch: folder::default_branch(question.git_dir),
-        found,
-        ..Prepared::default()
-    };
-    read_facts(&repository, question, merge(chains), limits, cache, &mut prepared);
-    let names = prepared.steps.iter().map(|prepared| prepared.step.name.as_slice());
-    if !prepared.steps.is_empty() {
-        folder::make_lasting(question.git_dir, names)
-            .map_err(|error| Doubt::Unavailable(format!("cannot sync the refs to disk: {error}")))?;
+
+    /// Syncs the updated refs to disk and prepares the first batch.
+    pub(super) fn into_backlog(
+        self,
+        question: &Question<'_>,
+        limits: &Limits,
+        cache: &FactsCache,
+    ) -> Result<Backlog, Doubt> {
+        let Self { repository, mut found } = self;
+        if let Some(Disappearance::Mass { known, gone }) = found.disappearance
+            && !question.confirmed
+        {
+            return Err(Doubt::Held(format!("{gone} of {known} refs disappeared at once")));
+        }
+        let mut chains = std::mem::take(&mut found.chains);
+        chains.retain(|name, _| match question.only {
+            Some(only) => name == only,
+            None => !question.aside.contains(name),
+        });
+        if !chains.is_empty() {
+            folder::make_lasting(question.git_dir, chains.keys().map(Vec::as_slice))
+                .map_err(|error| Doubt::Unavailable(format!("cannot sync the refs to disk: {error}")))?;
+        }
+        let batch = Prepared {
+            high_water: folder::read_high_water(question.git_dir),
+            default_branch: folder::default_branch(question.git_dir),
+            found,
+            ..Prepared::default()
+        };
+        let mut backlog = Backlog::new(batch, merge(chains), question.cursors);
+        backlog.fill(&repository, limits, cache);
+        Ok(backlog)
     }
-    Ok(prepared)
 }
 
 /// Reads the current value and reflog position of each ref, for use as initial cursors.
@@ -131,80 +164,4 @@ fn open(question: &Question<'_>) -> Result<gix::Repository, Doubt> {
         )));
     }
     Ok(repository)
-}
-
-fn read_facts(
-    repository: &gix::Repository,
-    question: &Question<'_>,
-    steps: Vec<RefTransition>,
-    limits: &Limits,
-    cache: &FactsCache,
-    prepared: &mut Prepared,
-) {
-    let mut objects = Objects::new(repository);
-    let mut read = |step: &RefTransition, known: &BTreeSet<ObjectId>| {
-        let (before, after) = (step.transition.before, step.transition.after);
-        let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(cache.entry((step.name.clone(), before, after)).or_insert_with(|| {
-            Arc::new(facts::read(&mut objects, facts::Step { name: &step.name, before, after, known }, limits))
-        }))
-    };
-    // The ref values whose commits a new branch does not list.
-    let mut known: BTreeSet<ObjectId> =
-        question.cursors.values().map(|cursor| cursor.value).filter(|value| !value.is_null()).collect();
-    let default_ref = prepared.default_branch.as_deref().map(|branch| [b"refs/heads/", branch].concat());
-    let mut seqs: HashMap<Vec<u8>, i64> = HashMap::new();
-    let mut bytes = 0;
-    for mut push in group_by_push(steps) {
-        // The commits of the default branch are its own, wherever its name sorts among the refs pushed with it.
-        if let Some(at) = push.iter().position(|step| Some(&step.name) == default_ref.as_ref()) {
-            read(&push[at], &known);
-            known.insert(push[at].transition.after);
-            if at >= INDEPENDENT_REFS_MAX && push[at].transition.before.is_null() {
-                // In a later transaction, the other refs of the push would already count as known.
-                push[..=at].rotate_right(1);
-            }
-        }
-        let mut pushed = Vec::new();
-        for (at, step) in push.into_iter().enumerate() {
-            if prepared.steps.len() >= STEPS_MAX || bytes > FACTS_BYTES {
-                prepared.more = true;
-                return;
-            }
-            if at >= INDEPENDENT_REFS_MAX {
-                known.extend(pushed.drain(..));
-            }
-            let facts = read(&step, &known);
-            bytes += facts.bytes();
-            pushed.extend([step.transition.before, step.transition.after].into_iter().filter(|value| !value.is_null()));
-            let announced = question.cursors.get(&step.name).map_or(0, |cursor| cursor.seq);
-            let seq = seqs.entry(step.name.clone()).or_insert(announced);
-            *seq += 1;
-            prepared.steps.push(PreparedStep { seq: *seq, facts, step });
-        }
-        known.extend(pushed);
-    }
-}
-
-/// Reflogs do not say which updates were one push. This groups consecutive updates of different refs that the same person
-/// made at most a second apart. Deletions list no commits and stay by themselves.
-fn group_by_push(steps: Vec<RefTransition>) -> Vec<Vec<RefTransition>> {
-    let belong_together = |a: &Transition, b: &Transition| {
-        let seconds_apart = a.seconds.unwrap_or(0).abs_diff(b.seconds.unwrap_or(0));
-        a.identity == b.identity && seconds_apart <= 1 && !a.after.is_null() && !b.after.is_null()
-    };
-    let mut pushes: Vec<Vec<RefTransition>> = Vec::new();
-    let mut names = BTreeSet::new();
-    for step in steps {
-        if let Some(push) = pushes.last_mut()
-            && push.last().is_some_and(|last| belong_together(&last.transition, &step.transition))
-            && names.insert(step.name.clone())
-        {
-            push.push(step);
-        } else {
-            names = BTreeSet::from([step.name.clone()]);
-            pushes.push(vec![step]);
-        }
-    }
-    pushes
 }

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 pub use crate::model::cursor::Place;
 
 /// How many bytes are read at once.
-const BLOCK_BYTES: usize = 256 * 1024;
+const BLOCK_BYTES: usize = 16 * 1024;
 
 /// The person named in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]

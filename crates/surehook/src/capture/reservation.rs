@@ -11,7 +11,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::folder::{HighWater, write_durably};
+use super::folder::{HighWater, SECTOR_BYTES, write_durably};
 use super::refs::open_file;
 
 /// Name of the file in the repository. It is written only while the repository's row is locked.
@@ -41,7 +41,9 @@ impl Reservation {
 
     /// Replaces the repository's reservation atomically. Blocking.
     pub(super) fn write(&self, git_dir: &Path) -> io::Result<()> {
-        write_durably(git_dir, RESERVATION_FILE, &serde_json::to_vec(self)?)
+        // A constant length lets small reservations overwrite each other in place.
+        let padded = format!("{:SECTOR_BYTES$}", serde_json::to_string(self)?);
+        write_durably(git_dir, RESERVATION_FILE, padded.as_bytes())
     }
 
     /// The last number that was committed when the reservation was made.

@@ -1,34 +1,20 @@
 //! One capture of one repository: reads and commits in rounds until no update is left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use surehook_outbox::crash::point;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
-use surehook_outbox::store::{Sql, Transaction};
-use uuid::Uuid;
 
-use super::accept::{Accepted, Step, accept_locked};
 use super::announce::{AnnounceError, Announced, Announcer};
-use super::folder;
-use super::numbering::Numbering;
-use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedStep, Question, prepare};
-use super::reflog::Place;
-use super::reservation::Reservation;
-use super::transitions::{Cursor, Evidence, RefTransition};
-use crate::git::backend::NotedPush;
-use crate::git::owner::Owner;
-use crate::payload::facts::Person;
-use crate::payload::native::Push;
-use crate::payload::text::{Encoding, text};
-use crate::store::announce::{self as store, RefRow};
-use crate::store::repositories::{self, Origin, Repository, RepositoryState, StateChange};
-use crate::store::{pushes, sequence};
-
-/// The most event ids in one log line.
-const LOGGED_EVENTS_MAX: usize = 20;
+use super::backlog::Backlog;
+use super::prepare::FactsCache;
+use super::read::Noted;
+use crate::payload::text::text;
+use crate::store::repositories::{self, Repository, RepositoryState, StateChange};
+use crate::store::{announce as store, sequence};
 
 /// After losing this many races, a capture locks the repository before reading it.
 const RACES_MAX: usize = 3;
@@ -46,16 +32,18 @@ pub(super) enum Confirmed {
 
 /// The outcome of one transaction.
 enum Round {
-    Committed { events: usize, sequence: i64 },
+    Committed { events: usize, sequence: i64, rest: Box<Backlog> },
     Raced,
     Nothing,
 }
 
 /// The refs that a round records.
 #[derive(Clone, Copy)]
-enum Scope<'a> {
+pub(super) enum Scope<'a> {
     /// All that were not set aside.
     Healthy,
+    /// The same, when only these refs can have changed.
+    Changed(&'a [Vec<u8>]),
     /// A single ref.
     Only(&'a [u8]),
 }
@@ -68,32 +56,25 @@ pub(super) struct Run<'a> {
     pub(super) noted: Mutex<Noted>,
     pub(super) confirmed: Confirmed,
     pub(super) cache: FactsCache,
-}
-
-/// The push records read so far.
-#[derive(Clone, Default)]
-pub(super) struct Noted {
-    /// The newest first.
-    pushes: Vec<Arc<NotedPush>>,
-    /// The refs that any of them asks to delete.
-    deletions: Arc<BTreeSet<Vec<u8>>>,
+    /// The refs for which a creation or update was committed.
+    pub(super) captured: Mutex<Vec<Vec<u8>>>,
 }
 
 /// The findings of a round, apart from its events.
 #[derive(Default)]
-struct Findings {
-    more: bool,
-    unsettled: usize,
-    unknown: Vec<String>,
-    names: Vec<Vec<u8>>,
-    aside: Vec<Vec<u8>>,
+pub(super) struct Findings {
+    pub(super) unsettled: usize,
+    pub(super) unknown: Vec<String>,
+    /// The refs in the last batch.
+    pub(super) names: BTreeSet<Vec<u8>>,
+    pub(super) aside: Vec<Vec<u8>>,
 }
 
 impl Run<'_> {
-    /// Captures all pending updates.
-    pub(super) async fn all(&self) -> Result<Announced, AnnounceError> {
+    /// Captures all pending updates. `changed` lists the refs that can have any, if that is known.
+    pub(super) async fn all(&self, changed: Option<&[Vec<u8>]>) -> Result<Announced, AnnounceError> {
         let mut announced = Announced::default();
-        let findings = match self.scope(Scope::Healthy, &mut announced).await {
+        let findings = match self.scope(changed.map_or(Scope::Healthy, Scope::Changed), &mut announced).await {
             Ok(findings) => findings,
             Err((error, findings)) if is_data_error(&error) => {
                 self.one_by_one(&error, findings, &mut announced).await?
@@ -127,7 +108,6 @@ impl Run<'_> {
             match self.scope(Scope::Only(name), announced).await {
                 Ok(_) => {}
                 Err((error, _)) if is_data_error(&error) => {
-                    announced.set_aside += 1;
                     self.set_aside(name, &error_chain(&error)).await?;
                 }
                 Err((error, _)) => return Err(error),
@@ -135,7 +115,10 @@ impl Run<'_> {
         }
         // Continue with the updates that did not fit. This terminates, because each pass records or sets aside a ref.
         match Box::pin(self.scope(Scope::Healthy, announced)).await {
-            Ok(left) => Ok(Findings { aside: Vec::new(), ..left }),
+            Ok(left) => {
+                announced.set_aside = left.aside.len();
+                Ok(Findings { aside: Vec::new(), ..left })
+            }
             Err((error, left)) if is_data_error(&error) && left.names != findings.names => {
                 Box::pin(self.one_by_one(&error, left, announced)).await
             }
@@ -151,19 +134,32 @@ impl Run<'_> {
     }
 
     /// Runs rounds until no update is left.
-    async fn scope(&self, scope: Scope<'_>, announced: &mut Announced) -> Result<Findings, (AnnounceError, Findings)> {
+    async fn scope(
+        &self,
+        mut scope: Scope<'_>,
+        announced: &mut Announced,
+    ) -> Result<Findings, (AnnounceError, Findings)> {
         let (mut races, mut unsettled_rounds) = (0, 0);
         let mut findings = Findings::default();
+        let mut backlog = None;
         for _ in 0..ROUNDS_MAX {
-            findings = Findings::default();
-            match self.round(scope, races >= RACES_MAX, &mut findings).await {
-                Ok(Round::Committed { events, sequence }) => {
+            let round = self.round(scope, races >= RACES_MAX, backlog.take(), &mut findings).await;
+            // A retry means that something else is changing the repository, so it reads every ref.
+            if let Scope::Changed(_) = scope {
+                scope = Scope::Healthy;
+            }
+            match round {
+                Ok(Round::Committed { events, sequence, rest }) => {
                     announced.events += events;
                     announced.last_sequence = Some(sequence);
                     (self.announcer.wake)();
                     // Committed facts are not needed again, and a large push would exhaust memory.
                     self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
                     races = 0;
+                    if !rest.is_empty() {
+                        backlog = Some(*rest);
+                        continue;
+                    }
                 }
                 Ok(Round::Raced) => {
                     races += 1;
@@ -176,206 +172,54 @@ impl Run<'_> {
                 }
                 Err(error) => return Err((error, findings)),
             }
-            if findings.unsettled > 0 && unsettled_rounds < UNSETTLED_ROUNDS_MAX {
-                unsettled_rounds += 1;
-            } else if !findings.more {
-                break;
+            if findings.unsettled == 0 || unsettled_rounds == UNSETTLED_ROUNDS_MAX {
+                return Ok(findings);
             }
+            unsettled_rounds += 1;
         }
-        Ok(findings)
+        Ok(Findings { unsettled: findings.unsettled.max(1), ..findings })
     }
 
-    /// Reads the refs and commits their updates. The row lock is taken last, unless `lock_first` is set.
-    async fn round(&self, scope: Scope<'_>, lock_first: bool, findings: &mut Findings) -> Result<Round, AnnounceError> {
-        let id = self.repository.repository_id;
-        let mut session = self.announcer.database.session().await?;
-        if lock_first {
-            let transaction = session.transaction().await?;
-            store::bound_lock_waits(&transaction).await?;
-            store::lock(&transaction, id).await?;
-            let rows = store::read_refs(&transaction, id).await?;
-            let noted = self.read_notes(&transaction).await?;
-            let prepared = self.look(scope, rows, noted, findings).await?;
-            return self.accept(transaction, &prepared, lock_first, findings).await;
+    /// Commits one batch, from `backlog` or from a new read. The row lock is taken last, unless `lock_first` is set.
+    async fn round(
+        &self,
+        scope: Scope<'_>,
+        lock_first: bool,
+        backlog: Option<Backlog>,
+        findings: &mut Findings,
+    ) -> Result<Round, AnnounceError> {
+        let backlog = match backlog {
+            Some(backlog) => Some(self.next_batch(backlog).await?),
+            None if lock_first => None,
+            None => Some(self.read(scope, None, findings).await?),
+        };
+        match &backlog {
+            Some(backlog) if backlog.is_empty() => return Ok(Round::Nothing),
+            Some(_) => point("announce.disk_read"),
+            None => {}
         }
-        let rows = store::read_refs(&session, id).await?;
-        let noted = self.read_notes(&session).await?;
-        // Release the connection during the slow part.
-        drop(session);
-        point("announce.cursors_read");
-        let prepared = self.look(scope, rows, noted, findings).await?;
-        if prepared.steps.is_empty() {
-            return Ok(Round::Nothing);
-        }
-        point("announce.disk_read");
         let mut session = self.announcer.database.session().await?;
         let transaction = session.transaction().await?;
         store::bound_lock_waits(&transaction).await?;
-        self.accept(transaction, &prepared, lock_first, findings).await
-    }
-
-    /// Returns the repository's push records, fetching only the new ones.
-    async fn read_notes(&self, client: &impl Sql) -> Result<Noted, AnnounceError> {
-        let known: Vec<Uuid> = self.noted().pushes.iter().map(|push| push.push_id).collect();
-        let new = pushes::noted(client, self.repository.repository_id, &known).await?;
-        let mut noted = self.noted();
-        if !new.is_empty() {
-            noted.pushes.splice(..0, new.into_iter().map(Arc::new));
-            let updates = noted.pushes.iter().flat_map(|push| &push.updates);
-            let deletions = updates.filter(|(_, id)| id.is_null()).map(|(name, _)| name.clone()).collect();
-            noted.deletions = Arc::new(deletions);
-        }
-        Ok(noted.clone())
-    }
-
-    fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn look(
-        &self,
-        scope: Scope<'_>,
-        rows: BTreeMap<Vec<u8>, RefRow>,
-        noted: Noted,
-        findings: &mut Findings,
-    ) -> Result<Prepared, AnnounceError> {
-        let aside: Vec<Vec<u8>> =
-            rows.iter().filter(|(_, row)| row.set_aside.is_some()).map(|(name, _)| name.clone()).collect();
-        findings.aside.clone_from(&aside);
-        let cursors: BTreeMap<Vec<u8>, Cursor> = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
-        let seqs: BTreeMap<Vec<u8>, i64> = cursors.iter().map(|(name, cursor)| (name.clone(), cursor.seq)).collect();
-        let only = match scope {
-            Scope::Healthy => None,
-            Scope::Only(name) => Some(name.to_vec()),
+        let repository = sequence::lock(&transaction, self.repository.repository_id).await?;
+        let mut backlog = match backlog {
+            Some(backlog) => backlog,
+            None => self.read(scope, Some(&transaction), findings).await?,
         };
-        let (git_dir, repository_id) = (self.git_dir.clone(), self.repository.repository_id);
-        let object_format = self.repository.object_format.clone();
-        let (confirmed, limits, cache) = (self.confirmed, self.announcer.limits, Arc::clone(&self.cache));
-        let read = move || {
-            let question = Question {
-                git_dir: &git_dir,
-                repository_id,
-                object_format: &object_format,
-                cursors: &cursors,
-                aside: &aside,
-                only: only.as_deref(),
-                deletions: &noted.deletions,
-                confirmed: confirmed == Confirmed::Yes,
-            };
-            prepare(&question, &limits, &cache)
-        };
-        let prepared = match self.repository.origin {
-            Origin::Hosted => blocking(read).await??,
-            Origin::Imported => {
-                let git_dir = self.git_dir.clone();
-                blocking(move || Owner::read(&git_dir, read)).await?.map_err(owner_error)??
-            }
-        };
-        findings.more = prepared.more;
-        findings.unsettled = prepared.found.unsettled;
-        findings.unknown.clone_from(&prepared.found.unknown);
-        findings.names = prepared.steps.iter().map(|prepared| prepared.step.name.clone()).collect();
-        findings.names.sort_unstable();
-        findings.names.dedup();
-        let known = |name: &Vec<u8>| seqs.get(name).copied();
-        let moved: Vec<(&[u8], i64, Place)> = prepared
-            .found
-            .moved
-            .iter()
-            .filter_map(|(name, place)| Some((name.as_slice(), known(name)?, *place)))
-            .collect();
-        if !moved.is_empty() {
-            let session = self.announcer.database.session().await?;
-            store::move_places(&session, repository_id, &moved).await?;
-        }
-        Ok(prepared)
-    }
-
-    async fn accept(
-        &self,
-        transaction: Transaction<'_>,
-        prepared: &Prepared,
-        locked_first: bool,
-        findings: &mut Findings,
-    ) -> Result<Round, AnnounceError> {
-        if prepared.steps.is_empty() {
+        if backlog.is_empty() {
             return Ok(Round::Nothing);
         }
-        let id = self.repository.repository_id;
-        // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
-        let Noted { pushes, .. } = self.read_notes(&transaction).await?;
-        let pushes: Vec<Option<&NotedPush>> = prepared.steps.iter().map(|step| push_of(step, &pushes)).collect();
-        let fitting = fitting(&prepared.steps, &pushes);
-        findings.more |= fitting.len() < prepared.steps.len();
-        let pushers: Vec<Option<Person>> =
-            fitting.iter().zip(&pushes).map(|(step, push)| pusher(step, *push)).collect();
-        let mut steps: Vec<Step<'_>> = fitting
-            .iter()
-            .zip(pushes.iter().zip(&pushers))
-            .map(|(step, (push, pusher))| self.step(step, *push, pusher.as_ref(), prepared.default_branch.as_deref()))
-            .collect();
-        let repository = sequence::lock(&transaction, id).await?;
-        let numbering = match self.read_reservation().await? {
-            Some(reservation) => {
-                let is_honoured = reservation.arrange(repository.committed, &mut steps, |step| step.event_id(id));
-                if !is_honoured && !locked_first {
-                    // Another process may have reserved updates that happened after this one read the refs.
-                    return Ok(Round::Raced);
-                }
-                Numbering::from_reservation(repository.committed, prepared.high_water, &reservation, is_honoured)
-            }
-            None => Numbering::from_mark(repository.committed, prepared.high_water),
+        findings.names = backlog.batch.steps.iter().map(|prepared| prepared.step.name.clone()).collect();
+        let Some((events, last)) = self.accept(transaction, &repository, &backlog.batch, lock_first).await? else {
+            return Ok(Round::Raced);
         };
-        let accepted = accept_locked(&transaction, &repository, &steps, numbering, &self.announcer.limits).await?;
-        match accepted {
-            Accepted::Raced => Ok(Round::Raced),
-            Accepted::Refused(state) => Err(AnnounceError::NotFollowed(state)),
-            Accepted::Written { high_water, event_ids } => {
-                let reservation = Reservation::new(high_water, &event_ids);
-                self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
-                point("accept_push.written");
-                transaction.commit().await?;
-                point("accept_push.committed");
-                self.write_mark(move |git_dir| folder::write_high_water(git_dir, high_water)).await?;
-                point("announce.marked");
-                let sequence = high_water.sequence;
-                // Operators follow the event id from here to the delivery and the receiver.
-                let ids =
-                    event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
-                tracing::info!(
-                    repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids, "push recorded"
-                );
-                Ok(Round::Committed { events: event_ids.len(), sequence })
-            }
-        }
-    }
-
-    fn step<'s>(
-        &'s self,
-        prepared: &'s PreparedStep,
-        noted: Option<&'s NotedPush>,
-        pusher: Option<&'s Person>,
-        branch: Option<&'s [u8]>,
-    ) -> Step<'s> {
-        let transition = &prepared.step.transition;
-        let reconstructed = match transition.evidence {
-            Evidence::Exact => false,
-            Evidence::Reconstructed => true,
-            // Git deletes the reflog with the ref, so this is normal for a deletion.
-            Evidence::Unexplained => !transition.after.is_null(),
-        };
-        let push = Push {
-            repository_id: self.repository.repository_id,
-            default_branch: branch,
-            name: &prepared.step.name,
-            before: transition.before,
-            after: transition.after,
-            reconstructed,
-            facts: &prepared.facts,
-            pusher,
-            push_options: noted.map_or(&[], |push| &push.push_options),
-        };
-        Step { push, seq: prepared.seq, place: transition.place }
+        let existing =
+            backlog.remove_committed(events, last).filter(|prepared| !prepared.step.transition.after.is_null());
+        self.captured
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .extend(existing.map(|prepared| prepared.step.name));
+        Ok(Round::Committed { events, sequence: last.sequence, rest: Box::new(backlog) })
     }
 
     /// Saves the state in which the capture found the repository.
@@ -401,41 +245,6 @@ impl Run<'_> {
         }
         Ok(())
     }
-}
-
-/// The updates that fit into one transaction, at least one. Each event repeats the options of its push.
-fn fitting<'s>(steps: &'s [PreparedStep], pushes: &[Option<&NotedPush>]) -> &'s [PreparedStep] {
-    let options = |push: &NotedPush| push.push_options.iter().map(Vec::len).sum::<usize>();
-    let mut bytes = 0;
-    let fits = |(step, push): &(&PreparedStep, &Option<&NotedPush>)| {
-        // In JSON a byte may take six.
-        bytes += step.facts.bytes() + 6 * push.map_or(0, options);
-        bytes <= FACTS_BYTES
-    };
-    let count = steps.iter().zip(pushes).take_while(fits).count();
-    &steps[..count.max(1)]
-}
-
-/// The push that requested this update. Among several, prefers the one whose pusher is in the reflog, then the newest.
-fn push_of<'p>(prepared: &PreparedStep, pushes: &'p [Arc<NotedPush>]) -> Option<&'p NotedPush> {
-    let RefTransition { name, transition } = &prepared.step;
-    let mut asked =
-        pushes.iter().map(AsRef::as_ref).filter(|push: &&NotedPush| push.updates.get(name) == Some(&transition.after));
-    // git leaves out some of the punctuation.
-    let plain = |name: &[u8]| name.iter().copied().filter(u8::is_ascii_alphanumeric).collect::<Vec<u8>>();
-    let who = transition.identity.as_ref().map(|identity| plain(&identity.name));
-    let newest = asked.next()?;
-    let is_in_the_log = |push: &&NotedPush| push.pusher.as_deref().map(|name| plain(name.as_bytes())) == who;
-    std::iter::once(newest).chain(asked).find(is_in_the_log).or(Some(newest))
-}
-
-/// The pusher from the push record, or else from the reflog.
-fn pusher(prepared: &PreparedStep, noted: Option<&NotedPush>) -> Option<Person> {
-    if let Some(name) = noted.and_then(|push| push.pusher.clone()) {
-        return Some(Person { name, email: None });
-    }
-    let identity = prepared.step.transition.identity.as_ref()?;
-    Some(Person::decode(Encoding::Utf8, &identity.name, &identity.email))
 }
 
 pub(super) fn hash_kind(repository: &Repository) -> gix::hash::Kind {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Resource, getrlimit};
 
 use super::reflog::{self, Log, Place};
-use super::refs::{self, RefState, Refs};
+use super::refs::{self, RefState, Refs, absent_is_none};
 use super::transitions::{
     Cursor, Derived, Disappearance, Evidence, Transition, derive, derive_symbolic, judge_disappearance,
 };
@@ -52,24 +52,47 @@ pub fn look(
     cursors: &BTreeMap<Vec<u8>, Cursor>,
     deletions: &BTreeSet<Vec<u8>>,
 ) -> Found {
-    let mut found = Found::default();
     let all = Refs::read(git_dir, kind);
     if let Some(reason) = all.doubt_of_all() {
-        found.unreadable = Some(reason.to_owned());
-        return found;
+        return Found { unreadable: Some(reason.to_owned()), ..Found::default() };
     }
-    found.unknown.extend(all.doubts().map(str::to_owned));
+    let found = Found { unknown: all.doubts().map(str::to_owned).collect(), ..Found::default() };
+    let names = all.names().chain(cursors.keys().map(Vec::as_slice).filter(|name| !all.contains(name)));
+    compare(git_dir, kind, names.map(|name| (name, all.state(name))), cursors, deletions, found)
+}
+
+/// Like [`look`], for only these refs.
+pub(super) fn look_at(
+    git_dir: &Path,
+    kind: gix::hash::Kind,
+    names: &[Vec<u8>],
+    cursors: &BTreeMap<Vec<u8>, Cursor>,
+    deletions: &BTreeSet<Vec<u8>>,
+) -> Found {
+    let states = refs::read_some(git_dir, kind, names.iter().map(Vec::as_slice));
+    compare(git_dir, kind, states.into_iter(), cursors, deletions, Found::default())
+}
+
+/// Adds the differences between these refs and their cursors to `found`.
+fn compare<'a>(
+    git_dir: &Path,
+    kind: gix::hash::Kind,
+    states: impl Iterator<Item = (&'a [u8], RefState)>,
+    cursors: &BTreeMap<Vec<u8>, Cursor>,
+    deletions: &BTreeSet<Vec<u8>>,
+    mut found: Found,
+) -> Found {
     let mut candidates: Vec<&[u8]> = Vec::new();
-    for name in all.names().chain(cursors.keys().map(Vec::as_slice).filter(|name| !all.contains(name))) {
+    for (name, state) in states {
         let cursor = cursors.get(name);
         if cursor.is_none() && name.len() > REF_NAME_BYTES_MAX {
             let begins = String::from_utf8_lossy(&name[..60]);
             found.unknown.push(format!("{begins}…: its name is longer than {REF_NAME_BYTES_MAX} bytes"));
             continue;
         }
-        match all.state(name) {
+        match state {
             RefState::Unknown(reason) => found.unknown.push(reason),
-            RefState::Symbolic if cursor.is_none() => {}
+            RefState::Absent | RefState::Symbolic if cursor.is_none() => {}
             state => {
                 let cursor = cursor.copied().unwrap_or_else(|| Cursor::new(kind));
                 if !matches_cursor(git_dir, name, &cursor, &state) {
@@ -87,7 +110,7 @@ pub fn look(
     }
     confirm(git_dir, kind, &mut found);
     let is_known = |name: &Vec<u8>| cursors.get(name).is_some_and(|cursor| !cursor.value.is_null());
-    let known = cursors.keys().filter(|name| is_known(name)).count();
+    let known = cursors.values().filter(|cursor| !cursor.value.is_null()).count();
     let ends_gone = |chain: &Vec<Transition>| chain.last().is_some_and(|step| step.after.is_null());
     let vanished = |name: &Vec<u8>| is_known(name) && !deletions.contains(name);
     let gone = found.chains.iter().filter(|(name, chain)| ends_gone(chain) && vanished(name)).count();
@@ -302,14 +325,6 @@ fn log_stamp(git_dir: &Path, name: &[u8]) -> Result<Option<Stamp>, io::ErrorKind
 
 fn stamp(metadata: &std::fs::Metadata) -> Stamp {
     Stamp { device: metadata.dev(), inode: metadata.ino(), bytes: metadata.len() }
-}
-
-fn absent_is_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,11 @@ pub trait GitBackend: Send + Sync + 'static {
     /// Called before Git may update refs, to capture earlier updates first. May be cancelled and repeated.
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>>;
 
+    /// Called before refs are advertised for a push, so that a refusal reaches the client before it uploads anything.
+    fn prepare_advertisement<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>> {
+        self.prepare_push(granted)
+    }
+
     /// Called when the commands of a push are known, before Git executes them. It must record the push and capture the
     /// refs that it deletes, because their reflogs are deleted with them. May be cancelled and repeated.
     fn note_push<'a>(&'a self, granted: &'a Granted, push: NotedPush) -> BoxFuture<'a, Result<(), Refusal>>;

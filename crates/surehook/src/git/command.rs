@@ -5,6 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "Git processes are started only here")]
 
 use command_fds::CommandFdExt as _;
+use rustix::fs::{Access, access};
 use rustix::process::Signal;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -377,8 +378,23 @@ impl Git {
         }
     }
 
+    /// Searches `PATH` here, because the standard library would do it after a full fork instead of using `posix_spawn`.
+    fn executable(&self) -> PathBuf {
+        let GitSettings { program, search_path, run_as, .. } = &*self.settings;
+        // Another account may not be able to run what this one can.
+        if run_as.is_some() || program.components().count() > 1 {
+            return program.clone();
+        }
+        let mut candidates =
+            std::env::split_paths(search_path).map(|directory| Path::new("/").join(directory).join(program));
+        candidates
+            .find(|path| path.is_file() && access(path, Access::EXEC_OK).is_ok())
+            .unwrap_or_else(|| program.clone())
+    }
+
     fn command(&self, repository: Option<&Path>, config: &[(&'static str, String)]) -> Command {
-        let mut command = Command::new(&self.settings.program);
+        let mut command = Command::new(self.executable());
+        command.arg0(&self.settings.program);
         if let Some(owner) = self.settings.run_as {
             command.uid(owner.user).gid(owner.group);
         }

@@ -54,7 +54,9 @@ pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
     if found.is_empty() {
         return Ok(Cleaned::default());
     }
-    let deadline = Instant::now() + LOCK_WAIT_MAX;
+    // Every running push has a quarantine directory. It blocks no other push, so it is not worth waiting for.
+    let has_locks = found.iter().any(|leftover| !leftover.found.is_dir());
+    let deadline = Instant::now() + if has_locks { LOCK_WAIT_MAX } else { Duration::ZERO };
     loop {
         match lock::exclusive_now(repository)? {
             Locked::Held(exclusive) => {
@@ -147,11 +149,10 @@ pub fn ref_locks(repository: &Path) -> io::Result<Vec<PathBuf>> {
                 return Ok(locks);
             }
             let kind = entry.file_type()?;
-            let path = entry.path();
             if kind.is_dir() {
-                directories.push(path);
-            } else if kind.is_file() && path.extension().is_some_and(|end| end == "lock") {
-                locks.push(path);
+                directories.push(entry.path());
+            } else if kind.is_file() && entry.file_name().as_encoded_bytes().ends_with(b".lock") {
+                locks.push(entry.path());
             }
         }
     }

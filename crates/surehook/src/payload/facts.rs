@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use gix::ObjectId;
 
+use super::known::KnownCommits;
 use super::object;
 use super::objects::{Objects, Unreadable};
 use super::text::{Encoding, convert, shortened, text};
@@ -136,10 +137,41 @@ pub struct Step<'a> {
 
 /// Reads the facts of an update. Read errors are reported in [`Facts::incomplete`].
 pub fn read(objects: &mut Objects<'_>, step: Step<'_>, limits: &Limits) -> Facts {
+    let mut known = KnownCommits::default();
+    known.add(step.known.iter().copied());
+    read_update(objects, Update { name: step.name, before: step.before, after: step.after }, &mut known, limits)
+}
+
+/// A [`Step`] without the values of the other refs.
+#[derive(Clone, Copy)]
+pub(crate) struct Update<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) before: ObjectId,
+    pub(crate) after: ObjectId,
+}
+
+impl Update<'_> {
+    /// Whether its facts can depend on the other refs, because it has no old commit to compare with.
+    pub(crate) fn needs_known_commits(self, objects: &mut Objects<'_>) -> bool {
+        if self.before.is_null() { !self.is_tag() } else { !matches!(objects.peel(self.before), Ok(Some(_))) }
+    }
+
+    fn is_tag(self) -> bool {
+        self.name.starts_with(b"refs/tags/")
+    }
+}
+
+/// Like [`read`], reusing the history that earlier calls explored.
+pub(crate) fn read_update(
+    objects: &mut Objects<'_>,
+    step: Update<'_>,
+    known: &mut KnownCommits,
+    limits: &Limits,
+) -> Facts {
     let mut reading = Reading { objects, limits, files_left: limits.files_per_event_max, facts: Facts::default() };
     if !step.after.is_null() {
         reading.head(step.after);
-        reading.commits(step);
+        reading.commits(step, known);
     }
     reading.facts
 }
@@ -159,8 +191,8 @@ impl Reading<'_, '_> {
         }
     }
 
-    fn commits(&mut self, step: Step<'_>) {
-        let is_tag = step.name.starts_with(b"refs/tags/");
+    fn commits(&mut self, step: Update<'_>, known: &mut KnownCommits) {
+        let is_tag = step.is_tag();
         let before = self.peeled_before(step.before);
         self.facts.forced = !step.before.is_null();
         let Some(head) = self.facts.head_id else { return };
@@ -168,14 +200,13 @@ impl Reading<'_, '_> {
             self.facts.head_commit = self.commit(head);
             return;
         }
-        let hidden: Vec<ObjectId> = match before {
-            Some(before) => vec![before],
-            // Another ref already points to it, so no commit is new.
-            None if step.known.contains(&head) => vec![head],
-            None => step.known.iter().filter_map(|value| self.objects.peel(*value).ok().flatten()).collect(),
-        };
         let listed_max = if is_tag { 0 } else { self.limits.commits_max };
-        let found = range::range(self.objects, head, &hidden, before, listed_max, self.limits.visits_max);
+        let found = match before {
+            Some(before) => {
+                range::range(self.objects, head, &[before], Some(before), listed_max, self.limits.visits_max)
+            }
+            None => known.range(self.objects, head, listed_max, self.limits.visits_max),
+        };
         self.facts.forced = !step.before.is_null() && !found.ancestor_reached;
         // The head comes first, so that its files have priority under the limit.
         self.facts.head_commit = self.commit(head);

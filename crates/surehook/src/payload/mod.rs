@@ -4,6 +4,7 @@ pub(crate) mod alert;
 pub mod facts;
 pub mod files;
 pub(crate) mod formats;
+pub(crate) mod known;
 pub mod native;
 pub mod object;
 pub mod objects;

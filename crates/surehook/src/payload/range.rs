@@ -5,7 +5,7 @@
 //! be hidden also hides its visited ancestors.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BinaryHeap, HashMap, HashSet};
 use std::rc::Rc;
 
 use gix::ObjectId;
@@ -13,7 +13,7 @@ use gix::ObjectId;
 use super::objects::{Link, Objects, Unreadable};
 
 /// The number of hidden commits to visit after the dates indicate that the walk is complete.
-const SLACK_COMMITS: usize = 256;
+pub(super) const SLACK_COMMITS: usize = 256;
 
 /// The result of [`range`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -40,13 +40,28 @@ pub fn range(
     commits_max: usize,
     visits_max: usize,
 ) -> Range {
-    let mut walk = Walk { objects, nodes: HashMap::new(), queue: BinaryHeap::new(), open: 0, found: Range::default() };
+    let mut walk = Walk::new(objects, None);
+    walk.base = ancestor.filter(|ancestor| hidden == [*ancestor]);
     walk.found.ancestor_reached = ancestor == Some(tip);
     for id in hidden {
         walk.reach(*id, true);
     }
     walk.reach(tip, false);
     walk.run(tip, ancestor, visits_max);
+    walk.list(tip, commits_max)
+}
+
+/// Like [`range`], given every hidden commit that the walk from `tip` can meet.
+pub(super) fn range_outside(
+    objects: &mut Objects<'_>,
+    tip: ObjectId,
+    excluded: &HashSet<ObjectId>,
+    commits_max: usize,
+    visits_max: usize,
+) -> Range {
+    let mut walk = Walk::new(objects, Some(excluded));
+    walk.reach(tip, false);
+    walk.run(tip, None, visits_max);
     walk.list(tip, commits_max)
 }
 
@@ -58,6 +73,9 @@ struct Node {
 
 struct Walk<'walk, 'repo> {
     objects: &'walk mut Objects<'repo>,
+    excluded: Option<&'walk HashSet<ObjectId>>,
+    /// The only hidden tip, until the walk has checked whether all new commits descend from it.
+    base: Option<ObjectId>,
     nodes: HashMap<ObjectId, Node>,
     queue: BinaryHeap<(i64, ObjectId)>,
     /// How many in the queue are not hidden.
@@ -65,13 +83,22 @@ struct Walk<'walk, 'repo> {
     found: Range,
 }
 
-impl Walk<'_, '_> {
+impl<'walk, 'repo> Walk<'walk, 'repo> {
+    fn new(objects: &'walk mut Objects<'repo>, excluded: Option<&'walk HashSet<ObjectId>>) -> Self {
+        let (nodes, queue, found) = Default::default();
+        Self { objects, excluded, base: None, nodes, queue, open: 0, found }
+    }
+
     fn run(&mut self, tip: ObjectId, ancestor: Option<ObjectId>, visits_max: usize) {
         let mut slack = SLACK_COMMITS;
         let mut visits = 0;
         let mut oldest_new = i64::MAX;
         while let Some((seconds, id)) = self.queue.pop() {
             if self.nodes.get(&tip).is_none_or(|tip| tip.hidden) {
+                break;
+            }
+            // A commit cannot reach its own descendants, whatever their dates, so most pushes need no slack.
+            if self.open == 0 && self.base.take().is_some_and(|base| self.all_descend_from(base)) {
                 break;
             }
             // A hidden commit that is not older than every new one may still lead to one of them.
@@ -102,7 +129,16 @@ impl Walk<'_, '_> {
         }
     }
 
+    fn all_descend_from(&self, base: ObjectId) -> bool {
+        let leads_to_base =
+            |parent: &ObjectId| *parent == base || self.nodes.get(parent).is_some_and(|node| !node.hidden);
+        self.nodes.values().all(|node| node.hidden || node.link.parents.iter().any(leads_to_base))
+    }
+
     fn reach(&mut self, id: ObjectId, hidden: bool) {
+        if self.excluded.is_some_and(|excluded| excluded.contains(&id)) {
+            return;
+        }
         if self.nodes.contains_key(&id) {
             if hidden {
                 self.hide(id);

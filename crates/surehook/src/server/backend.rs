@@ -134,27 +134,6 @@ impl Backend {
         Err(Refusal::Unavailable(format!("earlier changes could not be recorded yet: {reason}")))
     }
 
-    /// The refs whose history this push could erase: those it deletes, which lose their reflog, and those whose deletion
-    /// by an earlier push may not be captured yet.
-    async fn refs_at_risk(&self, repository_id: Uuid, push: &NotedPush) -> Result<Vec<Vec<u8>>, DatabaseError> {
-        let unfinished = pushes::noted(&self.database.session().await?, repository_id, &[push.push_id]).await?;
-        let is_deleted = |name: &&Vec<u8>| {
-            unfinished.iter().chain([push]).any(|push| push.updates.get(*name).is_some_and(gix::ObjectId::is_null))
-        };
-        Ok(push.updates.keys().filter(is_deleted).cloned().collect())
-    }
-
-    /// A push can wait for a slot after it is authorized, and the repository may be removed or renamed in that time.
-    async fn require_unchanged(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
-        match repositories::find_by_name(&self.database, repository.name.as_str())
-            .await
-            .map_err(database_unavailable)?
-        {
-            Some(row) if row.repository_id == repository.id && row.state.is_followed() => Ok(()),
-            _ => Err(Refusal::NotFound),
-        }
-    }
-
     fn caught_up(&self) -> std::sync::MutexGuard<'_, HashSet<Uuid>> {
         self.caught_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -172,10 +151,19 @@ impl GitBackend for Backend {
 
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
+            self.prepare_advertisement(granted).await?;
+            if granted.repository.origin == Origin::Hosted {
+                remove_leftovers(granted).await;
+            }
+            Ok(())
+        })
+    }
+
+    fn prepare_advertisement<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
             let id = granted.repository.id;
             if granted.repository.origin == Origin::Hosted {
                 self.give_way.ask(id);
-                remove_leftovers(granted).await;
             }
             if self.caught_up().contains(&id) {
                 return Ok(());
@@ -188,11 +176,15 @@ impl GitBackend for Backend {
 
     fn note_push<'a>(&'a self, granted: &'a Granted, push: NotedPush) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
-            self.require_unchanged(&granted.repository).await?;
             // Record the push first, so that no capture sees its deletions without the request for them.
             let refused = |error| Refusal::Unavailable(format!("cannot record the push: {error}"));
-            pushes::note(&self.database, granted.repository.id, &push).await.map_err(refused)?;
-            let at_risk = self.refs_at_risk(granted.repository.id, &push).await.map_err(refused)?;
+            let target = pushes::begin(&self.database, granted.repository.id, &push).await.map_err(refused)?;
+            // The repository may have been removed or renamed while the push waited for a slot.
+            if !target.is_followed || target.name != granted.repository.name.as_str() {
+                pushes::forget(&self.database, push.push_id).await.map_err(refused)?;
+                return Err(Refusal::NotFound);
+            }
+            let at_risk = refs_at_risk(push, &target.pending_deletions);
             if at_risk.is_empty() { Ok(()) } else { self.capture_earlier(granted, at_risk).await }
         })
     }
@@ -206,7 +198,7 @@ impl GitBackend for Backend {
             let repository_id = granted.repository.id;
             let repository = granted.repository.name.as_str();
             let announcing = self.drift.announcing(repository_id);
-            match self.announcer.announce(repository_id).await {
+            match self.announcer.capture_push(repository_id).await {
                 Ok(announced) => {
                     announcing.done();
                     // An unsettled ref may belong to this push, and the next capture needs the record.
@@ -228,6 +220,13 @@ impl GitBackend for Backend {
             }
         })
     }
+}
+
+/// The refs whose history this push could erase: those it deletes, which lose their reflog, and those whose deletion by
+/// an earlier push may not be captured yet.
+fn refs_at_risk(push: NotedPush, pending_deletions: &HashSet<Vec<u8>>) -> Vec<Vec<u8>> {
+    let at_risk = push.updates.into_iter().filter(|(name, id)| id.is_null() || pending_deletions.contains(name));
+    at_risk.map(|(name, _)| name).collect()
 }
 
 /// Removes stale locks, which would fail the push. If they remain, Git reports them to the client.

@@ -120,7 +120,7 @@ async fn capture(announcer: Arc<Announcer>, repository_id: Uuid, slots: Arc<Sema
     // The semaphore is never closed.
     let slot = slots.acquire().await;
     let started = Instant::now();
-    if let Err(error) = announcer.announce(repository_id).await {
+    if let Err(error) = announcer.capture_push(repository_id).await {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(%repository_id, error, "cannot capture the repository");
     }

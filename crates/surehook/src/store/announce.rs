@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use gix::ObjectId;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 pub use crate::compat::in_store_announce::*;
@@ -11,6 +12,9 @@ use crate::model::cursor::{Cursor, Place};
 
 /// The longest ref name that is captured. The index on the cursors cannot hold much longer keys.
 pub const REF_NAME_BYTES_MAX: usize = 1_000;
+
+const SELECT_REFS: &str = "SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside
+                             FROM repository_refs WHERE repository_id = $1";
 
 /// A row of `repository_refs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,12 +37,19 @@ pub(crate) struct Advance<'a> {
 
 /// The cursors of a repository.
 pub async fn read_refs(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
-    let rows = client
-        .query(
-            "SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside FROM repository_refs WHERE repository_id = $1",
-            &[&repository_id],
-        )
-        .await?;
+    from_rows(client.query(SELECT_REFS, &[&repository_id]).await?)
+}
+
+/// The cursors of these refs.
+pub(crate) async fn read_named_refs(
+    client: &impl Sql,
+    repository_id: Uuid,
+    names: &[Vec<u8>],
+) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
+    from_rows(client.query(&format!("{SELECT_REFS} AND ref = ANY ($2)"), &[&repository_id, &names]).await?)
+}
+
+fn from_rows(rows: Vec<Row>) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
     let mut refs = BTreeMap::new();
     for row in rows {
         let value: &[u8] = row.try_get(1)?;
@@ -101,32 +112,28 @@ pub(crate) async fn advance_refs(
     let values: Vec<&[u8]> = last.values().map(|step| step.after.as_slice()).collect();
     let seqs: Vec<i64> = last.values().map(|step| step.seq).collect();
     let Places { offsets, hashes, births } = places(last.values().map(|step| step.place));
-    // A ref without a row counts as one at zeros with the number 0.
-    let advanced = transaction
-        .execute(
-            "WITH step AS (
-                 SELECT * FROM unnest($2::bytea[], $3::bigint[], $4::bytea[], $5::bytea[], $6::bigint[], $7::bigint[], $8::bytea[], $9::bytea[])
-                     AS s (ref, read_seq, before, value, seq, log_offset, log_line_hash, log_birth_hash)
-             ), moved AS (
-                 UPDATE repository_refs AS r
-                    SET value = s.value, seq = s.seq, log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash,
-                        set_aside = NULL, updated_at = now()
-                   FROM step AS s
-                  WHERE r.repository_id = $1 AND r.ref = s.ref AND r.seq = s.read_seq AND r.value = s.before
-                 RETURNING r.ref
-             ), made AS (
-                 INSERT INTO repository_refs (repository_id, ref, value, seq, log_offset, log_line_hash, log_birth_hash)
-                 SELECT $1, s.ref, s.value, s.seq, s.log_offset, s.log_line_hash, s.log_birth_hash FROM step AS s
-                  WHERE s.read_seq = 0
-                    AND NOT EXISTS (SELECT FROM repository_refs AS r WHERE r.repository_id = $1 AND r.ref = s.ref)
-                 ON CONFLICT (repository_id, ref) DO NOTHING
-                 RETURNING ref
-             )
-             SELECT ref FROM moved UNION ALL SELECT ref FROM made",
+    // An upsert always probes the primary key. A join may scan all refs of the repository once per update, because the
+    // statistics are stale during a large push.
+    let rows = transaction
+        .query(
+            "INSERT INTO repository_refs AS r (repository_id, ref, value, seq, log_offset, log_line_hash, log_birth_hash)
+             SELECT $1, * FROM unnest($2::bytea[], $5::bytea[], $6::bigint[], $7::bigint[], $8::bytea[], $9::bytea[])
+             ON CONFLICT (repository_id, ref) DO UPDATE
+                SET value = excluded.value, seq = excluded.seq, log_offset = excluded.log_offset,
+                    log_line_hash = excluded.log_line_hash, log_birth_hash = excluded.log_birth_hash,
+                    set_aside = NULL, updated_at = now()
+              WHERE r.seq = ($3::bigint[])[array_position($2, r.ref)] AND r.value = ($4::bytea[])[array_position($2, r.ref)]
+             RETURNING ref, xmax = 0 AS inserted",
             &[&repository_id, &names, &read, &before, &values, &seqs, &offsets, &hashes, &births],
         )
         .await?;
-    Ok(if advanced == names.len() as u64 { Advanced::All } else { Advanced::Raced })
+    for row in &rows {
+        // Only a ref's first update may create its cursor. Otherwise a restore removed the cursor after it was read.
+        if row.try_get("inserted")? && first[row.try_get::<_, &[u8]>("ref")?].seq != 1 {
+            return Ok(Advanced::Raced);
+        }
+    }
+    Ok(if rows.len() == names.len() { Advanced::All } else { Advanced::Raced })
 }
 
 /// Places as columns.

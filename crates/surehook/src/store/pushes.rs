@@ -1,25 +1,56 @@
 //! The table `pushes`: details of in-flight pushes that cannot be recovered from the refs.
 
+use std::collections::HashSet;
+
 use gix::ObjectId;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
+use super::repositories::RepositoryState;
 use crate::model::push::NotedPush;
+
+/// The state of a repository at the start of a push.
+pub(crate) struct PushTarget {
+    pub(crate) name: String,
+    pub(crate) is_followed: bool,
+    /// The refs that earlier, unfinished pushes asked to delete.
+    pub(crate) pending_deletions: HashSet<Vec<u8>>,
+}
 
 /// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
 pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {
+    begin(database, repository_id, push).await.map(drop)
+}
+
+/// Like [`note`], and reads the state of the repository in the same round trip.
+pub(crate) async fn begin(
+    database: &Database,
+    repository_id: Uuid,
+    push: &NotedPush,
+) -> Result<PushTarget, DatabaseError> {
     let refs: Vec<&[u8]> = push.updates.keys().map(Vec::as_slice).collect();
     let ids: Vec<&[u8]> = push.updates.values().map(ObjectId::as_slice).collect();
     let session = database.session().await?;
-    session
-        .execute(
-            "WITH left_over AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day')
-             INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids) VALUES ($1, $2, $3, $4, $5, $6)
-             ON CONFLICT (push_id) DO NOTHING",
+    let row = session
+        .query_one(
+            "WITH expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),
+             inserted AS (
+                 INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids) VALUES ($1, $2, $3, $4, $5, $6)
+                 ON CONFLICT (push_id) DO NOTHING
+             )
+             SELECT name, state,
+                    ARRAY(SELECT u.ref FROM pushes AS p, unnest(p.refs, p.ids) AS u (ref, id)
+                           WHERE p.repository_id = $2 AND p.noted_at > now() - interval '1 day'
+                             AND btrim(u.id, decode('00', 'hex')) = '') AS deletions
+               FROM repositories WHERE repository_id = $2",
             &[&push.push_id, &repository_id, &push.pusher, &push.push_options, &refs, &ids],
         )
         .await?;
-    Ok(())
+    Ok(PushTarget {
+        name: row.try_get("name")?,
+        is_followed: RepositoryState::parse(row.try_get("state")?).is_some_and(RepositoryState::is_followed),
+        pending_deletions: row.try_get::<_, Vec<Vec<u8>>>("deletions")?.into_iter().collect(),
+    })
 }
 
 /// Deletes the record of a captured push. The commit is asynchronous, because a record that reappears is harmless.

@@ -173,6 +173,35 @@ async fn a_failed_commit_that_cannot_be_repeated_is_not_a_restore() {
     assert!(restored.is_empty(), "a 409 response to the new event would count as delivered");
 }
 
+#[tokio::test]
+async fn a_push_also_captures_the_refs_that_changed_on_disk() {
+    let world = World::new().await;
+    let (_server, work) = setup(&world).await;
+    let bare = world.git.at(git_dir(&world));
+    let cases: [(&[&str], usize); 6] = [
+        (&["branch direct main"], 1),
+        (&["branch -f direct main", "branch -f direct direct@{1}"], 2),
+        (&["branch -D direct"], 1),
+        (&["branch -f topic main", "pack-refs --all"], 1),
+        (&["branch -D topic"], 1),
+        (&[], 0),
+    ];
+    for (commands, updates) in cases {
+        let before = events(&world).await.len();
+        for command in commands {
+            bare.ok(command.split(' ')).await;
+        }
+        work.commit("file", &before.to_string()).await;
+        work.ok(["push", "origin", "main"]).await;
+        assert_eq!(events(&world).await.len(), before + updates + 1, "{commands:?}");
+    }
+    // A new branch is still compared with the refs that did not change.
+    work.ok(["push", "origin", "main~3:refs/tags/old"]).await;
+    work.commit("file", "last").await;
+    work.ok(["push", "origin", "main:feature"]).await;
+    assert_eq!(events(&world).await.pop().unwrap()["total_commits"], 1);
+}
+
 /// Makes every capture fail at its commit, after it has written its reservation.
 async fn fail_commits(world: &World) {
     let fail = "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE query_canceled; END $$;

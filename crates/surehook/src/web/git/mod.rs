@@ -146,7 +146,8 @@ impl GitService {
         let protocol = caller.protocol_for(service);
         let pusher = granted.pusher.as_deref();
         let ref_lock = ref_lock.map(RefLock::share).transpose().map_err(|error| self.storage_error(granted, &error))?;
-        let locks = lock.into_iter().chain(ref_lock).collect();
+        // An advertisement only reads, and passing a descriptor to Git requires a full fork of this process.
+        let locks = lock.filter(|_| phase == Phase::Request).into_iter().chain(ref_lock).collect();
         let call = ServiceCall { repository: path, protocol, pusher, config, locks };
         self.inner.git.serve(service, phase, call).map_err(|error| self.storage_error(granted, &error))
     }
@@ -214,7 +215,7 @@ async fn respond(service: &GitService, request: Request) -> Result<Response, Ref
         Kind::Advertise(requested) => {
             let granted = allow(service, requested, &name, &caller).await?;
             if requested == Service::ReceivePack {
-                service.inner.backend.prepare_push(&granted).await?;
+                service.inner.backend.prepare_advertisement(&granted).await?;
             }
             fetch::advertise(service, requested, granted, &caller).await
         }

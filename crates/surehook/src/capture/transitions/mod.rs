@@ -274,5 +274,4 @@ pub fn judge_disappearance(known: usize, gone: usize) -> Disappearance {
 }
 
 #[cfg(test)]
-#[path = "transitions_tests.rs"]
 mod tests;

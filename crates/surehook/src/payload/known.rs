@@ -1,0 +1,103 @@
+//! The commits that existing refs reach, which a new branch does not list.
+//!
+//! The set is explored from the newest commit down, only as far as needed, and is shared by all updates of a capture.
+//! A push of many branches therefore visits each known commit once, not once per branch.
+
+use std::collections::{BinaryHeap, HashSet};
+
+use gix::ObjectId;
+
+use super::objects::Objects;
+use super::range::{Range, SLACK_COMMITS, range_outside};
+
+/// A growing set of ref values, with the commits that they reach.
+#[derive(Default)]
+pub(crate) struct KnownCommits {
+    values: HashSet<ObjectId>,
+    /// Values that are not yet resolved to commits.
+    unread: Vec<ObjectId>,
+    ancestors: Ancestors,
+}
+
+/// A walk through history in date order that can be resumed.
+#[derive(Default)]
+struct Ancestors {
+    reached: HashSet<ObjectId>,
+    /// Reached commits whose parents are not yet added, with their dates.
+    frontier: BinaryHeap<(i64, ObjectId)>,
+}
+
+impl KnownCommits {
+    /// Adds ref values, ignoring zeros.
+    pub(crate) fn add(&mut self, values: impl IntoIterator<Item = ObjectId>) {
+        self.unread.extend(values.into_iter().filter(|value| !value.is_null() && self.values.insert(*value)));
+    }
+
+    /// The commits that `tip` reaches and no known value does.
+    pub(super) fn range(
+        &mut self,
+        objects: &mut Objects<'_>,
+        tip: ObjectId,
+        commits_max: usize,
+        visits_max: usize,
+    ) -> Range {
+        if self.values.contains(&tip) || self.ancestors.reached.contains(&tip) {
+            return Range::default();
+        }
+        for value in self.unread.drain(..) {
+            if let Ok(Some(commit)) = objects.peel(value) {
+                self.ancestors.add(objects, commit);
+            }
+        }
+        let is_complete = self.explore(objects, tip, visits_max);
+        let found = range_outside(objects, tip, &self.ancestors.reached, commits_max, visits_max);
+        Range { cut: found.cut || !is_complete, ..found }
+    }
+
+    /// Extends the known commits past the oldest new ancestor of `tip`. Returns false if that exceeds `visits_max`.
+    fn explore(&mut self, objects: &mut Objects<'_>, tip: ObjectId, visits_max: usize) -> bool {
+        let (known, mut candidates) = (&mut self.ancestors, Ancestors::default());
+        candidates.add(objects, tip);
+        let (mut oldest_new, mut slack) = (i64::MAX, SLACK_COMMITS);
+        for _ in 0..visits_max {
+            let Some(&(known_seconds, _)) = known.frontier.peek().filter(|_| !known.reached.contains(&tip)) else {
+                return true;
+            };
+            match candidates.frontier.peek().copied() {
+                Some((_, id)) if known.reached.contains(&id) => {
+                    candidates.frontier.pop();
+                }
+                Some((seconds, _)) if seconds > known_seconds => {
+                    oldest_new = oldest_new.min(seconds);
+                    candidates.advance(objects);
+                }
+                Some(_) => known.advance(objects),
+                None if known_seconds < oldest_new && slack == 0 => return true,
+                None => {
+                    slack = if known_seconds < oldest_new { slack - 1 } else { SLACK_COMMITS };
+                    known.advance(objects);
+                }
+            }
+        }
+        false
+    }
+}
+
+impl Ancestors {
+    fn add(&mut self, objects: &mut Objects<'_>, id: ObjectId) {
+        if !self.reached.contains(&id)
+            && let Ok(link) = objects.link(id)
+        {
+            self.reached.insert(id);
+            self.frontier.push((link.seconds, id));
+        }
+    }
+
+    /// Replaces the newest commit of the frontier with its parents.
+    fn advance(&mut self, objects: &mut Objects<'_>) {
+        let Some(link) = self.frontier.pop().and_then(|(_, id)| objects.link(id).ok()) else { return };
+        for parent in &link.parents {
+            self.add(objects, *parent);
+        }
+    }
+}
