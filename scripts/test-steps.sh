@@ -2,7 +2,7 @@
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
 standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop drill demo readme'
-long_steps='pooled slow properties kills drills naive newest interop-long first-run benches'
+long_steps='pooled slow properties kills drills naive newest interop-long first-run benches package'
 
 prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
@@ -195,4 +195,12 @@ step_first_run() {
 
 step_benches() {
     cargo test --locked --quiet --manifest-path benches/peers/Cargo.toml
+}
+
+# Packages each library and builds it from its archive, in the usual target directory.
+step_package() {
+    set -- --locked --allow-dirty --all-features --target-dir "$target"
+    cargo package "$@" --package surehook-webhook
+    # When both are packaged in one call, cargo caches surehook-webhook by version, and later runs use the stale copy.
+    cargo package "$@" --package surehook-outbox --config 'patch.crates-io.surehook-webhook.path="crates/surehook-webhook"'
 }
