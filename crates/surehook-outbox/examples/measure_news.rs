@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
-use surehook_outbox::{Database, NewEvent, Wake, enqueue, news};
+use surehook_outbox::worker::notifications;
+use surehook_outbox::{Database, NewEvent, Wake, enqueue};
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use tokio::sync::Barrier;
 use tokio_util::sync::CancellationToken;
@@ -46,8 +47,8 @@ async fn main() -> Result<()> {
     let stop = CancellationToken::new();
     let other = Database::connect(&url, "other", 2)?;
     let (told, heard) = (Wake::default(), Wake::default());
-    tokio::spawn(news::run(producer.clone(), told.clone(), None, stop.clone()));
-    tokio::spawn(news::run(other, heard.clone(), None, stop.clone()));
+    tokio::spawn(notifications::run(producer.clone(), told.clone(), None, stop.clone()));
+    tokio::spawn(notifications::run(other, heard.clone(), None, stop.clone()));
 
     // Warm up.
     round(&producer, News::None, &told).await?;

@@ -26,7 +26,7 @@ fn retry_s(seconds: f64) -> Next {
 }
 
 #[test]
-fn the_table() {
+fn each_response_has_its_outcome_and_delay() {
     let textbook = Policy { count_every_silence: true, max_unanswered: 5, ..POLICY };
     let foreign = Policy { conflict: Conflict::SuccessIfMayHaveArrived, ..POLICY };
     let strict = Policy { conflict: Conflict::Strike, ..POLICY };
@@ -46,37 +46,37 @@ fn the_table() {
             Next::Published,
         ),
         (
-            "409 from a stranger at the first try",
+            "409 from another receiver at the first try",
             foreign,
             head(0, 0, false),
             status(409),
             Outcome::Strike,
             retry_s(3.75),
         ),
-        ("409 from a stranger after silence", foreign, arrived, status(409), Outcome::Conflict, Next::Published),
-        ("409 where it is a strike", strict, arrived, status(409), Outcome::Strike, retry_s(3.75)),
+        ("409 from another receiver after timeout", foreign, arrived, status(409), Outcome::Conflict, Next::Published),
+        ("409 where it is a rejection", strict, arrived, status(409), Outcome::Strike, retry_s(3.75)),
         ("410 pauses", POLICY, head(0, 0, false), status(410), Outcome::Gone, Next::PauseEndpoint),
-        ("first refusal", POLICY, head(0, 0, false), status(500), Outcome::Strike, retry_s(3.75)),
-        ("second refusal", POLICY, head(1, 0, false), status(404), Outcome::Strike, retry_s(22.5)),
-        ("third refusal", POLICY, head(2, 0, false), status(400), Outcome::Strike, retry_s(90.0)),
-        ("fourth refusal", POLICY, head(3, 0, false), status(401), Outcome::Strike, retry_s(225.0)),
-        ("fifth refusal", POLICY, head(4, 0, false), status(500), Outcome::Strike, dead(DeathReason::MaxAttempts)),
+        ("first rejection", POLICY, head(0, 0, false), status(500), Outcome::Strike, retry_s(3.75)),
+        ("second rejection", POLICY, head(1, 0, false), status(404), Outcome::Strike, retry_s(22.5)),
+        ("third rejection", POLICY, head(2, 0, false), status(400), Outcome::Strike, retry_s(90.0)),
+        ("fourth rejection", POLICY, head(3, 0, false), status(401), Outcome::Strike, retry_s(225.0)),
+        ("fifth rejection", POLICY, head(4, 0, false), status(500), Outcome::Strike, dead(DeathReason::MaxAttempts)),
         (
-            "a redirect is a refusal",
+            "a redirect is a rejection",
             POLICY,
             head(4, 0, false),
             status(301),
             Outcome::Strike,
             dead(DeathReason::MaxAttempts),
         ),
-        ("413 is a refusal", POLICY, head(4, 0, false), status(413), Outcome::Strike, dead(DeathReason::MaxAttempts)),
-        ("busy is no strike", POLICY, head(4, 0, false), status(503), Outcome::Busy, retry_s(0.75)),
-        ("429 is no strike", POLICY, head(4, 0, false), status(429), Outcome::Busy, retry_s(0.75)),
-        ("first silence", POLICY, head(0, 0, false), SILENCE, Outcome::Unanswered, retry_s(0.75)),
-        ("silence waits longer each time", POLICY, head(0, 5, false), SILENCE, Outcome::Unanswered, retry_s(24.0)),
-        ("silence waits a minute at most", POLICY, head(0, 15, false), SILENCE, Outcome::Unanswered, retry_s(45.0)),
+        ("413 is a rejection", POLICY, head(4, 0, false), status(413), Outcome::Strike, dead(DeathReason::MaxAttempts)),
+        ("busy is not a rejection", POLICY, head(4, 0, false), status(503), Outcome::Busy, retry_s(0.75)),
+        ("429 is not a rejection", POLICY, head(4, 0, false), status(429), Outcome::Busy, retry_s(0.75)),
+        ("first timeout", POLICY, head(0, 0, false), SILENCE, Outcome::Unanswered, retry_s(0.75)),
+        ("timeout waits longer each time", POLICY, head(0, 5, false), SILENCE, Outcome::Unanswered, retry_s(24.0)),
+        ("timeout waits a minute at most", POLICY, head(0, 15, false), SILENCE, Outcome::Unanswered, retry_s(45.0)),
         (
-            "twentieth silence while others get through",
+            "twentieth timeout while others succeed",
             POLICY,
             head(0, 19, true),
             SILENCE,
@@ -84,7 +84,7 @@ fn the_table() {
             dead(DeathReason::MaxUnanswered),
         ),
         (
-            "textbook: fifth silence kills",
+            "textbook: fifth timeout dead-letters",
             textbook,
             head(0, 4, false),
             SILENCE,
@@ -99,7 +99,7 @@ fn the_table() {
             Outcome::Busy,
             dead(DeathReason::MaxUnanswered),
         ),
-        ("too old while others get through", POLICY, old, SILENCE, Outcome::Unanswered, dead(DeathReason::MaxAge)),
+        ("too old while others succeed", POLICY, old, SILENCE, Outcome::Unanswered, dead(DeathReason::MaxAge)),
         ("old, in an outage", POLICY, old_in_outage, SILENCE, Outcome::Unanswered, retry_s(1.5)),
     ];
     for (what, policy, head, answer, outcome, next) in table {
@@ -110,7 +110,7 @@ fn the_table() {
 }
 
 #[test]
-fn an_outage_of_any_length_kills_nothing() {
+fn an_outage_of_any_length_dead_letters_nothing() {
     let mut head = Head::default();
     for _ in 0..10_000 {
         let verdict = judge(&POLICY, Head { age: Duration::from_secs(1 << 30), ..head }, SILENCE, || 0.5);
@@ -122,7 +122,7 @@ fn an_outage_of_any_length_kills_nothing() {
 }
 
 #[test]
-fn a_gateways_answer_may_hide_an_arrival_and_a_refused_connection_does_not() {
+fn a_gateway_error_may_hide_an_arrival_and_a_refused_connection_does_not() {
     for (answer, arrived) in [
         (status(502), true),
         (status(504), true),
@@ -158,7 +158,7 @@ fn retry_after_is_read_or_ignored() {
 }
 
 #[test]
-fn a_crowd_that_failed_at_once_does_not_come_back_at_once() {
+fn jitter_spreads_simultaneous_retries() {
     let asks = |seconds| Answer::Status(429, Some(Duration::from_secs(seconds)));
     for answer in [SILENCE, status(500), status(503), asks(1), asks(5), asks(120)] {
         for before in [head(0, 0, false), head(0, 1, false), head(1, 4, false)] {

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{DatabaseError, Sql};
-use crate::routing::Webhook;
+use crate::model::routing::Webhook;
 
 /// A dead letter or a pending delivery.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_outbox::http::PAGERDUTY;
+use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitor::{self, Progress};
 use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::http::PAGERDUTY;
 use surehook_outbox::http::direct::Direct;
+use surehook_outbox::model::target::PAGERDUTY;
 use surehook_webhook::Secret;
 
 use crate::model::alert::PAGERDUTY_URL;

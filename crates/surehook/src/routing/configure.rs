@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_outbox::model::endpoint::Endpoint;
-use surehook_outbox::routing::Event;
+use surehook_outbox::model::routing::Event;
 use surehook_outbox::store::operate::show_event;
 use surehook_outbox::store::{routing, undelivered};
 use surehook_outbox::{Database, DatabaseError, Transaction};

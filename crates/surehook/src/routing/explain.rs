@@ -1,7 +1,7 @@
 //! Explains which endpoints got an event, and why the others did not.
 
 use serde::Serialize;
-use surehook_outbox::routing::Decision;
+use surehook_outbox::model::routing::Decision;
 use surehook_outbox::store::audience::{self, DeliveryStatus, EndpointMatch};
 use surehook_outbox::store::operate::Event;
 use surehook_outbox::{Database, DatabaseError};

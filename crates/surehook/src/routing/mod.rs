@@ -10,8 +10,9 @@ mod source;
 pub(crate) mod warnings;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::routing::{Decision, Decisions, Event, Router, Subscription};
+use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::routing;
+use surehook_outbox::store::routing::{Decisions, Router};
 use surehook_outbox::{DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 

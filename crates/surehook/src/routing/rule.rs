@@ -1,6 +1,6 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
-use surehook_outbox::routing::{Decision, Subscription, Webhook};
+use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
 use super::source::Source;

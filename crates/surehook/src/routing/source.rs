@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
 use serde_json::Value;
-use surehook_outbox::routing::{Event, Webhook};
+use surehook_outbox::model::routing::{Event, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -12,10 +12,11 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 pub(crate) use self::connection::{Connection, Role};
-use super::claim::{ClaimedLane, Delivery, lease};
+use super::claim::{ClaimedLane, lease};
 use super::session::Params;
 use super::{DatabaseError, Session, column};
 use crate::model::clock::milliseconds;
+use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::model::target::Target;
 

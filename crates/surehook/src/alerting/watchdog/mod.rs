@@ -10,10 +10,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
-use surehook_outbox::http::{PAGERDUTY, Sender};
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::model::retry::Answer;
+use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::{Database, Pulse};
 use tokio_util::sync::CancellationToken;
 

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use surehook_outbox::routing::Webhook;
+use surehook_outbox::model::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push, fill, rfc3339};
 use super::url_encode;

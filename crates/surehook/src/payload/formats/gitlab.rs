@@ -1,7 +1,7 @@
 //! GitLab's `Push Hook` and `Tag Push Hook`.
 
 use serde_json::{Value, json};
-use surehook_outbox::routing::Webhook;
+use surehook_outbox::model::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push};
 use crate::model::event::Commit;

@@ -42,7 +42,7 @@ impl Format {
             Self::Forge(Forge::GitLab) => "gitlab",
             Self::Slack => "slack",
             Self::Template => "template",
-            Self::PagerDuty => surehook_outbox::http::PAGERDUTY,
+            Self::PagerDuty => surehook_outbox::model::target::PAGERDUTY,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
 
 use serde_json::{Value, json};
-use surehook_outbox::routing::Webhook;
+use surehook_outbox::model::routing::Webhook;
 
 use super::{Push, escape_markup};
 use crate::payload::text::shortened;

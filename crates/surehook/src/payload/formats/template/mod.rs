@@ -5,7 +5,7 @@ mod engine;
 use minijinja::Value;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::routing::Webhook;
+use surehook_outbox::model::routing::Webhook;
 
 use self::engine::Syntax;
 use super::Push;
