@@ -434,37 +434,5 @@ async fn leave(shared: &Shared) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn report(epoch: i64, done_seq: i64, release: Option<Release>) -> Report {
-        let lane = LaneState {
-            lane_id: 1,
-            epoch,
-            done_seq,
-            head: crate::model::retry::Head::default(),
-            first_tried_at: None,
-            last_error: None,
-            release,
-            lease: Duration::ZERO,
-        };
-        Report { lane: Some(lane), succeeded: release.is_none(), ..Report::default() }
-    }
-
-    fn waits(waiting: &Waiting) -> Option<(i64, i64, bool)> {
-        let report = waiting.lanes.get(&1)?;
-        report.lane.as_ref().map(|lane| (lane.epoch, lane.done_seq, report.succeeded))
-    }
-
-    #[test]
-    fn the_newest_claim_wins_in_any_order() {
-        let mut waiting = Waiting::default();
-        waiting.add(report(1, 1, None));
-        waiting.add(report(1, 2, Some(Release::Now)));
-        assert_eq!(waits(&waiting), Some((1, 2, true)));
-        waiting.add(report(3, 1, None));
-        assert_eq!(waits(&waiting), Some((3, 1, true)));
-        waiting.add(report(1, 2, Some(Release::Now)));
-        assert_eq!(waits(&waiting), Some((3, 1, true)));
-    }
-}
+#[path = "recorder_test.rs"]
+mod tests;
