@@ -1,6 +1,5 @@
 //! Resolves the names in list filters to ids.
 
-use surehook_outbox::store::endpoints::{self, EndpointError};
 use uuid::Uuid;
 
 use super::{App, AppError};
@@ -26,13 +25,5 @@ pub(super) async fn aggregate_id(
 
 pub(super) async fn endpoint_id(app: &App, name: Option<String>) -> Result<Option<Uuid>, AppError> {
     let Some(name) = name else { return Ok(None) };
-    match endpoints::find(&app.database, &name).await {
-        Ok(endpoint) => Ok(Some(endpoint.endpoint_id)),
-        Err(EndpointError::Database(error)) => Err(error.into()),
-        Err(_) => {
-            let names: Vec<_> =
-                endpoints::list(&app.database, false).await.into_iter().flatten().map(|e| e.name).collect();
-            Err(AppError::unknown_name("endpoint", &name, &names, "surehook endpoint list"))
-        }
-    }
+    Ok(Some(super::endpoints::find(app, &name).await?.endpoint_id))
 }

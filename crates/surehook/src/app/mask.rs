@@ -35,6 +35,12 @@ impl Mask {
         format!("{scheme}://{userinfo}{host}{}{query}{fragment}", hide_path(host, path))
     }
 
+    /// Like [`Self::url`], for a path and query that are sent to the host of `url`.
+    pub(crate) fn path_at(self, url: &str, path: &str) -> String {
+        let origin = url.split('/').take(3).collect::<Vec<_>>().join("/");
+        self.url(&format!("{origin}{path}")).trim_start_matches(&self.url(&origin)).to_owned()
+    }
+
     /// Hides the value of a request header, unless the header is known to be harmless.
     pub(crate) fn header<'a>(self, name: &str, value: &'a str) -> &'a str {
         let is_public = PUBLIC_HEADERS.iter().any(|public| name.eq_ignore_ascii_case(public));
@@ -102,6 +108,7 @@ mod tests {
 
     #[test]
     fn headers_and_urls_in_messages_are_hidden() {
+        assert_eq!(Mask::Hide.path_at("https://hooks.chat.test/", "/catch/k?a=b"), "/catch/***?a=***");
         assert_eq!(Mask::Hide.header("X-Api-Key", "k"), HIDDEN);
         assert_eq!(Mask::Hide.header("Content-Type", "text/plain"), "text/plain");
         assert_eq!(Mask::Reveal.header("X-Api-Key", "k"), "k");

@@ -3,12 +3,14 @@
 //! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
 //! validates its input, and neither prints nor depends on how it was called.
 
+pub(crate) mod alerts;
 pub(crate) mod backup;
 pub(crate) mod builds;
 pub(crate) mod dead_letters;
 pub(crate) mod deliveries;
 pub(crate) mod diagnosis;
 pub(crate) mod doctor;
+pub(crate) mod endpoints;
 mod error;
 pub(crate) mod events;
 mod filters;
@@ -17,12 +19,12 @@ pub(crate) mod jobs;
 pub(crate) mod mask;
 pub(crate) mod migrations;
 mod paging;
-pub(crate) mod probe;
 pub(crate) mod pushes;
 pub(crate) mod replay;
 pub(crate) mod repositories;
 mod storage;
 pub(crate) mod time;
+pub(crate) mod tokens;
 mod warnings;
 pub(crate) mod wording;
 

@@ -1,147 +1,81 @@
-//! `surehook endpoint backfill`: an endpoint is told of what happened before it was there, by a job.
+//! `surehook endpoint backfill`: delivers past events to an endpoint.
 
 use clap::Args;
-use jiff::Timestamp;
-use serde::Serialize;
-use surehook_outbox::Database;
-use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
-use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError, count_backfill_routed, create_backfill};
-use surehook_outbox::store::operate::database_time;
+use surehook_outbox::store::jobs::BackfillError;
 
+use super::CliError;
 use super::job::{detached_text, follow};
-use super::output::{Out, count, table, trimmed, when};
+use super::output::{Out, count, table, trimmed, warn, when};
 use super::values::{Since, parse_since};
-use super::{CliError, endpoint};
-use crate::app::App;
-use crate::app::jobs::{self, DEFAULT_RATE as RATE, JobView};
-use crate::app::time::TimeSpec;
-use crate::routing::EventRouter;
+use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest};
+use crate::app::jobs::DEFAULT_RATE;
+use crate::app::{App, AppError};
 
 /// Options of `endpoint backfill`.
 #[derive(Debug, Args)]
 pub struct BackfillArgs {
-    /// Its name or id
+    /// The endpoint's name or id
     name: String,
-    /// Events from then on: how long ago (7d), or a time like 2026-01-31T08:00:00Z
+    /// Include events since this time: an age such as 7d, or a timestamp such as 2026-01-31T08:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Since,
-    /// Only count what it would be told of
+    /// Count the deliveries without creating them
     #[arg(long)]
     dry_run: bool,
-    /// At most so many a second
-    #[arg(long, value_name = "N", default_value_t = RATE, value_parser = clap::value_parser!(i32).range(1..=100_000))]
+    /// The most deliveries to enqueue per second
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_RATE, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     rate: i32,
-    /// Do not wait for the end: the running workers do it
+    /// Return immediately and leave the job to the workers
     #[arg(long, conflicts_with = "dry_run")]
     detach: bool,
 }
 
-pub(super) async fn run(database: &Database, args: BackfillArgs, out: Out) -> Result<(), CliError> {
-    let endpoint = endpoint::find(database, &args.name).await?;
-    let since = resolve(args.since, database).await?;
+pub(super) async fn run(app: &App, args: BackfillArgs, out: Out) -> Result<(), CliError> {
+    let (name, since) = (&args.name, args.since.into());
     if args.dry_run {
-        return dry_run(database, &endpoint, since, out).await;
+        let preview = backfill::preview(app, name, since).await?;
+        preview.warning.as_deref().into_iter().for_each(warn);
+        return out.one(&preview, || describe_preview(name, &preview));
     }
-    let job = create_backfill(database, endpoint.endpoint_id, &Backfill { since, rate: args.rate }).await?;
-    let app = App::new(database.clone());
-    let started = jobs::started(&app, job).await?;
+    let backfill = backfill::start(app, name, BackfillRequest { since, rate: Some(args.rate) }).await?;
+    backfill.warning.as_deref().into_iter().for_each(warn);
+    let notice = backfill.paused_notice.as_ref().map(|notice| format!("\n{notice}")).unwrap_or_default();
     if args.detach {
-        return out.one(&started, || detached_text(&started));
+        return out.one(&backfill, || detached_text(&backfill.started) + &notice);
     }
-    let job = follow(&app, &started.job, out).await?;
-    ended(&job, &endpoint, out)
-}
-
-/// What `endpoint add --backfill` asks for.
-pub(super) async fn wanted(database: &Database, since: Since) -> Result<Backfill, CliError> {
-    Ok(Backfill { since: resolve(since, database).await?, rate: RATE })
-}
-
-async fn resolve(since: Since, database: &Database) -> Result<Timestamp, CliError> {
-    Ok(TimeSpec::from(since).resolve(&App::new(database.clone())).await?)
-}
-
-fn ended(job: &JobView, endpoint: &Endpoint, out: Out) -> Result<(), CliError> {
-    out.one(job, || {
-        let name = &endpoint.name;
-        let mut text = format!(
-            "{} for {name}, in the order of the events.",
-            count(job.items_done, "delivery was enqueued", "deliveries were enqueued")
-        );
+    let job = follow(app, &backfill.started.job, out).await?;
+    out.one(&job, || {
+        let mut text = format!("{} enqueued for {name}.", count(job.items_done, "delivery was", "deliveries were"));
         if job.items_skipped() > 0 {
-            text.push_str(&format!("\n{} filtered out.", count(job.items_skipped(), "event was", "events were")));
+            text += &format!("\n{} filtered out.", count(job.items_skipped(), "event was", "events were"));
         }
-        if endpoint.state == EndpointState::Paused {
-            text.push_str(&format!("\nThe endpoint is paused: let them go out with: surehook endpoint resume {name}"));
-        }
-        text
+        text + &notice
     })
 }
 
-async fn dry_run(database: &Database, endpoint: &Endpoint, since: Timestamp, out: Out) -> Result<(), CliError> {
-    #[derive(Serialize)]
-    struct Counted {
-        dry_run: bool,
-        since: Timestamp,
-        items: i64,
-        late: i64,
-        counts: Vec<BackfillCount>,
+fn describe_preview(name: &str, preview: &BackfillPreview) -> String {
+    if preview.items == 0 {
+        return format!("Endpoint {name} has missed nothing since then.");
     }
-    let counts = count_backfill_routed(database, endpoint.endpoint_id, since, Some(&EventRouter)).await?;
-    let now = database_time(database).await?;
-    let counted = Counted {
-        dry_run: true,
-        since,
-        items: counts.iter().map(|count| count.items).sum(),
-        late: counts.iter().map(|count| count.late).sum(),
-        counts,
-    };
-    out.one(&counted, || {
-        let name = &endpoint.name;
-        if counted.items == 0 {
-            return format!("There is nothing since then that {name} was not told of.");
-        }
-        let mut table = table(&["EVENT TYPE", "DELIVERIES", "REPOSITORIES", "FROM"]);
-        for count in &counted.counts {
-            table.add_row([
-                count.event_type.clone(),
-                count.items.to_string(),
-                count.aggregates.to_string(),
-                when(count.oldest_at, now),
-            ]);
-        }
-        let mut text = format!(
-            "{}\n\n{name} would be told by {}. Nothing was changed.",
-            trimmed(&table),
-            count(counted.items, "delivery", "deliveries")
-        );
-        if counted.late > 0 {
-            text.push_str(&format!(
-                "\n{} after something newer of the same repository that it was told of before.",
-                count(counted.late, "of them would come", "of them would come")
-            ));
-        }
-        text
-    })
+    let mut table = table(&["EVENT TYPE", "DELIVERIES", "REPOSITORIES", "OLDEST"]);
+    for count in &preview.counts {
+        table.add_row([
+            count.event_type.clone(),
+            count.items.to_string(),
+            count.aggregates.to_string(),
+            when(count.oldest_at, preview.as_of),
+        ]);
+    }
+    let deliveries = count(preview.items, "delivery", "deliveries");
+    let mut text = format!("{}\n\nWould enqueue {deliveries} for {name}. Nothing was changed.", trimmed(&table));
+    if preview.late > 0 {
+        text += &format!("\n{} of them would arrive after a newer event of the same repository.", preview.late);
+    }
+    text
 }
 
 impl From<BackfillError> for CliError {
     fn from(error: BackfillError) -> Self {
-        let problem = format!("Nothing is back-filled: {error}.");
-        match error {
-            BackfillError::Database(error) => error.into(),
-            BackfillError::Endpoint(error) => error.into(),
-            BackfillError::EndpointRemoved { .. } => {
-                Self::new(problem, "Add it again, with: surehook endpoint add NAME … --backfill TIME")
-            }
-            BackfillError::InFuture { .. } => Self::new(problem, "Say how long ago, for example --since 7d."),
-            BackfillError::Removed { oldest } => {
-                Self::new(problem, format!("Begin there: --since {oldest}. Retention decides how long events stay."))
-            }
-            BackfillError::Running(job_id) => Self::new(
-                problem,
-                format!("Watch it with: surehook job show {job_id}, or end it with: surehook job cancel {job_id}"),
-            ),
-        }
+        AppError::from(error).into()
     }
 }

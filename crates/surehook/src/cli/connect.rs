@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use surehook_outbox::error_chain;
 use surehook_outbox::store::ConnectionSettings;
-use surehook_outbox::worker::notifications;
 use surehook_outbox::{Database, Pooler, Sessions};
 
 use super::installation::IfMissing;
@@ -164,13 +163,6 @@ impl Connected {
         if let Some(embedded) = &self.embedded {
             stop(embedded).await;
         }
-    }
-}
-
-/// Tells workers that a command has made something due. They would find it by themselves a moment later.
-pub(super) async fn tell_workers(database: &Database) {
-    if let Err(error) = notifications::tell(database).await {
-        tracing::debug!(error = &error as &dyn std::error::Error, "workers could not be told");
     }
 }
 

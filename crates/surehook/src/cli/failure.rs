@@ -1,11 +1,11 @@
-//! What a person is told when a command fails: one line what went wrong, one line what to do.
+//! The error of a command: one line for the problem, and one for the next step.
 
 use std::fmt::Display;
 use std::process::ExitCode;
 
 use surehook_outbox::DatabaseError;
+use surehook_outbox::store::SettingsError;
 use surehook_outbox::store::endpoints::EndpointError;
-use surehook_outbox::store::{ConnectionSettings, SettingsError};
 
 use crate::app::AppError;
 use crate::store::tokens::TokenError;
@@ -13,9 +13,9 @@ use crate::store::tokens::TokenError;
 /// A failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CliError {
-    /// What went wrong.
+    /// The failure and its cause.
     pub problem: String,
-    /// What to do about it.
+    /// The next step.
     pub advice: String,
 }
 
@@ -25,20 +25,9 @@ impl CliError {
         Self { problem: problem.into(), advice: advice.into() }
     }
 
-    /// A name that nobody has, with the one that was perhaps meant, or those that there are.
+    /// An unknown name. Suggests the closest of `names`, or lists them.
     pub fn unknown_name(noun: &str, name: &str, names: &[String], list_command: &str) -> Self {
         AppError::unknown_name(noun, name, names, list_command).into()
-    }
-
-    /// A database error, with the database and the role that it concerns.
-    pub(super) fn of_database(error: DatabaseError, settings: &ConnectionSettings) -> Self {
-        let is_from_server = error.sqlstate().is_some();
-        let Self { problem, advice } = error.into();
-        let role = format!("\"{}\"", settings.user().replace('"', "\"\""));
-        Self::new(
-            if is_from_server { format!("{settings}: {problem}") } else { problem },
-            advice.replace("<role>", &role),
-        )
     }
 
     /// Prints both lines to standard error and gives the exit code.
@@ -74,30 +63,13 @@ impl From<SettingsError> for CliError {
 
 impl From<EndpointError> for CliError {
     fn from(error: EndpointError) -> Self {
-        match error {
-            EndpointError::Database(error) => error.into(),
-            EndpointError::Invalid(_) => Self::new(
-                format!("The endpoint was not saved: {error}."),
-                "Correct that setting; `surehook endpoint add --help` lists them all.",
-            ),
-            EndpointError::NameTaken(_) => Self::new(
-                format!("The endpoint was not added: {error}."),
-                "Choose another name, or change the existing one with `surehook endpoint set`.",
-            ),
-            EndpointError::NotFound(_) => Self::new(format!("{error}."), "List them with: surehook endpoint list"),
-        }
+        AppError::from(error).into()
     }
 }
 
 impl From<TokenError> for CliError {
     fn from(error: TokenError) -> Self {
-        match error {
-            TokenError::Database(error) => error.into(),
-            error => Self::new(
-                format!("The token was not made: {error}."),
-                "For example: surehook token create --push team/app --note \"CI of team\"",
-            ),
-        }
+        AppError::from(error).into()
     }
 }
 

@@ -1,6 +1,5 @@
-//! Values that are typed in more than one command: lengths of time, points in time, secrets, headers, ids.
+//! Parsers for values that several commands accept: durations, times, secrets, headers and ids.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -18,22 +17,22 @@ pub fn parse_duration_ms(text: &str) -> Result<i64, String> {
     i64::try_from(nanoseconds.div_ceil(1_000_000)).map_err(|_| format!("{text} is too long"))
 }
 
-/// A length of time that a column of milliseconds holds.
+/// Parses a duration into milliseconds that fit an integer column.
 pub(super) fn parse_ms(text: &str) -> Result<i32, String> {
     i32::try_from(parse_duration_ms(text)?).map_err(|_| format!("{text} is too long"))
 }
 
-/// A length of time that a column of seconds holds.
+/// Parses a duration into seconds that fit an integer column.
 pub(super) fn parse_s(text: &str) -> Result<i32, String> {
     i32::try_from(parse_duration_ms(text)? / 1_000).map_err(|_| format!("{text} is too long"))
 }
 
-/// A point in time: so long ago, or a timestamp.
+/// A relative or absolute time.
 #[derive(Clone, Copy, Debug)]
 pub enum Since {
-    /// So many milliseconds ago.
+    /// This many milliseconds ago.
     AgoMs(i64),
-    /// Then.
+    /// An absolute time.
     At(Timestamp),
 }
 
@@ -65,23 +64,18 @@ impl From<Since> for TimeSpec {
 
 /// `Name: value`.
 pub(super) fn parse_header(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once(':').ok_or_else(|| format!("{text:?} is no header; write \"Name: value\""))?;
+    let (name, value) =
+        text.split_once(':').ok_or_else(|| format!("{text:?} is not a header; expected \"Name: value\""))?;
     Ok((name.trim().into(), value.trim().into()))
 }
 
-/// Headers by name; one given twice counts as it was given last.
-pub(super) fn header_map(headers: Vec<(String, String)>) -> BTreeMap<String, String> {
-    headers.into_iter().collect()
-}
-
-/// A secret that need not stand in the list of processes.
+/// The options that supply a signing secret.
 #[derive(Clone, Default, Args)]
 pub struct SecretArgs {
-    /// The shared secret that signs each webhook; visible to others in the list of processes, so better in a file or in
-    /// the environment
+    /// The secret that signs webhooks. Other users can see it in the process list, so prefer --secret-file
     #[arg(long, value_name = "SECRET", env = "SUREHOOK_SECRET", hide_env_values = true)]
     pub secret: Option<String>,
-    /// Read the secret from this file (- is standard input); surrounding whitespace is ignored. Wins over
+    /// Read the secret from a file, or - for standard input. Ignores surrounding whitespace and overrides
     /// SUREHOOK_SECRET
     #[arg(long, value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
@@ -103,11 +97,11 @@ impl SecretArgs {
     }
 }
 
-/// Does what may wait for the keyboard, on a thread of its own: whoever waits for that hears no signal.
+/// Runs a blocking read on its own thread, so that signals are still handled.
 pub(super) async fn ask<Answer: Send + 'static>(
     question: impl FnOnce() -> Result<Answer, CliError> + Send + 'static,
 ) -> Result<Answer, CliError> {
-    let failed = |error| CliError::new(format!("The answer cannot be read: {error}."), "Please report this.");
+    let failed = |error| CliError::new(format!("Cannot read the input: {error}."), "Please report this.");
     tokio::task::spawn_blocking(question).await.map_err(failed)?
 }
 
@@ -119,8 +113,8 @@ pub(super) async fn read_secret_file(file: PathBuf) -> Result<SecretString, CliE
 fn read_secret(file: &std::path::Path) -> Result<SecretString, CliError> {
     let unreadable = |error: std::io::Error| {
         CliError::new(
-            format!("The secret cannot be read from {}: {error}.", file.display()),
-            "Name a file that holds nothing but the secret.",
+            format!("Cannot read the secret from {}: {error}.", file.display()),
+            "Use a file that contains only the secret.",
         )
     };
     let text = if file.as_os_str() == "-" {
@@ -131,10 +125,10 @@ fn read_secret(file: &std::path::Path) -> Result<SecretString, CliError> {
     Ok(text.map_err(unreadable)?.into())
 }
 
-/// An id of the kind that lists show.
+/// Parses a UUID.
 pub(super) fn parse_id(text: &str) -> Result<Uuid, String> {
     Uuid::parse_str(text.trim())
-        .map_err(|_| format!("{text:?} is no id; lists show them, like 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11"))
+        .map_err(|_| format!("{text:?} is not an id; expected a UUID such as 0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11"))
 }
 
 #[cfg(test)]
@@ -142,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_of_time() {
+    fn durations() {
         for (text, ms) in [
             ("500ms", 500),
             ("10s", 10_000),

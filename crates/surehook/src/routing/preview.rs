@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_outbox::model::endpoint::Endpoint;
-use surehook_outbox::routing::{Decision, Event, Webhook};
+use surehook_outbox::model::routing::{Decision, Event, Webhook};
 use surehook_outbox::store::operate::{database_time, show_event};
 use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{Database, DatabaseError};
@@ -56,15 +56,7 @@ pub(crate) async fn ping(database: &Database, endpoint: &Endpoint) -> Result<Web
 }
 
 /// Applies the endpoint's current filter and format to a stored event. Returns `None` if there is no such event.
-pub(crate) async fn event(
-    database: &Database,
-    endpoint: &Endpoint,
-    event_id: Uuid,
-) -> Result<Option<Decision>, DatabaseError> {
-    decide(database, endpoint.endpoint_id, event_id).await
-}
-
-pub(super) async fn decide(
+pub(crate) async fn decide(
     database: &Database,
     endpoint_id: Uuid,
     event_id: Uuid,

@@ -2,6 +2,7 @@
 
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::target::NATIVE;
+use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -43,6 +44,21 @@ pub(crate) async fn event_type_warning(
             "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records such events. \
              In the {} format, --event-type push selects every ref update.",
             endpoint.format
+        )
+    }))
+}
+
+/// Warns about an endpoint in one of surehook's formats that was inserted without routing settings.
+///
+/// They are not added automatically, because an application may render its own events under the same format name.
+pub(crate) async fn unrouted_warning(client: &impl Sql, endpoint: &Endpoint) -> Result<Option<String>, DatabaseError> {
+    let is_unrouted = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
+        && subscription(client, endpoint.endpoint_id).await?.routing.is_none();
+    let name = &endpoint.name;
+    Ok(is_unrouted.then(|| {
+        format!(
+            "Endpoint {name} has no routing settings, so backfills and events published through SQL are not rendered \
+             for it. Add the defaults with: surehook endpoint set {name}"
         )
     }))
 }

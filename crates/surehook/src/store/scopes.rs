@@ -47,12 +47,6 @@ pub(crate) async fn unmatched_endpoints(database: &Database) -> Result<Vec<Unmat
     rows.iter().map(describe).collect()
 }
 
-/// Returns a warning with its remedy if this endpoint matches no repository.
-pub(crate) async fn endpoint_warning(database: &Database, endpoint_id: Uuid) -> Result<Option<String>, DatabaseError> {
-    let unmatched = unmatched_endpoints(database).await?;
-    Ok(unmatched.iter().find(|endpoint| endpoint.endpoint_id == endpoint_id).map(ToString::to_string))
-}
-
 /// Lists the grants of a token that match no repository. `*` cannot be mistyped and is never reported.
 pub(crate) async fn unmatched_grants(database: &Database, token_id: Uuid) -> Result<Vec<String>, DatabaseError> {
     let session = database.session().await?;

@@ -26,7 +26,7 @@ async fn it_is_counted_done_and_found_done() {
     assert_eq!(counted["counts"][0]["event_type"], "RepositoryPushed");
     let words = world.text(&["endpoint", "backfill", "ci", "--since", "7d", "--dry-run"]);
     assert!(words.contains("3 deliveries") && words.contains("Nothing was changed"), "{words}");
-    assert!(words.contains("after something newer"), "{words}");
+    assert!(words.contains("after a newer event"), "{words}");
     assert_eq!(world.json(&["job", "list"]), json!([]), "a dry run makes no job");
 
     let done = world.json(&["endpoint", "backfill", "ci", "--since", "7d", "--rate", "50"]);

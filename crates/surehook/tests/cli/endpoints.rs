@@ -85,7 +85,7 @@ async fn endpoints_that_cannot_be_saved_and_names_that_are_unknown() {
     world.text(&[&["endpoint", "add", "pager", "--alerts"], &key[..]].concat());
     for more in [&["--all-event-types"][..], &["--event-type", "RepositoryPushed"], &["--repo", "*"]] {
         let (problem, _) = world.fails(&[&["endpoint", "set", "pager"], more].concat());
-        assert!(problem.contains("alerts and of nothing else"), "{problem}");
+        assert!(problem.contains("carries only alerts"), "{problem}");
     }
     for header in ["X-Webhook-Id: evil", "Host: evil", "X: a\u{7f}b", "no header"] {
         let output = world.run(&["endpoint", "set", "jenkins", "--header", header]);
@@ -139,4 +139,33 @@ async fn secrets_come_from_files_and_the_environment_too() {
     let (problem, _) = world.fails(&[&add[..], &["three", "--secret-file", bad.to_str().unwrap()]].concat());
     assert!(problem.contains("secret") && !problem.contains("lines"), "{problem}");
     std::fs::remove_dir_all(&folder).unwrap();
+}
+
+#[tokio::test]
+async fn a_generated_secret_replaces_the_old_one_when_the_rotation_finishes() {
+    let world = world().await;
+    let secrets = async || -> (String, Option<String>) {
+        let row = world.client.query_one("SELECT secret, secret_next FROM endpoints", &[]).await.unwrap();
+        (row.get(0), row.get(1))
+    };
+    world.text(&["endpoint", "add", "ci", "--repo=*", "--url=https://ci.example.com/", "--secret=old"]);
+    let new = text_of(&world.json(&["endpoint", "rotate-secret", "ci"])["secret"]);
+    assert!(world.fails(&["endpoint", "rotate-secret", "ci"]).1.contains("rotate-secret ci --finish"));
+    assert_eq!(secrets().await, ("old".into(), Some(new.clone())));
+    world.text(&["endpoint", "rotate-secret", "ci", "--finish"]);
+    assert_eq!(secrets().await, (new, None));
+}
+
+#[tokio::test]
+async fn renamed_options_keep_their_old_names() {
+    let world = world().await;
+    for options in [
+        ["old", "--max-unanswered=3", "--count-every-silence", "--conflict=strike"],
+        ["new", "--max-transient-failures=3", "--count-all-failures", "--conflict=reject"],
+    ] {
+        let added = world.json(&[["endpoint", "add", "--repo=*", "--url=https://ci.example.com/"], options].concat());
+        assert_eq!(added["max_unanswered"], 3);
+        assert_eq!(added["count_every_silence"], true);
+        assert_eq!(added["conflict"], "strike");
+    }
 }

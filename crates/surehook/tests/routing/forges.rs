@@ -128,3 +128,19 @@ async fn a_push_that_cannot_be_rendered_becomes_a_dead_letter() {
     assert_eq!(site.world.count("SELECT count(*) FROM outbox_dlq WHERE last_error LIKE '%not a valid push%'").await, 3);
     assert!(site.receiver.requests().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_inserted_without_routing_receives_pushes() {
+    let site = Site::new().await;
+    let insert = "INSERT INTO endpoints (name, url, format, event_types, secret, allow_private)
+                  SELECT format, $1 || format, format, '{push}', 'secret', true FROM unnest('{github,gitlab}'::text[]) AS format";
+    site.world.sql.execute(insert, &[&site.receiver.url("/")]).await.unwrap();
+    // The inserted endpoint must not receive the renderings of another one.
+    site.add("creations", &["--format=github", "--event-type=create"]);
+    let commit = super::push_file(&site.checkout().await, "file").await;
+    site.settled(1).await;
+    assert_eq!(site.header("github", "x-github-event"), ["push"]);
+    assert_eq!(site.field("gitlab", "after"), [commit]);
+    assert!(site.stderr(&["endpoint", "show", "github"]).unwrap().contains("surehook endpoint set github"));
+    assert_eq!(site.stderr(&["endpoint", "set", "github"]).unwrap(), "");
+}

@@ -23,7 +23,7 @@ async fn prints_the_request_as_sent_and_the_response() {
         let text = world.run(&["endpoint", "test", format]);
         let request = receiver.requests().pop().unwrap();
         let signature = format!("> x-signature: {}", request.header("x-signature").unwrap());
-        for part in [&receiver.url("/hook?job=1"), &signature, request.text(), "< x-jobs: 0", "No job\nmatches"] {
+        for part in [&receiver.url("/hook?job=***"), &signature, request.text(), "< x-jobs: 0", "No job\nmatches"] {
             assert!(text.contains(part), "{part} is missing from:\n{text}");
         }
         assert!(!text.contains(SECRET) && !text.contains('\x1b'), "{text}");

@@ -5,6 +5,7 @@ mod alerts;
 mod backfill;
 mod capture_races;
 mod deliveries;
+mod endpoint_health;
 mod endpoint_test;
 mod faults;
 mod history;

@@ -54,8 +54,8 @@ async fn an_endpoint_that_is_silent_pages_once_and_resolves_when_it_answers() {
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     world.until("the circuit opens", "SELECT count(*) FROM outbox_windows WHERE circuit = 'open'").await;
     let shown = world.run(&["endpoint", "show", "ci"]);
-    let circuit = shown.lines().find(|line| line.contains("circuit open since")).unwrap_or_else(|| panic!("{shown}"));
-    let before = circuit.split_once(" requests in a row without an answer").map(|(before, _)| before);
+    let circuit = shown.lines().find(|line| line.contains("circuit opened")).unwrap_or_else(|| panic!("{shown}"));
+    let before = circuit.split_once(" consecutive failures").map(|(before, _)| before);
     let silences: Option<u32> = before.and_then(|before| before.rsplit(' ').next()?.parse().ok());
     assert!(silences.is_some_and(|silences| silences >= 5), "fewer open no circuit: {circuit}");
     let page = pager.until(&world, "surehook:circuit_open:", 1, 0).await;

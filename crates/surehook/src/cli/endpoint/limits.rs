@@ -1,41 +1,44 @@
 //! Delivery options shared by `endpoint add` and `endpoint set`.
 
 use clap::Args;
-use surehook_outbox::model::endpoint::{Conflict, EndpointChange, OnDead};
+use clap::builder::PossibleValue;
+use surehook_outbox::model::endpoint::OnDead;
 
-use crate::cli::values::{header_map, parse_header, parse_ms, parse_s};
+use crate::app::endpoints::EndpointSettings;
+use crate::cli::values::{parse_header, parse_ms, parse_s};
 
-/// Settings that are added and changed in the same way.
+/// Retry limits, headers and event types.
 #[derive(Debug, Default, Args)]
 pub(in crate::cli) struct LimitArgs {
-    /// Deadline of one attempt [default: 10s]
+    /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
     #[arg(long, value_name = "TIME", value_parser = parse_ms)]
     timeout: Option<i32>,
-    /// The longest wait between two attempts [default: 5m]
+    /// The longest delay between attempts [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_ms)]
     retry_max_delay: Option<i32>,
-    /// Answers that refuse a delivery until it is a dead letter [default: 5]
+    /// Rejected attempts allowed before dead-lettering [default: 5]
     #[arg(long, value_name = "N")]
     max_attempts: Option<i32>,
-    /// Attempts without an answer until it is one [default: 20]
-    #[arg(long, value_name = "N")]
-    max_unanswered: Option<i32>,
-    /// How long a delivery is tried at most [default: 3d]
+    /// Timeouts or connection failures allowed before dead-lettering. They count only while other deliveries to the
+    /// endpoint succeed [default: 20]
+    #[arg(long, alias = "max-unanswered", value_name = "N")]
+    max_transient_failures: Option<i32>,
+    /// How long a delivery is retried before dead-lettering [default: 3d]
     #[arg(long, value_name = "TIME", value_parser = parse_s)]
     max_age: Option<i32>,
-    /// Requests at once from one worker process at most: the bound of its window [default: 256]
+    /// The most concurrent requests per worker [default: 256]
     #[arg(long, value_name = "N")]
     in_flight_max: Option<i32>,
-    /// Requests per second from one worker process at most; 0 for no limit [default: no limit]
+    /// The most requests per second per worker; 0 for no limit [default: no limit]
     #[arg(long, value_name = "N")]
     rate_max: Option<i32>,
-    /// When a delivery dies: go on with the next, or stop until an operator acts [default: skip]
-    #[arg(long, value_name = "WHAT", value_parser = OnDead::WORDS.to_vec())]
+    /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]
+    #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec())]
     on_dead: Option<String>,
-    /// What an answer of 409 means [default: auto]
-    #[arg(long, value_name = "WHAT", value_parser = Conflict::WORDS.to_vec())]
+    /// How a 409 response counts. auto accepts it if the delivery may be a duplicate [default: auto]
+    #[arg(long, value_name = "MODE", value_parser = conflict_modes())]
     conflict: Option<String>,
-    /// A further request header, "Name: value". May be repeated; all of them together replace those that there were
+    /// A custom request header, "Name: value". May be repeated; replaces all existing headers
     #[arg(long = "header", value_name = "HEADER", value_parser = parse_header)]
     headers: Vec<(String, String)>,
     /// Only events of this type: push; also create and delete (github, gitea) or tag_push (gitlab). May be repeated; replaces the list
@@ -44,20 +47,24 @@ pub(in crate::cli) struct LimitArgs {
 }
 
 impl LimitArgs {
-    pub(in crate::cli) fn change(self) -> EndpointChange {
-        EndpointChange {
+    pub(in crate::cli) fn into_settings(self) -> EndpointSettings {
+        EndpointSettings {
             timeout_ms: self.timeout,
             retry_max_delay_ms: self.retry_max_delay,
             max_attempts: self.max_attempts,
-            max_unanswered: self.max_unanswered,
+            max_unanswered: self.max_transient_failures,
             max_age_s: self.max_age,
             in_flight_max: self.in_flight_max,
-            rate_max_per_s: self.rate_max.map(|rate| (rate != 0).then_some(rate)),
-            on_dead: self.on_dead.as_deref().and_then(OnDead::from_word),
-            conflict: self.conflict.as_deref().and_then(Conflict::from_word),
-            headers: (!self.headers.is_empty()).then(|| header_map(self.headers)),
-            event_types: (!self.event_types.is_empty()).then_some(Some(self.event_types)),
-            ..EndpointChange::default()
+            rate_max_per_s: self.rate_max,
+            on_dead: self.on_dead,
+            conflict: self.conflict,
+            headers: (!self.headers.is_empty()).then(|| self.headers.into_iter().collect()),
+            event_types: (!self.event_types.is_empty()).then_some(self.event_types),
+            ..EndpointSettings::default()
         }
     }
+}
+
+fn conflict_modes() -> [PossibleValue; 3] {
+    ["auto".into(), "success".into(), PossibleValue::new("reject").alias("strike")]
 }

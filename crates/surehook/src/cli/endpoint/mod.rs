@@ -1,5 +1,6 @@
-//! `surehook endpoint`: who is told, and how.
+//! `surehook endpoint`: manages webhook endpoints.
 
+mod delivery_options;
 mod limits;
 mod probe;
 mod routing;
@@ -9,27 +10,26 @@ mod show;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use serde::Serialize;
-use surehook_outbox::Database;
-use surehook_outbox::model::endpoint::{Endpoint, Scope};
-use surehook_outbox::store::endpoints::{self, EndpointError, Removed};
+use secrecy::ExposeSecret as _;
 
+pub(super) use self::delivery_options::DeliveryOptionArgs;
 pub(super) use self::limits::LimitArgs;
 pub use self::probe::TestArgs;
-pub(super) use self::routing::{RoutingArgs, split_url};
+pub(super) use self::routing::RoutingArgs;
 pub use self::set::SetArgs;
-pub(super) use self::show::{Made, show};
 use super::backfill::{self, BackfillArgs};
-use super::connect::{tell_workers, with_database};
-use super::endpoint_add::{self, AddArgs};
+use super::connect::with_app;
+use super::endpoint_add::AddArgs;
 use super::output::{Out, count};
-use super::{CliError, Globals};
-use crate::store::{lookup, repositories};
+use super::{CliError, Globals, SecretArgs};
+use crate::app::App;
+use crate::app::endpoints::{self, EndpointSettings};
+use crate::app::mask::Mask;
 
 /// Endpoints.
 #[derive(Debug, Subcommand)]
 pub enum EndpointCommand {
-    /// Add an endpoint; it is told of every push from then on
+    /// Add an endpoint that receives a webhook for every push
     #[command(after_help = "Examples:\n  \
         surehook endpoint add ci --repo team/app --url https://ci.example.com/hook\n  \
         surehook endpoint add jenkins --repo team/app --format github --branch main --url https://ci.example.com/github-webhook/\n  \
@@ -38,56 +38,64 @@ pub enum EndpointCommand {
         surehook endpoint add local --repo 'team/*' --url http://127.0.0.1:9000/ --allow-private\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n  \
         surehook endpoint add pager --alerts --format pagerduty --secret-file routing-key.txt\n\n\
-        Without a secret one is made and shown this once. The format cannot be changed later: add another endpoint for it.")]
+        If no secret is given, one is generated and printed once. The format cannot be changed later.")]
     Add(Box<AddArgs>),
-    /// Tell an endpoint of earlier events that it was not told of, in their order, by a job
+    /// Deliver past events that an endpoint has not received, in order
     #[command(after_help = "Examples:\n  \
         surehook endpoint backfill ci --since 7d --dry-run\n  \
         surehook endpoint backfill ci --since 2026-01-31T08:00:00Z --rate 20\n\n\
-        Nothing is told twice: a second time it finds what is still missing. What is pushed meanwhile waits until the older ones of\n\
-        its repository are enqueued. Like every job it can be watched, cancelled and resumed: surehook job --help")]
+        Repeating a backfill sends only the events that are still missing. New pushes wait until the older events of\n\
+        their repository are enqueued. To watch, cancel or resume the job, see: surehook job --help")]
     Backfill(BackfillArgs),
-    /// List endpoints, by name
-    #[command(after_help = "Example:\n  surehook endpoint list --json")]
+    /// List endpoints with their health, backlog and last error
+    #[command(after_help = "Example:\n  surehook endpoint list --json\n\n\
+        Health:\n  \
+        healthy    deliveries succeed\n  \
+        new        nothing has been delivered yet\n  \
+        degraded   deliveries succeed, but dead letters remain\n  \
+        delayed    a delivery has been pending for over a minute without an error\n  \
+        failing    a delivery is being retried, or nothing has succeeded since the last dead letter\n  \
+        blocked    a dead letter holds back later deliveries (--on-dead block)\n  \
+        paused     deliveries wait until the endpoint is resumed")]
     List {
-        /// Also those that were removed
+        /// Include removed endpoints
         #[arg(long)]
         removed: bool,
     },
-    /// Show an endpoint with all its settings; its secret is not shown
+    /// Show an endpoint's health and settings
     #[command(after_help = "Example:\n  surehook endpoint show ci")]
     Show {
-        /// Its name or id
+        /// The endpoint's name or id
         name: String,
     },
-    /// Change settings of an endpoint; what is not named stays
+    /// Change an endpoint's settings; omitted options keep their values
     #[command(after_help = "Examples:\n  \
         surehook endpoint set ci --url https://ci2.example.com/hook --timeout 20s\n  \
         surehook endpoint set ci --allow-private true\n  \
-        surehook endpoint set ci --secret-next-file new.txt     sign with both while the receiver changes over\n  \
-        surehook endpoint set ci --end-rotation                 then with the new one alone")]
+        surehook endpoint set ci --secret-next-file new.txt     sign with both secrets\n  \
+        surehook endpoint set ci --end-rotation                 drop the old secret")]
     Set(Box<SetArgs>),
-    /// Hold every delivery to an endpoint; they wait until it is resumed
-    #[command(after_help = "Example:\n  surehook endpoint pause ci --reason \"CI moves house\"")]
+    /// Pause delivery; events are queued until the endpoint is resumed
+    #[command(after_help = "Example:\n  surehook endpoint pause ci --reason \"CI migration\"")]
     Pause {
-        /// Its name or id
+        /// The endpoint's name or id
         name: String,
-        /// Why, for whoever looks at it later
+        /// A note that `endpoint show` displays
         #[arg(long, value_name = "TEXT", default_value = "paused by an operator")]
         reason: String,
     },
-    /// Let deliveries go out again
+    /// Resume delivery to a paused endpoint
     #[command(after_help = "Example:\n  surehook endpoint resume ci")]
     Resume {
-        /// Its name or id
+        /// The endpoint's name or id
         name: String,
     },
-    /// Remove an endpoint; what it has not received yet is cancelled
+    /// Remove an endpoint and cancel its pending deliveries
     #[command(
         after_help = "Example:\n  surehook endpoint remove ci\n\nIts history and its dead letters stay readable."
     )]
     Remove {
-        /// Its name or id
+        /// The endpoint's name or id
         name: String,
     },
     /// Send a ping or the latest push now, and print the request and the response
@@ -97,104 +105,63 @@ pub enum EndpointCommand {
         The request is sent from this machine, and is neither recorded nor retried. Exits with 1 if it is not accepted.\n\
         Read the response body: some receivers return 2xx for a request that they ignore.")]
     Test(TestArgs),
+    /// Generate a new signing secret, and keep the old one until --finish
+    #[command(after_help = "Examples:\n  \
+        surehook endpoint rotate-secret ci\n  \
+        surehook endpoint rotate-secret ci --finish\n\n\
+        The webhook-signature header carries both signatures. Headers with a single value, such as X-Hub-Signature-256,\n\
+        use the old secret until --finish.")]
+    RotateSecret {
+        /// The endpoint's name or id
+        name: String,
+        /// Drop the old secret
+        #[arg(long)]
+        finish: bool,
+    },
 }
 
 pub(super) async fn run(globals: &Globals, command: EndpointCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_database(globals, async |database| match command {
-        EndpointCommand::Add(args) => endpoint_add::add(database, *args, out).await,
-        EndpointCommand::Backfill(args) => backfill::run(database, args, out).await,
-        EndpointCommand::List { removed } => show::list(database, removed, out).await,
-        EndpointCommand::Show { name } => {
-            let endpoint = find(database, &name).await?;
-            show(database, endpoint, Made::default(), out).await
-        }
-        EndpointCommand::Set(args) => set::set(database, *args, out).await,
-        EndpointCommand::Pause { name, reason } => {
-            find(database, &name).await?;
-            let endpoint = endpoints::pause(database, &name, &reason).await?;
-            out.one(&endpoint, || {
-                format!("Endpoint {name} is paused: {reason}\nIts deliveries wait. Let them go out with: surehook endpoint resume {name}")
-            })
-        }
-        EndpointCommand::Test(args) => probe::run(database, args, out).await,
-        EndpointCommand::Resume { name } => {
-            find(database, &name).await?;
-            let endpoint = endpoints::resume(database, &name).await?;
-            tell_workers(database).await;
-            out.one(&endpoint, || format!("Endpoint {name} is active: what waited goes out now."))
-        }
-        EndpointCommand::Remove { name } => {
-            find(database, &name).await?;
-            let removed = endpoints::remove(database, &name).await?;
-            out.one(&RemovedShown::from(&removed), || {
-                let cancelled = count(removed.cancelled, "delivery was", "deliveries were");
-                format!("Endpoint {name} is removed; {cancelled} cancelled.")
-            })
-        }
-    })
-    .await?;
+    with_app(globals, async |app| execute(app, command, globals.mask(), out).await).await?;
     Ok(ExitCode::SUCCESS)
 }
 
-#[derive(Serialize)]
-struct RemovedShown<'a> {
-    #[serde(flatten)]
-    endpoint: &'a Endpoint,
-    cancelled: i64,
-}
-
-impl<'a> From<&'a Removed> for RemovedShown<'a> {
-    fn from(removed: &'a Removed) -> Self {
-        Self { endpoint: &removed.endpoint, cancelled: removed.cancelled }
-    }
-}
-
-/// Finds an endpoint by name or id, or says which one was perhaps meant.
-pub(super) async fn find(database: &Database, name: &str) -> Result<Endpoint, CliError> {
-    match endpoints::find(database, name).await {
-        Err(EndpointError::NotFound(_)) => {
-            let names: Vec<String> =
-                endpoints::list(database, false).await?.into_iter().map(|found| found.name).collect();
-            Err(CliError::unknown_name("endpoint", name, &names, "surehook endpoint list"))
+async fn execute(app: &App, command: EndpointCommand, mask: Mask, out: Out) -> Result<(), CliError> {
+    match command {
+        EndpointCommand::Add(args) => {
+            show::saved(&endpoints::create(app, args.into_request().await?).await?, mask, out)
         }
-        found => Ok(found?),
+        EndpointCommand::Backfill(args) => backfill::run(app, args, out).await,
+        EndpointCommand::List { removed } => show::list(&endpoints::list(app, removed).await?, mask, out),
+        EndpointCommand::Show { name } => show::detail(&endpoints::show(app, &name).await?, mask, out),
+        EndpointCommand::Set(args) => {
+            let name = args.name.clone();
+            show::saved(&endpoints::update(app, &name, args.into_settings().await?).await?, mask, out)
+        }
+        EndpointCommand::Pause { name, reason } => out.one(&endpoints::pause(app, &name, &reason).await?, || {
+            format!("Paused endpoint {name}. Deliveries wait until you run: surehook endpoint resume {name}")
+        }),
+        EndpointCommand::Resume { name } => {
+            out.one(&endpoints::resume(app, &name).await?, || format!("Resumed endpoint {name}."))
+        }
+        EndpointCommand::Remove { name } => {
+            let removed = endpoints::remove(app, &name).await?;
+            let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
+            out.one(&removed, || format!("Removed endpoint {name} and cancelled {cancelled}."))
+        }
+        EndpointCommand::Test(args) => probe::run(app, args, mask, out).await,
+        EndpointCommand::RotateSecret { name, finish: false } => {
+            show::saved(&endpoints::rotate_secret(app, &name).await?, mask, out)
+        }
+        EndpointCommand::RotateSecret { name, finish: true } => {
+            let settings = EndpointSettings { end_rotation: true, ..EndpointSettings::default() };
+            out.one(&endpoints::update(app, &name, settings).await?, || {
+                format!("Endpoint {name} now signs with the new secret only.")
+            })
+        }
     }
 }
 
-/// What `--repo` or `--aggregate` say; None if neither is there.
-pub(super) async fn scope(
-    database: &Database,
-    repo: Option<String>,
-    aggregate: Option<String>,
-) -> Result<Option<Scope>, CliError> {
-    if let Some(id) = aggregate {
-        return Ok(Some(Scope::Aggregate(id)));
-    }
-    let Some(repo) = repo else { return Ok(None) };
-    if repo == "*" {
-        return Ok(Some(Scope::All));
-    }
-    if let Some(group) = repo.strip_suffix("/*") {
-        let good = !group.is_empty() && group.split('/').all(|part| !part.is_empty() && !part.contains('*'));
-        return if good {
-            Ok(Some(Scope::Group(group.into())))
-        } else {
-            Err(CliError::new(format!("{repo} is no group."), "Write for example team/* or team/sub/*."))
-        };
-    }
-    let name = repo.strip_suffix(".git").unwrap_or(&repo);
-    match repositories::find_by_name(database, name).await? {
-        Some(found) => Ok(Some(Scope::Aggregate(found.repository_id.to_string()))),
-        None => Err(unknown_repository(database, name).await?),
-    }
-}
-
-/// Says which repository was perhaps meant.
-pub(super) async fn unknown_repository(database: &Database, name: &str) -> Result<CliError, CliError> {
-    let names: Vec<String> = lookup::repository_names(database).await?.into_iter().map(|(_, name)| name).collect();
-    let mut error = CliError::unknown_name("repository", name, &names, "surehook repo list");
-    if names.is_empty() {
-        error.advice = format!("Make it with: surehook repo create {name}");
-    }
-    Ok(error)
+/// Reads a secret for a request.
+pub(super) async fn read_secret(args: SecretArgs) -> Result<Option<String>, CliError> {
+    Ok(args.read().await?.map(|secret| secret.expose_secret().to_owned()))
 }

@@ -1,14 +1,13 @@
 //! `surehook endpoint test`: sends one webhook and prints the request and the response.
 
 use clap::Args;
-use surehook_outbox::Database;
-use surehook_outbox::model::endpoint::EndpointState;
 use uuid::Uuid;
 
-use super::find;
-use crate::app::probe::{self, Attempt, ProbeError, Subject};
+use crate::app::App;
+use crate::app::endpoints::probe::{self, TestAttempt, TestSubject};
+use crate::app::mask::Mask;
 use crate::cli::CliError;
-use crate::cli::output::Out;
+use crate::cli::output::{Out, warn};
 use crate::cli::values::parse_id;
 
 /// Options of `endpoint test`.
@@ -27,28 +26,19 @@ pub struct TestArgs {
     event: Option<Uuid>,
 }
 
-pub(super) async fn run(database: &Database, args: TestArgs, out: Out) -> Result<(), CliError> {
-    let endpoint = find(database, &args.name).await?;
-    let name = &endpoint.name;
-    let subject = args.event.map_or(if args.latest { Subject::Latest } else { Subject::Ping }, Subject::Event);
-    let report = probe::send(database, &endpoint, subject).await.map_err(|error| not_sent(name, args.event, error))?;
-    out.one(&report, || report.attempts.iter().map(transcript).collect::<Vec<_>>().join("\n\n"))?;
-    if endpoint.state == EndpointState::Paused {
-        eprintln!("warning: endpoint {name} is paused; real deliveries wait for: surehook endpoint resume {name}");
-    }
-    let Some(failed) = report.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
-    let advice = match (&failed.response, subject) {
-        (None, _) => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
-        (Some(_), Subject::Ping) => {
-            "Check the URL, secret and format. Some receivers reject pings: try --latest.".into()
-        }
-        (Some(_), _) => "Check the URL, secret and format against the response.".into(),
-    };
+pub(super) async fn run(app: &App, args: TestArgs, mask: Mask, out: Out) -> Result<(), CliError> {
+    let subject =
+        args.event.map_or(if args.latest { TestSubject::Latest } else { TestSubject::Ping }, TestSubject::Event);
+    let report = probe::send(app, &args.name, subject).await?;
+    let masked = report.clone().masked(mask);
+    out.verbatim(&report, || masked.attempts.iter().map(transcript).collect::<Vec<_>>().join("\n\n"))?;
+    report.paused_notice.as_deref().into_iter().for_each(warn);
+    let Some(failed) = masked.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
     let reason = failed.error.as_deref().unwrap_or("not accepted");
-    Err(CliError::new(format!("The test of endpoint {name} failed: {reason}."), advice))
+    Err(CliError::new(format!("The test of endpoint {} failed: {reason}.", args.name), report.hint.unwrap_or_default()))
 }
 
-fn transcript(attempt: &Attempt) -> String {
+fn transcript(attempt: &TestAttempt) -> String {
     let mut parts = Vec::new();
     if let Some(request) = &attempt.request {
         parts.push(message('>', &format!("POST {}", request.url), &request.headers, &request.body));
@@ -71,23 +61,4 @@ fn message(marker: char, first_line: &str, headers: &[(String, String)], body: &
         lines.extend(body.lines().map(str::to_owned));
     }
     lines.join("\n")
-}
-
-fn not_sent(name: &str, event: Option<Uuid>, error: ProbeError) -> CliError {
-    let problem = match (error, event) {
-        (ProbeError::Database(error), _) => return error.into(),
-        (ProbeError::NotHttp, _) => {
-            let problem = format!("Endpoint {name} is removed or is an in-process subscriber.");
-            return CliError::new(problem, "Only HTTP endpoints can be tested.");
-        }
-        (ProbeError::NoEvent, None) => format!("There is no event for endpoint {name} yet."),
-        (ProbeError::NoEvent, Some(id)) => {
-            format!("Event {id} does not exist, or endpoint {name} does not subscribe to it.")
-        }
-        (ProbeError::Filtered(reason), None) => {
-            format!("No recent event passes the filters of endpoint {name}. The latest is skipped: {reason}.")
-        }
-        (ProbeError::Filtered(reason), Some(id)) => format!("Endpoint {name} skips event {id}: {reason}."),
-    };
-    CliError::new(problem, format!("Push a matching change, or send a ping with: surehook endpoint test {name}"))
 }

@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use crate::app::endpoints::EndpointSettings;
 use crate::cli::CliError;
 use crate::cli::filter::RefFilterArgs;
 use crate::model::filter::Pattern;
-use crate::payload::formats::template::{self, SOURCE_BYTES_MAX};
-use crate::routing::Routing;
-use crate::routing::configure::ConfigureError;
+use crate::payload::formats::template::SOURCE_BYTES_MAX;
 
 /// Which pushes an endpoint receives, and how its requests are built.
 #[derive(Debug, Args)]
@@ -35,36 +34,19 @@ pub(in crate::cli) struct RoutingArgs {
 }
 
 impl RoutingArgs {
-    /// Whether a template option was given.
-    pub(in crate::cli) fn has_template(&self) -> bool {
-        self.template.is_some() || self.template_file.is_some() || self.content_type.is_some()
-    }
-
-    /// Replaces the settings whose options were given.
-    pub(in crate::cli) fn apply(self, Routing { filter, template }: &mut Routing) -> Result<(), CliError> {
+    /// Adds these options to `settings`. Reads the template file.
+    pub(in crate::cli) fn apply(self, settings: &mut EndpointSettings) -> Result<(), CliError> {
+        let globs = |given: Vec<Pattern>| (!given.is_empty()).then(|| given.into_iter().map(String::from).collect());
         let refs = self.refs.into_filter();
-        for (stored, given) in [
-            (&mut filter.refs.branches, refs.branches),
-            (&mut filter.refs.tags, refs.tags),
-            (&mut filter.refs.refs, refs.refs),
-            (&mut filter.paths, self.paths),
-        ] {
-            if !given.is_empty() {
-                *stored = given;
-            }
-        }
-        filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
-        let from_file = self.template_file.as_deref().map(read_template).transpose()?;
-        template.body = from_file.or(self.template).or(template.body.take());
-        template.content_type = self.content_type.or(template.content_type.take());
+        settings.branches = globs(refs.branches);
+        settings.tags = globs(refs.tags);
+        settings.refs = globs(refs.refs);
+        settings.paths = globs(self.paths);
+        settings.skip_ci = self.skip_ci;
+        settings.body_template = self.template_file.as_deref().map(read_template).transpose()?.or(self.template);
+        settings.content_type = self.content_type;
         Ok(())
     }
-}
-
-/// Splits the value of `--url` into the endpoint's URL and the template for its path, if it has one.
-pub(in crate::cli) fn split_url(url: &str) -> Result<(String, Option<String>), CliError> {
-    let (url, path) = template::split_url(url.trim()).map_err(ConfigureError::InvalidTemplate)?;
-    Ok((url.to_owned(), path))
 }
 
 fn read_template(path: &Path) -> Result<String, CliError> {
@@ -79,21 +61,4 @@ fn read_template(path: &Path) -> Result<String, CliError> {
             )
         })?;
     Ok(text.strip_prefix('\u{feff}').unwrap_or(&text).to_owned())
-}
-
-impl From<ConfigureError> for CliError {
-    fn from(error: ConfigureError) -> Self {
-        let problem = error.to_string();
-        let advice = match error {
-            ConfigureError::Database(error) => return error.into(),
-            ConfigureError::UnknownEventType { known, .. } => &format!("Choose from: {}.", known.join(", ")),
-            ConfigureError::FilterWithoutPushes => "Remove --branch, --tag, --ref, --path and --skip-ci.",
-            ConfigureError::TemplateInOtherFormat(_) => "Add an endpoint with --format template.",
-            ConfigureError::TemplateMissing => "Give --template or --template-file, or use {{ variables }} in --url.",
-            ConfigureError::InvalidTemplate(_) => {
-                "See docs/templates.md for the variables. A body that is not JSON needs --content-type."
-            }
-        };
-        Self::new(problem, advice)
-    }
 }

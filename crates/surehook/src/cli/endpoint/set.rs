@@ -1,62 +1,55 @@
-//! `surehook endpoint set`: changes the settings of an endpoint.
+//! The options of `surehook endpoint set`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use secrecy::SecretString;
-use surehook_outbox::Database;
-use surehook_outbox::http::PAGERDUTY;
-use surehook_outbox::model::endpoint::{Endpoint, EndpointChange};
-use surehook_outbox::store::{endpoints, options};
 
-use super::{LimitArgs, Made, RoutingArgs, find, scope, show, split_url};
-use crate::cli::CliError;
-use crate::cli::delivery_options::DeliveryOptionArgs;
-use crate::cli::output::{Out, count};
-use crate::cli::values::{header_map, read_secret_file};
-use crate::model::filter::PushFilter;
-use crate::payload::formats::Format;
-use crate::routing::{Routing, configure};
+use super::{DeliveryOptionArgs, LimitArgs, RoutingArgs, read_secret};
+use crate::app::endpoints::EndpointSettings;
+use crate::cli::{CliError, SecretArgs};
 
 /// Options of `endpoint set`.
 #[derive(Debug, Args)]
 pub struct SetArgs {
-    /// Its name or id
-    name: String,
-    /// Whose pushes: a repository, GROUP/* for all below a group, or * for all
+    /// The endpoint's name or id
+    pub(super) name: String,
+    /// Subscribe to a repository, a group (GROUP/*) or all repositories (*)
     #[arg(long, value_name = "REPO")]
     repo: Option<String>,
-    /// Events of this aggregate instead
+    /// Subscribe to an application's aggregate instead of a repository
     #[arg(long, value_name = "ID", conflicts_with = "repo")]
     aggregate: Option<String>,
-    /// Where webhooks are POSTed
+    /// The URL that webhooks are sent to. Waiting deliveries are retried immediately
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Sign with this secret, at once and alone; better from a file
+    /// Replace the signing secret immediately. Prefer --secret-file, which keeps it out of the process list
     #[arg(long, value_name = "SECRET")]
     secret: Option<String>,
-    /// The same, read from a file (- is standard input)
+    /// Read the new secret from a file, or - for standard input
     #[arg(long, value_name = "FILE", conflicts_with = "secret")]
     secret_file: Option<PathBuf>,
-    /// Begin a rotation: sign with this second secret too, read from a file (- is standard input)
+    /// Start a rotation: also sign with the secret in this file, or - for standard input
     #[arg(long, value_name = "FILE")]
     secret_next_file: Option<PathBuf>,
     /// End a rotation: the second secret becomes the only one
     #[arg(long, conflicts_with_all = ["secret", "secret_file", "secret_next_file"])]
     end_rotation: bool,
-    /// Whether it may lead to a loopback or private address
+    /// Whether the URL may resolve to a loopback or private address
     #[arg(long, value_name = "BOOL")]
     allow_private: Option<bool>,
-    /// Whether the order of a repository's events is kept; between what waits now and what comes later there is none
+    /// Whether each repository's events are delivered in order. Pending and later deliveries may interleave after a
+    /// change
     #[arg(long, value_name = "BOOL")]
     ordered: Option<bool>,
-    /// Whether every attempt without an answer counts towards --max-unanswered
-    #[arg(long, value_name = "BOOL")]
-    count_every_silence: Option<bool>,
+    /// Whether timeouts and connection failures count towards --max-transient-failures even while the whole endpoint is
+    /// down
+    #[arg(long, alias = "count-every-silence", value_name = "BOOL")]
+    count_all_failures: Option<bool>,
     /// Receive every event type again
     #[arg(long, conflicts_with = "event_types")]
     all_event_types: bool,
-    /// Send no custom headers any more
+    /// Remove all custom headers
     #[arg(long, conflicts_with = "headers")]
     no_headers: bool,
     #[command(flatten)]
@@ -70,88 +63,26 @@ pub struct SetArgs {
     routing: RoutingArgs,
 }
 
-pub(super) async fn set(database: &Database, args: SetArgs, out: Out) -> Result<(), CliError> {
-    let endpoint = find(database, &args.name).await?;
-    let is_template = Format::parse(&endpoint.format) == Some(Format::Template);
-    let changes_template = is_template && (args.url.is_some() || args.routing.has_template());
-    let (url, path_template) = args.url.as_deref().map(split_url).transpose()?.unzip();
-    let mut change = EndpointChange {
-        url,
-        scope: scope(database, args.repo, args.aggregate).await?,
-        allow_private: args.allow_private,
-        ordered: args.ordered,
-        count_every_silence: args.count_every_silence,
-        ..args.limits.change()
-    };
-    change.secret = match args.secret_file {
-        Some(file) => Some(read_secret_file(file).await?),
-        None => args.secret.map(SecretString::from),
-    };
-    if change.secret.is_some() {
-        // Alone: what a rotation had begun with is not signed with any more.
-        change.secret_next = Some(None);
-    }
-    if let Some(file) = args.secret_next_file {
-        change.secret_next = Some(Some(read_secret_file(file).await?));
-    }
-    if args.end_rotation {
-        let Some(next) = endpoint.secret_next else {
-            return Err(CliError::new(
-                format!("Endpoint {} has no second secret.", endpoint.name),
-                "Begin a rotation with --secret-next-file.",
-            ));
+impl SetArgs {
+    pub(super) async fn into_settings(self) -> Result<EndpointSettings, CliError> {
+        let limits = self.limits.into_settings();
+        let mut settings = EndpointSettings {
+            url: self.url,
+            repository: self.repo,
+            aggregate_id: self.aggregate,
+            secret: read_secret(SecretArgs { secret: self.secret, secret_file: self.secret_file }).await?,
+            secret_next: read_secret(SecretArgs { secret: None, secret_file: self.secret_next_file }).await?,
+            end_rotation: self.end_rotation,
+            allow_private: self.allow_private,
+            ordered: self.ordered,
+            count_every_silence: self.count_all_failures,
+            event_types: self.all_event_types.then(Vec::new).or(limits.event_types),
+            headers: self.no_headers.then(BTreeMap::new).or(limits.headers),
+            clear_filters: self.no_filters,
+            ..limits
         };
-        (change.secret, change.secret_next) = (Some(next), Some(None));
+        self.delivery.apply(&mut settings).await?;
+        self.routing.apply(&mut settings)?;
+        Ok(settings)
     }
-    if args.all_event_types {
-        change.event_types = Some(None);
-    }
-    if endpoint.format == PAGERDUTY && (change.event_types.is_some() || change.scope.is_some()) {
-        return Err(CliError::new(
-            format!("Endpoint {} speaks to PagerDuty, which is told of alerts and of nothing else.", endpoint.name),
-            "For pushes add another one: surehook endpoint add NAME --repo REPO --url URL",
-        ));
-    }
-    if args.no_headers {
-        change.headers = Some(header_map(Vec::new()));
-    }
-    change.event_types = change.event_types.map(|types| configure::event_types(&endpoint.format, types)).transpose()?;
-    let delivery = args.delivery.change().await?;
-
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    let endpoint = endpoints::set_in(&transaction, &endpoint.endpoint_id.to_string(), change).await?;
-    options::set(&transaction, endpoint.endpoint_id, &delivery).await?;
-    let mut routing = Routing::load(&transaction, endpoint.endpoint_id).await?;
-    if args.no_filters {
-        routing.filter = PushFilter::default();
-    }
-    routing.template.path = path_template.unwrap_or(routing.template.path);
-    args.routing.apply(&mut routing)?;
-    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
-    transaction.commit().await?;
-    drop(session);
-
-    if changes_template {
-        warnings.extend(render_undelivered(database, &endpoint).await?);
-    }
-    show(database, endpoint, Made { warnings, ..Made::default() }, out).await
-}
-
-/// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
-async fn render_undelivered(database: &Database, endpoint: &Endpoint) -> Result<Vec<String>, CliError> {
-    let result = configure::render_undelivered(database, endpoint.endpoint_id).await?;
-    let mut warnings = Vec::new();
-    if result.dead_letters > 0 {
-        let letters = count(result.dead_letters, "dead letter was", "dead letters were");
-        warnings.push(format!(
-            "{letters} rendered again but not sent. Run: surehook dlq replay --endpoint {}",
-            endpoint.name
-        ));
-    }
-    if result.failed > 0 {
-        let webhooks = count(result.failed, "undelivered webhook", "undelivered webhooks");
-        warnings.push(format!("{webhooks} could not be rendered with the new template, and did not change."));
-    }
-    Ok(warnings)
 }

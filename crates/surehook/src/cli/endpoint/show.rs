@@ -1,241 +1,177 @@
-//! `surehook endpoint list` and `show`: prints endpoints.
+//! Prints endpoints.
 
-use secrecy::{ExposeSecret, SecretString};
-use serde::Serialize;
-use surehook_outbox::Database;
-use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
-use surehook_outbox::store::endpoints;
-use surehook_outbox::store::jobs::Job;
-use surehook_outbox::store::operate::database_time;
-use surehook_outbox::store::options::{self, DeliveryOptions};
-use surehook_outbox::store::windows::{self, WindowShown};
+use jiff::Timestamp;
 
-use crate::app::{App, jobs};
+use super::delivery_options;
+use crate::app::endpoints::{ConcurrencyView, EndpointDetail, EndpointRecord, EndpointView, SavedEndpoint};
+use crate::app::mask::Mask;
+use crate::cli::CliError;
 use crate::cli::job::detached_text;
-use crate::cli::output::{Out, cell, properties, span_words, table, when, when_or};
-use crate::cli::{CliError, delivery_options, standing};
-use crate::payload::formats::Format;
-use crate::routing::{Routing, warnings};
-use crate::store::lookup;
-use crate::store::scopes::{self, UnmatchedEndpoint};
+use crate::cli::output::{Out, cell, count, properties, span_words, table, warn, when, when_or};
 
-#[derive(Serialize)]
-struct Shown {
-    #[serde(flatten)]
-    endpoint: Endpoint,
-    #[serde(flatten)]
-    routing: Routing,
-    #[serde(flatten)]
-    options: DeliveryOptions,
-    /// Why its scope matches no repository.
-    scope_warning: Option<String>,
-    /// Why its event types may match nothing.
-    event_type_warning: Option<String>,
-    /// The name of the repository that `aggregate_id` is.
-    repository: Option<String>,
-    /// How much each worker may have under way there, and whether its circuit is open. Only where one endpoint is shown.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    windows: Option<Vec<WindowShown>>,
-    /// Only where it was just made.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    secret: Option<String>,
-    /// The job that tells it of earlier events. Only where it was just made.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    backfill: Option<Job>,
-    /// How it stands; not in lists.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    now: Option<standing::Shown>,
-}
+/// Names and values. Rows with an empty value are not printed.
+type Rows = Vec<(&'static str, String)>;
 
-impl Shown {
-    /// Reads the fields that `list` and `show` share.
-    async fn read(
-        database: &Database,
-        endpoint: Endpoint,
-        repositories: &[(uuid::Uuid, String)],
-        unmatched: &[UnmatchedEndpoint],
-    ) -> Result<Self, CliError> {
-        let session = database.session().await?;
-        let unmatched = unmatched.iter().find(|unmatched| unmatched.endpoint_id == endpoint.endpoint_id);
-        Ok(Self {
-            routing: Routing::load(&session, endpoint.endpoint_id).await?,
-            options: options::get(&session, endpoint.endpoint_id).await?,
-            scope_warning: unmatched.map(|unmatched| unmatched.problem.clone()),
-            event_type_warning: warnings::event_type_warning(&session, &endpoint).await?,
-            repository: repository_of(&endpoint, repositories),
-            endpoint,
-            windows: None,
-            secret: None,
-            backfill: None,
-            now: None,
-        })
-    }
-}
-
-pub(super) async fn list(database: &Database, removed: bool, out: Out) -> Result<(), CliError> {
-    let endpoints = endpoints::list(database, removed).await?;
-    let repositories = lookup::repository_names(database).await?;
-    let now = database_time(database).await?;
-    let unmatched = scopes::unmatched_endpoints(database).await?;
-    let mut shown = Vec::with_capacity(endpoints.len());
-    for endpoint in endpoints {
-        shown.push(Shown::read(database, endpoint, &repositories, &unmatched).await?);
-    }
-    let nothing = "There are no endpoints. Add one with: surehook endpoint add NAME --repo REPO --url URL";
-    out.list(&shown, nothing, || {
-        let mut table = table(&["NAME", "STATE", "RECEIVES", "URL", "FORMAT", "LAST SUCCESS"]);
-        for Shown { endpoint, repository, routing, scope_warning, event_type_warning, .. } in &shown {
-            let note = match (scope_warning, event_type_warning) {
+pub(super) fn list(endpoints: &[EndpointView], mask: Mask, out: Out) -> Result<(), CliError> {
+    out.list(endpoints, "There are no endpoints. To add one, see: surehook endpoint add --help", || {
+        let mut table =
+            table(&["NAME", "HEALTH", "PENDING", "DEAD", "RECEIVES", "FORMAT", "URL", "LAST SUCCESS", "LAST ERROR"]);
+        for endpoint in endpoints.iter().map(|endpoint| endpoint.clone().masked(mask)) {
+            let note = match (&endpoint.scope_warning, &endpoint.event_type_warning) {
                 (Some(_), _) => " (matches nothing)",
                 (None, Some(_)) => " (check event types)",
                 (None, None) => "",
             };
-            let filtered = if routing.filter.options().is_empty() { "" } else { " (filtered)" };
             table.add_row([
-                endpoint.name.clone(),
-                format!("{}{note}", endpoint.state),
-                receives(endpoint, repository.as_deref()) + filtered,
-                cell(&endpoint.url, 60),
-                endpoint.format.clone(),
-                when_or(endpoint.last_success_at, now, "never"),
+                endpoint.record.name.clone(),
+                format!("{}{note}", endpoint.health),
+                endpoint.pending.to_string(),
+                endpoint.dead_letters.to_string(),
+                endpoint.scope() + if endpoint.filter_options.is_empty() { "" } else { " (filtered)" },
+                endpoint.record.format,
+                cell(&endpoint.record.url, 60),
+                when_or(endpoint.record.last_success_at, endpoint.as_of, "never"),
+                cell(endpoint.last_error.as_deref().unwrap_or("-"), 80),
             ]);
         }
         table
     })
 }
 
-fn repository_of(endpoint: &Endpoint, repositories: &[(uuid::Uuid, String)]) -> Option<String> {
-    let id = endpoint.aggregate_id.as_deref()?;
-    repositories.iter().find(|(known, _)| known.to_string() == id).map(|(_, name)| name.clone())
+pub(super) fn detail(detail: &EndpointDetail, mask: Mask, out: Out) -> Result<(), CliError> {
+    print_warnings(detail);
+    out.one(detail, || describe(detail, mask))
 }
 
-fn receives(endpoint: &Endpoint, repository: Option<&str>) -> String {
-    match (&endpoint.aggregate_id, &endpoint.aggregate_group) {
-        (Some(id), _) => repository.unwrap_or(id).to_owned(),
-        (None, Some(group)) => format!("{group}/*"),
-        (None, None) => "*".into(),
-    }
-}
-
-/// What is shown of an endpoint only when it was just added or changed.
-#[derive(Default)]
-pub(in crate::cli) struct Made {
-    /// The secret, if nobody chose it.
-    pub(in crate::cli) secret: Option<SecretString>,
-    /// The job that tells it of earlier events.
-    pub(in crate::cli) job: Option<Job>,
-    /// Problems that were found while saving it.
-    pub(in crate::cli) warnings: Vec<String>,
-}
-
-pub(in crate::cli) async fn show(
-    database: &Database,
-    endpoint: Endpoint,
-    made: Made,
-    out: Out,
-) -> Result<(), CliError> {
-    let repositories = lookup::repository_names(database).await?;
-    let now = database_time(database).await?;
-    let secret = made.secret.map(|secret| secret.expose_secret().to_owned());
-    let job_words = match &made.job {
-        Some(job) => Some(detached_text(&jobs::started(&App::new(database.clone()), job.clone()).await?)),
-        None => None,
-    };
-    let windows = windows::of_endpoint(&database.session().await?, endpoint.endpoint_id).await?;
-    let standing = standing::read(database, endpoint.endpoint_id).await?;
-    let scope_warning = scopes::endpoint_warning(database, endpoint.endpoint_id).await?;
-    let listed = Shown::read(database, endpoint, &repositories, &scopes::unmatched_endpoints(database).await?).await?;
-    let review_warning =
-        warnings::review_ref_warning(&database.session().await?, &listed.endpoint, &listed.routing).await?;
-    for warning in
-        [&scope_warning, &listed.event_type_warning, &review_warning].into_iter().flatten().chain(&made.warnings)
-    {
-        eprintln!("warning: {}", cell(warning, 1_000));
-    }
-    let shown = Shown { windows: Some(windows), secret, backfill: made.job, now: Some(standing), ..listed };
-    out.one(&shown, || {
-        let Shown { endpoint, repository, windows, secret, now: standing, .. } = &shown;
-        let mut rows = endpoint_rows(endpoint, repository.as_deref(), now);
-        let after_format = rows.iter().take_while(|(name, _)| *name != "event types").count();
-        rows.splice(after_format..after_format, routing_rows(endpoint, &shown.routing));
-        rows.extend(delivery_options::rows(&shown.options));
-        rows.extend(windows.iter().flatten().map(|window| ("window", window_words(window, now))));
-        rows.extend(standing.iter().flat_map(|standing| standing.rows(now)));
-        rows.splice(0..0, secret.iter().map(|secret| ("secret", secret.clone())));
-        let mut text = properties(&rows);
-        if secret.is_some() {
-            text.push_str("\n\nThis is the only time that the secret is shown. Give it to the receiver.");
+pub(super) fn saved(saved: &SavedEndpoint, mask: Mask, out: Out) -> Result<(), CliError> {
+    print_warnings(&saved.detail);
+    out.one(saved, || {
+        let mut parts = vec![describe(&saved.detail, mask)];
+        if let Some(secret) = &saved.secret {
+            parts.push(format!("secret  {secret}\nThe secret is shown only once. Configure the receiver with it."));
         }
-        if let Some(words) = job_words {
-            text.push_str(&format!("\n\nIt is told of what happened before. {words}"));
+        if saved.retried > 0 {
+            parts.push("Retrying the waiting deliveries now.".into());
         }
-        text
+        parts.extend(saved.backfill.as_ref().map(detached_text));
+        parts.join("\n\n")
     })
 }
 
-fn routing_rows(endpoint: &Endpoint, Routing { filter, template }: &Routing) -> Vec<(&'static str, String)> {
-    let has_default_refs = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
-        && !filter.refs.has_inclusions()
-        && !crate::routing::configure::is_for_alerts(endpoint);
-    let options = filter.options();
-    let rows = [
-        ("url template", template.path.clone()),
-        ("body template", template.body.clone()),
-        ("content type", template.content_type.clone()),
-        ("refs", has_default_refs.then(|| "branches and tags".to_owned())),
-        ("filter", (!options.is_empty()).then(|| options.join(" "))),
-    ];
-    rows.into_iter().filter_map(|(name, value)| Some((name, cell(&value?, 500)))).collect()
+fn print_warnings(detail: &EndpointDetail) {
+    for warning in &detail.warnings {
+        warn(&cell(warning, 1_000));
+    }
 }
 
-/// One worker's window, for a person who wonders why nothing goes out.
-fn window_words(window: &WindowShown, now: jiff::Timestamp) -> String {
-    let WindowShown { node, in_flight, in_flight_limit, silences_in_a_row, opened_at, next_probe_at, .. } = window;
-    match opened_at {
-        None => format!("{node}: {in_flight} of {in_flight_limit} requests under way"),
+fn describe(detail: &EndpointDetail, mask: Mask) -> String {
+    let endpoint = &detail.endpoint.clone().masked(mask);
+    let status = [health_rows(endpoint), backlog_rows(detail)].concat();
+    let settings =
+        [request_rows(endpoint), limit_rows(&endpoint.record), delivery_options::rows(&endpoint.options)].concat();
+    let sections = [status, settings].map(|mut rows| {
+        rows.retain(|(_, value)| !value.is_empty());
+        properties(&rows)
+    });
+    sections.join("\n\n")
+}
+
+fn health_rows(endpoint: &EndpointView) -> Rows {
+    let (record, now) = (&endpoint.record, endpoint.as_of);
+    let last_error = endpoint.last_error.as_ref().zip(endpoint.last_error_at);
+    vec![
+        ("name", record.name.clone()),
+        ("id", record.endpoint_id.to_string()),
+        ("added", when(record.created_at, now)),
+        ("health", endpoint.health.to_string()),
+        ("reason", record.state_reason.clone().unwrap_or_default()),
+        ("last success", when_or(record.last_success_at, now, "never")),
+        (
+            "last error",
+            last_error.map(|(error, at)| format!("{} ({})", cell(error, 500), when(at, now))).unwrap_or_default(),
+        ),
+    ]
+}
+
+fn backlog_rows(EndpointDetail { endpoint, now: backlog, windows, .. }: &EndpointDetail) -> Rows {
+    let (name, now) = (&endpoint.record.name, endpoint.as_of);
+    let oldest = backlog.oldest_pending_at.map(|at| format!(" (oldest queued {})", when(at, now))).unwrap_or_default();
+    let mut rows = vec![
+        ("pending", format!("{}{oldest}", backlog.pending)),
+        ("next retry", when_or(backlog.next_try_at, now, "")),
+    ];
+    if backlog.dead_letters > 0 {
+        let letters = backlog.dead_letters;
+        rows.push(("dead letters", format!("{letters}; list them with: surehook dlq list --endpoint {name}")));
+    }
+    if backlog.lanes_blocked > 0 {
+        rows.push((
+            "blocked",
+            format!("{} blocked by a dead letter", count(backlog.lanes_blocked, "lane is", "lanes are")),
+        ));
+    }
+    if backlog.lanes_held > 0 {
+        let lanes = count(backlog.lanes_held, "lane waits", "lanes wait");
+        rows.push(("backfill", format!("{lanes} for older events: surehook job list --state running")));
+    }
+    if endpoint.record.rotating_secret {
+        rows.push(("rotation", format!("in progress; end it with: surehook endpoint rotate-secret {name} --finish")));
+    }
+    rows.extend(windows.iter().map(|worker| ("worker", describe_worker(worker, now))));
+    for alert in &backlog.alerts {
+        rows.push(("alert", format!("{}, opened {}", alert.kind, when(alert.opened_at, now))));
+        rows.extend(alert.what_to_do.iter().map(|step| ("next step", step.clone())));
+    }
+    rows
+}
+
+fn describe_worker(worker: &ConcurrencyView, now: Timestamp) -> String {
+    let ConcurrencyView { node, in_flight, in_flight_limit, silences_in_a_row: failures, .. } = worker;
+    match worker.opened_at {
+        None => format!("{node}: {in_flight} of {in_flight_limit} requests in flight"),
         Some(opened_at) => format!(
-            "{node}: circuit open since {}, {silences_in_a_row} requests in a row without an answer; next probe {}",
-            when(*opened_at, now),
-            when_or(*next_probe_at, now, "at once")
+            "{node}: circuit opened {}, {failures} consecutive failures; next probe {}",
+            when(opened_at, now),
+            when_or(worker.next_probe_at, now, "now")
         ),
     }
 }
 
-fn endpoint_rows(endpoint: &Endpoint, repository: Option<&str>, now: jiff::Timestamp) -> Vec<(&'static str, String)> {
-    let ms = |ms: i32| match ms {
-        ms if ms % 1_000 == 0 => span_words(u64::from(ms.unsigned_abs()) / 1_000),
-        ms => format!("{ms} ms"),
-    };
-    let yes = |yes: bool| if yes { "yes" } else { "no" }.to_owned();
+fn request_rows(endpoint: &EndpointView) -> Rows {
+    let EndpointView { record, template, .. } = endpoint;
+    let text = |value: &Option<String>| cell(value.as_deref().unwrap_or_default(), 500);
     let mut rows = vec![
-        ("name", endpoint.name.clone()),
-        ("id", endpoint.endpoint_id.to_string()),
-        ("state", endpoint.state.to_string()),
-        ("receives", receives(endpoint, repository)),
-        ("url", endpoint.url.clone()),
-        ("format", endpoint.format.clone()),
-        ("event types", endpoint.event_types.as_ref().map_or("all".into(), |types| types.join(", "))),
-        ("order is kept", yes(endpoint.ordered)),
-        ("private address", yes(endpoint.allow_private)),
-        ("deadline of an attempt", ms(endpoint.timeout_ms)),
-        ("longest wait", ms(endpoint.retry_max_delay_ms)),
-        ("refusals until dead", endpoint.max_attempts.to_string()),
-        ("silences until dead", endpoint.max_unanswered.to_string()),
-        ("every silence counts", yes(endpoint.count_every_silence)),
-        ("tried for at most", span_words(u64::from(endpoint.max_age_s.unsigned_abs()))),
-        ("requests at once", format!("at most {}", endpoint.in_flight_max)),
-        ("requests per second", endpoint.rate_max_per_s.map_or("no limit".into(), |rate| format!("at most {rate}"))),
-        ("when one dies", endpoint.on_dead.to_string()),
-        ("409 means", endpoint.conflict.to_string()),
-        ("second secret", yes(endpoint.secret_next.is_some())),
-        ("last success", when_or(endpoint.last_success_at, now, "never")),
-        ("added", when(endpoint.created_at, now)),
+        ("receives", endpoint.scope()),
+        ("url", record.url.clone()),
+        ("format", record.format.clone()),
+        ("url template", text(&template.path)),
+        ("body template", text(&template.body)),
+        ("content type", text(&template.content_type)),
+        ("refs", if endpoint.branches_and_tags_only { "branches and tags" } else { "" }.into()),
+        ("filter", cell(&endpoint.filter_options.join(" "), 500)),
+        ("event types", record.event_types.as_ref().map_or("all".into(), |types| types.join(", "))),
     ];
-    if endpoint.state == EndpointState::Paused {
-        rows.insert(3, ("why", endpoint.state_reason.clone().unwrap_or_default()));
-    }
-    for (name, value) in &endpoint.headers {
-        rows.push(("header", format!("{name}: {value}")));
-    }
+    rows.extend(record.headers.iter().map(|(name, value)| ("header", format!("{name}: {value}"))));
     rows
+}
+
+/// Each row is named after its option.
+fn limit_rows(record: &EndpointRecord) -> Rows {
+    let seconds = |seconds: i32| span_words(seconds.unsigned_abs().into());
+    let milliseconds = |ms: i32| if ms % 1_000 == 0 { seconds(ms / 1_000) } else { format!("{ms} ms") };
+    let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
+    vec![
+        ("ordered", yes_no(record.ordered)),
+        ("allow private", yes_no(record.allow_private)),
+        ("timeout", milliseconds(record.timeout_ms)),
+        ("retry max delay", milliseconds(record.retry_max_delay_ms)),
+        ("max attempts", record.max_attempts.to_string()),
+        ("max transient failures", record.max_unanswered.to_string()),
+        ("count all failures", yes_no(record.count_every_silence)),
+        ("max age", seconds(record.max_age_s)),
+        ("in-flight max", record.in_flight_max.to_string()),
+        ("rate max", record.rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
+        ("on dead", record.on_dead.clone()),
+        ("conflict (409)", record.conflict.replace("strike", "reject")),
+    ]
 }

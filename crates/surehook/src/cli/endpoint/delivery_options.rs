@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use surehook_outbox::store::options::{CA_BYTES_MAX, DeliveryOptions, DeliveryOptionsChange};
+use surehook_outbox::store::options::CA_BYTES_MAX;
 use tokio::io::AsyncReadExt as _;
 
-use super::CliError;
-use super::output::cell;
+use crate::app::endpoints::{EndpointSettings, OptionsView};
+use crate::cli::CliError;
+use crate::cli::output::cell;
 
 #[derive(Debug, Default, Args)]
-pub(super) struct DeliveryOptionArgs {
+pub(in crate::cli) struct DeliveryOptionArgs {
     /// Also trust the certificates in this PEM file. Its contents are stored, not its path
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -29,37 +30,31 @@ pub(super) struct DeliveryOptionArgs {
 }
 
 impl DeliveryOptionArgs {
-    /// The change that the flags describe. Reads the CA file.
-    pub(super) async fn change(&self) -> Result<DeliveryOptionsChange, CliError> {
-        let mut change = DeliveryOptionsChange::default();
-        change.ca_certificates = match &self.ca_file {
-            Some(path) => Some(Some(read_ca_file(path).await?)),
-            None => self.no_ca_file.then_some(None),
-        };
+    /// Adds these options to `settings`. Reads the CA file.
+    pub(in crate::cli) async fn apply(self, settings: &mut EndpointSettings) -> Result<(), CliError> {
+        if let Some(path) = &self.ca_file {
+            settings.ca_certificates = Some(read_ca_file(path).await?);
+        }
+        settings.clear_ca_certificates = self.no_ca_file;
         let statuses = self.accept_status.iter().flat_map(|statuses| statuses.0.clone());
-        change.accept_statuses = (!self.accept_status.is_empty()).then(|| statuses.collect());
-        change.signature_prefix = self.signature_prefix.as_deref().map(|prefix| match prefix {
-            "" | "none" => None,
-            "sha256" => Some("sha256=".into()),
-            other => Some(other.into()),
-        });
-        change.reset_timeout = self.adaptive_timeout;
-        Ok(change)
+        settings.accept_statuses = (!self.accept_status.is_empty()).then(|| statuses.collect());
+        settings.signature_prefix = self.signature_prefix;
+        settings.adaptive_timeout = self.adaptive_timeout;
+        Ok(())
     }
 }
 
-/// One row for each option that is in use.
-pub(super) fn rows(options: &DeliveryOptions) -> Vec<(&'static str, String)> {
+/// One row for each option. The value is empty if the option is not in use.
+pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let statuses: Vec<String> = options.accept_statuses.iter().map(u16::to_string).collect();
     let timeout = format!("currently {} s, at most 60 s", f64::from(options.current_timeout_ms) / 1000.0);
-    let rows = [
+    vec![
         ("adaptive timeout", if options.adaptive_timeout { timeout } else { String::new() }),
         ("accepted statuses", statuses.join(", ")),
         ("signature prefix", options.signature_prefix.clone().unwrap_or_default()),
         ("trusted certificates", cell(&options.ca_subjects.join("; "), 200)),
         ("authentication", if options.basic_auth { "Basic, from the URL".into() } else { String::new() }),
-    ];
-    rows.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+    ]
 }
 
 #[derive(Clone, Debug)]

@@ -1,0 +1,88 @@
+//! Alerts, with the steps that resolve them.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{App, AppError, Page, PageRequest, ids, time};
+use crate::model::alert::{Alert, AlertKind, KINDS};
+use crate::model::runbook;
+use crate::store::alerts;
+
+/// One occurrence of a problem.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct AlertView {
+    pub(crate) alert_id: Uuid,
+    /// The kind of problem, such as `dead_letters`.
+    pub(crate) kind: String,
+    /// The id of the affected endpoint, repository, storage or worker.
+    pub(crate) subject: String,
+    /// The subject's name, or empty.
+    pub(crate) name: String,
+    /// A description of the problem.
+    pub(crate) details: String,
+    pub(crate) opened_at: Timestamp,
+    /// Null while the alert is open.
+    pub(crate) resolved_at: Option<Timestamp>,
+    /// `critical`, `error` or `warning`. Null for a kind that a newer version added.
+    pub(crate) severity: Option<String>,
+    /// The first steps to take.
+    pub(crate) what_to_do: Vec<String>,
+    /// The section of the manual with the full procedure.
+    pub(crate) runbook: Option<String>,
+    /// The database's time when this was read.
+    pub(crate) as_of: Timestamp,
+}
+
+/// Lists open alerts, oldest first, or all alerts, newest first.
+pub(crate) async fn list(app: &App, include_resolved: bool, page: PageRequest) -> Result<Page<AlertView>, AppError> {
+    let (after, now) = (page.after()?, time::now(app).await?);
+    let found = alerts::page(&app.database.session().await?, include_resolved, after, page.rows_to_read()).await?;
+    let page = page.page(found, |alert| (alert.opened_at, alert.kind.clone(), alert.subject.clone()));
+    Ok(page.map(|alert| view(alert, now)))
+}
+
+/// Shows the alert with this id or id prefix, or the oldest open alert of this kind.
+pub(crate) async fn show(app: &App, id_or_kind: &str) -> Result<AlertView, AppError> {
+    let kind = AlertKind::parse(id_or_kind);
+    let id = match kind {
+        Some(_) => None,
+        None if id_or_kind.chars().all(|c| c.is_ascii_lowercase() || c == '_')
+            && id_or_kind.contains(|c: char| !c.is_ascii_hexdigit()) =>
+        {
+            let kinds = KINDS.map(|(_, name)| name.to_owned());
+            return Err(AppError::unknown_name("alert kind", id_or_kind, &kinds, "surehook alert list"));
+        }
+        None => Some(ids::resolve(app, ids::Kind::Alert, id_or_kind).await?),
+    };
+    let found = alerts::find(&app.database.session().await?, id, kind).await?.ok_or_else(|| {
+        let description = if id.is_some() { "alert with the id" } else { "open alert of the kind" };
+        AppError::not_found(format!("There is no {description} {id_or_kind}."))
+            .hint("List them with: surehook alert list --all")
+    })?;
+    Ok(view(found, time::now(app).await?))
+}
+
+/// The open alerts about one subject.
+pub(super) async fn open_for(app: &App, subject: &str) -> Result<Vec<AlertView>, AppError> {
+    let (open, now) = (alerts::list_open(&app.database).await?, time::now(app).await?);
+    Ok(open.into_iter().filter(|alert| alert.subject == subject).map(|alert| view(alert, now)).collect())
+}
+
+fn view(alert: Alert, as_of: Timestamp) -> AlertView {
+    let kind = AlertKind::parse(&alert.kind);
+    AlertView {
+        severity: kind.map(|kind| runbook::severity(kind).as_str().to_owned()),
+        what_to_do: kind.map(|kind| runbook::advice(kind, &alert.name)).unwrap_or_default(),
+        runbook: kind.map(|kind| runbook::link("", kind)),
+        alert_id: alert.alert_id,
+        kind: alert.kind,
+        subject: alert.subject,
+        name: alert.name,
+        details: alert.details,
+        opened_at: alert.opened_at,
+        resolved_at: alert.resolved_at,
+        as_of,
+    }
+}

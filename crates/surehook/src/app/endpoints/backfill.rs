@@ -1,0 +1,120 @@
+//! Backfills: jobs that deliver past events that an endpoint has not received.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError, count_backfill_routed, create_backfill};
+use utoipa::ToSchema;
+
+use super::{find, paused_notice};
+use crate::app::jobs::{self, StartedJob};
+use crate::app::time::{self, TimeSpec};
+use crate::app::{App, AppError};
+use crate::routing::EventRouter;
+use crate::routing::warnings::unrouted_warning;
+
+/// The range and speed of a backfill.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BackfillRequest {
+    /// Includes events recorded at or after this time.
+    pub(crate) since: TimeSpec,
+    /// The most deliveries enqueued per second, from 1 to 100,000. Defaults to 100.
+    pub(crate) rate: Option<i32>,
+}
+
+/// A backfill that workers will run.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct StartedBackfill {
+    #[serde(flatten)]
+    pub(crate) started: StartedJob,
+    /// Present if the deliveries will wait for the endpoint to be resumed.
+    pub(crate) paused_notice: Option<String>,
+    /// Why events may be missing.
+    pub(crate) warning: Option<String>,
+}
+
+/// The deliveries that a backfill would create.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct BackfillPreview {
+    /// Always true.
+    pub(crate) dry_run: bool,
+    pub(crate) since: Timestamp,
+    /// The number of deliveries.
+    pub(crate) items: i64,
+    /// Deliveries that would arrive after a newer event of the same repository.
+    pub(crate) late: i64,
+    pub(crate) counts: Vec<EventTypeCount>,
+    /// Why events may be missing.
+    pub(crate) warning: Option<String>,
+    /// The database's time when this was read.
+    pub(crate) as_of: Timestamp,
+}
+
+/// One event type's share of a backfill.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EventTypeCount {
+    pub(crate) event_type: String,
+    /// The number of deliveries.
+    pub(crate) items: i64,
+    /// The number of repositories or other aggregates.
+    pub(crate) aggregates: i64,
+    /// Deliveries that would arrive out of order.
+    pub(crate) late: i64,
+    pub(crate) oldest_at: Timestamp,
+}
+
+impl From<BackfillCount> for EventTypeCount {
+    fn from(count: BackfillCount) -> Self {
+        Self {
+            event_type: count.event_type,
+            items: count.items,
+            aggregates: count.aggregates,
+            late: count.late,
+            oldest_at: count.oldest_at,
+        }
+    }
+}
+
+/// Starts a backfill. Events that the endpoint already has a delivery of are skipped.
+pub(crate) async fn start(app: &App, name: &str, request: BackfillRequest) -> Result<StartedBackfill, AppError> {
+    let endpoint = find(app, name).await?;
+    let backfill = Backfill { since: request.since.resolve(app).await?, rate: jobs::rate(request.rate)? };
+    let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?;
+    let job = create_backfill(&app.database, endpoint.endpoint_id, &backfill).await?;
+    Ok(StartedBackfill { started: jobs::started(app, job).await?, paused_notice: paused_notice(&endpoint), warning })
+}
+
+/// Counts the deliveries that [`start`] would create, without changing anything.
+pub(crate) async fn preview(app: &App, name: &str, since: TimeSpec) -> Result<BackfillPreview, AppError> {
+    let endpoint = find(app, name).await?;
+    let since = since.resolve(app).await?;
+    let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?;
+    let counts = count_backfill_routed(&app.database, endpoint.endpoint_id, since, Some(&EventRouter)).await?;
+    Ok(BackfillPreview {
+        dry_run: true,
+        as_of: time::now(app).await?,
+        since,
+        items: counts.iter().map(|count| count.items).sum(),
+        late: counts.iter().map(|count| count.late).sum(),
+        counts: counts.into_iter().map(Into::into).collect(),
+        warning,
+    })
+}
+
+impl From<BackfillError> for AppError {
+    fn from(error: BackfillError) -> Self {
+        let problem = format!("Cannot backfill: {error}.");
+        match error {
+            BackfillError::Database(error) => error.into(),
+            BackfillError::Endpoint(error) => error.into(),
+            BackfillError::EndpointRemoved { .. } => Self::conflict(problem).hint("Add it again with --backfill."),
+            BackfillError::InFuture { .. } => Self::invalid(problem).hint("Use a past time, such as --since 7d."),
+            BackfillError::Removed { oldest } => {
+                Self::invalid(problem).hint(format!("Use --since {oldest}. Retention has deleted older events."))
+            }
+            BackfillError::Running(job_id) => {
+                Self::conflict(problem).hint(format!("Wait for it, or cancel it with: surehook job cancel {job_id}"))
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Endpoints. Every use case accepts a name or an id; a removed endpoint is found only by its id.
+
+pub(crate) mod backfill;
+pub(crate) mod probe;
+mod read;
+mod record;
+mod save;
+mod settings;
+mod status;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::store::endpoints::{self, EndpointError};
+use utoipa::ToSchema;
+
+pub(crate) use self::read::{EndpointDetail, EndpointView, list, show};
+pub(crate) use self::record::{EndpointRecord, OptionsView};
+pub(crate) use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
+pub(crate) use self::settings::EndpointSettings;
+pub(crate) use self::status::ConcurrencyView;
+use super::{App, AppError};
+use crate::routing::configure::ConfigureError;
+
+/// The result of removing an endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RemovedEndpoint {
+    #[serde(flatten)]
+    pub(crate) record: EndpointRecord,
+    /// Pending deliveries that were cancelled.
+    pub(crate) cancelled: i64,
+}
+
+/// Holds an endpoint's deliveries until it is resumed. Idempotent.
+pub(crate) async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord, AppError> {
+    find(app, name).await?;
+    Ok(endpoints::pause(&app.database, name, reason).await?.into())
+}
+
+/// Resumes delivery. Idempotent.
+pub(crate) async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
+    find(app, name).await?;
+    let endpoint = endpoints::resume(&app.database, name).await?;
+    app.wake_workers().await;
+    Ok(endpoint.into())
+}
+
+/// Removes an endpoint and cancels its pending deliveries. Its history and dead letters are kept.
+pub(crate) async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
+    find(app, name).await?;
+    let removed = endpoints::remove(&app.database, name).await?;
+    Ok(RemovedEndpoint { record: removed.endpoint.into(), cancelled: removed.cancelled })
+}
+
+/// Finds an endpoint, or suggests a similar name.
+pub(super) async fn find(app: &App, name: &str) -> Result<Endpoint, AppError> {
+    match endpoints::find(&app.database, name).await {
+        Err(EndpointError::NotFound(_)) => {
+            let names: Vec<_> =
+                endpoints::list(&app.database, false).await?.into_iter().map(|found| found.name).collect();
+            Err(AppError::unknown_name("endpoint", name, &names, "surehook endpoint list"))
+        }
+        found => Ok(found?),
+    }
+}
+
+fn paused_notice(Endpoint { name, state, .. }: &Endpoint) -> Option<String> {
+    (*state == EndpointState::Paused)
+        .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
+}
+
+impl From<EndpointError> for AppError {
+    fn from(error: EndpointError) -> Self {
+        match error {
+            EndpointError::Database(error) => error.into(),
+            EndpointError::Invalid(error) => Self::invalid(format!("Cannot save the endpoint: {error}."))
+                .hint("Correct that setting. For all options: surehook endpoint add --help"),
+            EndpointError::NameTaken(name) => Self::conflict(format!("An endpoint named {name} already exists."))
+                .hint(format!("Choose another name, or inspect it with: surehook endpoint show {name}")),
+            EndpointError::NotFound(name) => {
+                Self::not_found(format!("There is no endpoint {name}.")).hint("List them with: surehook endpoint list")
+            }
+        }
+    }
+}
+
+impl From<ConfigureError> for AppError {
+    fn from(error: ConfigureError) -> Self {
+        let problem = error.to_string();
+        let advice = match error {
+            ConfigureError::Database(error) => return error.into(),
+            ConfigureError::UnknownEventType { known, .. } => &format!("Choose from: {}.", known.join(", ")),
+            ConfigureError::FilterWithoutPushes => "Remove --branch, --tag, --ref, --path and --skip-ci.",
+            ConfigureError::TemplateInOtherFormat(_) => "Add an endpoint with --format template.",
+            ConfigureError::TemplateMissing => "Give --template or --template-file, or use {{ variables }} in --url.",
+            ConfigureError::InvalidTemplate(_) => {
+                "See docs/templates.md for the variables. A body that is not JSON needs --content-type."
+            }
+        };
+        Self::invalid(problem).hint(advice)
+    }
+}

@@ -1,0 +1,179 @@
+//! Lists and shows endpoints.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::store::Session;
+use surehook_outbox::store::monitor::{Backlog, endpoint_backlog};
+use surehook_outbox::store::{endpoints, options, windows};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::find;
+use super::record::{EndpointRecord, FilterView, OptionsView, TemplateView};
+use super::status::{BacklogView, ConcurrencyView, EndpointHealth};
+use crate::app::mask::Mask;
+use crate::app::{App, AppError, alerts, time};
+use crate::model::alert::ALERT_EVENT;
+use crate::payload::formats::Format;
+use crate::routing::{Routing, configure, warnings};
+use crate::store::lookup;
+use crate::store::scopes::{self, UnmatchedEndpoint};
+
+/// An endpoint's settings and health.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EndpointView {
+    #[serde(flatten)]
+    pub(crate) record: EndpointRecord,
+    #[serde(flatten)]
+    pub(crate) options: OptionsView,
+    pub(crate) filter: FilterView,
+    /// The filter as command-line options; empty if it passes everything.
+    pub(crate) filter_options: Vec<String>,
+    /// Whether its format drops other refs, because no filter selects any.
+    pub(crate) branches_and_tags_only: bool,
+    pub(crate) template: TemplateView,
+    /// The name of the repository with the id `aggregate_id`.
+    pub(crate) repository: Option<String>,
+    /// Why its scope matches no repository.
+    pub(crate) scope_warning: Option<String>,
+    /// Why its event types may match nothing.
+    pub(crate) event_type_warning: Option<String>,
+    pub(crate) health: EndpointHealth,
+    /// Pending deliveries.
+    pub(crate) pending: i64,
+    /// Dead letters awaiting replay or dismissal.
+    pub(crate) dead_letters: i64,
+    /// The latest error of a pending delivery or a dead letter.
+    pub(crate) last_error: Option<String>,
+    pub(crate) last_error_at: Option<Timestamp>,
+    /// The database's time when this was read.
+    pub(crate) as_of: Timestamp,
+}
+
+/// An endpoint with the details of its backlog.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EndpointDetail {
+    #[serde(flatten)]
+    pub(crate) endpoint: EndpointView,
+    /// One entry per worker that has used the endpoint recently.
+    pub(crate) windows: Vec<ConcurrencyView>,
+    pub(crate) now: BacklogView,
+    /// Settings that are valid but probably unintended, and steps left for the operator.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl EndpointView {
+    /// Hides the credentials in its URL, headers and error.
+    pub(crate) fn masked(mut self, mask: Mask) -> Self {
+        self.template.path = self.template.path.map(|path| mask.path_at(&self.record.url, &path));
+        self.record.url = mask.url(&self.record.url);
+        for (name, value) in &mut self.record.headers {
+            *value = mask.header(name, value).to_owned();
+        }
+        self.last_error = self.last_error.map(|error| mask.text(&error));
+        self
+    }
+
+    /// The repository name, `GROUP/*`, `*` or aggregate id that it subscribes to, or `alerts`.
+    pub(crate) fn scope(&self) -> String {
+        match (&self.record.aggregate_id, &self.record.aggregate_group) {
+            (Some(id), _) => self.repository.as_ref().unwrap_or(id).clone(),
+            (None, Some(group)) => format!("{group}/*"),
+            _ if self.record.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT]) => "alerts".into(),
+            _ => "*".into(),
+        }
+    }
+}
+
+/// Lists endpoints by name, with removed ones last.
+pub(crate) async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>, AppError> {
+    let endpoints = endpoints::list(&app.database, include_removed).await?;
+    let reader = Reader::new(app).await?;
+    let mut views = Vec::with_capacity(endpoints.len());
+    for endpoint in endpoints {
+        let backlog = endpoint_backlog(&reader.session, endpoint.endpoint_id).await?;
+        let routing = Routing::load(&reader.session, endpoint.endpoint_id).await?;
+        views.push(reader.view(endpoint, routing, &backlog).await?);
+    }
+    Ok(views)
+}
+
+/// Shows the endpoint with this name or id.
+pub(crate) async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppError> {
+    detail(app, find(app, name).await?).await
+}
+
+pub(super) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDetail, AppError> {
+    let id = endpoint.endpoint_id;
+    let alerts = alerts::open_for(app, &id.to_string()).await?;
+    let reader = Reader::new(app).await?;
+    let session = &reader.session;
+    let backlog = endpoint_backlog(session, id).await?;
+    let routing = Routing::load(session, id).await?;
+    let windows = windows::of_endpoint(session, id).await?;
+    let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
+    let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
+    let endpoint = reader.view(endpoint, routing, &backlog).await?;
+    let warnings =
+        [reader.unmatched(id).map(ToString::to_string), endpoint.event_type_warning.clone(), review_refs, unrouted];
+    Ok(EndpointDetail {
+        endpoint,
+        windows: windows.into_iter().map(Into::into).collect(),
+        now: BacklogView::new(backlog, alerts),
+        warnings: warnings.into_iter().flatten().collect(),
+    })
+}
+
+/// Builds views from data that is read once for all endpoints.
+struct Reader {
+    repositories: Vec<(Uuid, String)>,
+    unmatched: Vec<UnmatchedEndpoint>,
+    now: Timestamp,
+    session: Session,
+}
+
+impl Reader {
+    async fn new(app: &App) -> Result<Self, AppError> {
+        Ok(Self {
+            repositories: lookup::repository_names(&app.database).await?,
+            unmatched: scopes::unmatched_endpoints(&app.database).await?,
+            now: time::now(app).await?,
+            // Taken last: holding one connection while waiting for another can exhaust the pool.
+            session: app.database.session().await?,
+        })
+    }
+
+    fn unmatched(&self, endpoint_id: Uuid) -> Option<&UnmatchedEndpoint> {
+        self.unmatched.iter().find(|unmatched| unmatched.endpoint_id == endpoint_id)
+    }
+
+    async fn view(&self, endpoint: Endpoint, routing: Routing, backlog: &Backlog) -> Result<EndpointView, AppError> {
+        let repository_id: Option<Uuid> = endpoint.aggregate_id.as_deref().and_then(|id| id.parse().ok());
+        let (last_error_at, last_error) =
+            (backlog.last_error_at, &backlog.last_error).max((backlog.last_dead_at, &backlog.last_dead_error));
+        Ok(EndpointView {
+            options: options::get(&self.session, endpoint.endpoint_id).await?.into(),
+            filter: FilterView::from(&routing.filter),
+            filter_options: routing.filter.options(),
+            branches_and_tags_only: Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
+                && !routing.filter.refs.has_inclusions()
+                && !configure::is_for_alerts(&endpoint),
+            template: routing.template.into(),
+            repository: self
+                .repositories
+                .iter()
+                .find(|(id, _)| Some(*id) == repository_id)
+                .map(|(_, name)| name.clone()),
+            scope_warning: self.unmatched(endpoint.endpoint_id).map(|unmatched| unmatched.problem.clone()),
+            event_type_warning: warnings::event_type_warning(&self.session, &endpoint).await?,
+            health: EndpointHealth::of(&endpoint, backlog, self.now),
+            pending: backlog.pending,
+            dead_letters: backlog.dead_letters,
+            last_error: last_error.clone(),
+            last_error_at,
+            as_of: self.now,
+            record: endpoint.into(),
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! Creates and updates endpoints, and rotates their secrets.
+
+use secrecy::ExposeSecret as _;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::Transaction;
+use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, Scope};
+use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::endpoints::{self, NewEndpoint};
+use surehook_outbox::store::jobs::{Backfill, create_backfill_in};
+use surehook_outbox::store::{options, undelivered};
+use surehook_webhook::Secret;
+use utoipa::ToSchema;
+
+use super::find;
+use super::read::{EndpointDetail, detail};
+use super::settings::{EndpointSettings, invalid_choice};
+use crate::app::jobs::{self, DEFAULT_RATE, StartedJob};
+use crate::app::time::TimeSpec;
+use crate::app::wording::count;
+use crate::app::{App, AppError};
+use crate::model::alert::{ALERT_EVENT, PAGERDUTY_URL};
+use crate::payload::formats::Format;
+use crate::payload::formats::template::Template;
+use crate::routing::{Routing, configure};
+
+/// A new endpoint.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CreateEndpoint {
+    /// Up to 100 letters, digits, dots, underscores and hyphens.
+    pub(crate) name: String,
+    /// Cannot be changed later. Defaults to `template` if there is a template, and otherwise to `native`.
+    pub(crate) format: Option<String>,
+    /// Subscribes to alerts instead of a repository.
+    #[serde(default)]
+    pub(crate) alerts: bool,
+    /// First delivers the events recorded since this time.
+    pub(crate) backfill_since: Option<TimeSpec>,
+    /// A secret is generated if none is given.
+    pub(crate) settings: EndpointSettings,
+}
+
+/// An endpoint that was just created or updated.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub(crate) struct SavedEndpoint {
+    #[serde(flatten)]
+    pub(crate) detail: EndpointDetail,
+    /// The generated secret. It cannot be retrieved later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) secret: Option<String>,
+    /// The job that delivers earlier events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backfill: Option<StartedJob>,
+    /// Deliveries that are retried now instead of after their backoff.
+    pub(crate) retried: u64,
+}
+
+/// Creates an endpoint, which receives every matching event from then on.
+pub(crate) async fn create(app: &App, request: CreateEndpoint) -> Result<SavedEndpoint, AppError> {
+    let routing = request.settings.routing(Routing::default())?;
+    let new = request.to_new(app, request.format(&routing)?).await?;
+    let backfill = match request.backfill_since {
+        Some(since) => Some(Backfill { since: since.resolve(app).await?, rate: DEFAULT_RATE }),
+        None => None,
+    };
+
+    // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    let endpoint = endpoints::add_in(&transaction, new).await?;
+    options::set(&transaction, endpoint.endpoint_id, &request.settings.options_change()).await?;
+    let warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    let job = match &backfill {
+        Some(backfill) => Some(create_backfill_in(&transaction, &endpoint, backfill).await?),
+        None => None,
+    };
+    transaction.commit().await?;
+    drop(session);
+
+    let secret = request.settings.secret.is_none().then(|| endpoint.secret.expose_secret().to_owned());
+    let backfill = match job {
+        Some(job) => Some(jobs::started(app, job).await?),
+        None => None,
+    };
+    Ok(SavedEndpoint { secret, backfill, ..saved(app, endpoint, warnings).await? })
+}
+
+/// Changes an endpoint's settings. If the change can fix a failure, waiting deliveries are retried immediately.
+pub(crate) async fn update(app: &App, name: &str, settings: EndpointSettings) -> Result<SavedEndpoint, AppError> {
+    let Endpoint { endpoint_id, format, name, .. } = find(app, name).await?;
+    let change = settings.change(app, &format).await?;
+    if format == PAGERDUTY && (change.event_types.is_some() || change.scope.is_some()) {
+        return Err(AppError::invalid(format!(
+            "Endpoint {name} uses the pagerduty format, which carries only alerts."
+        ))
+        .hint("Add another endpoint for pushes."));
+    }
+
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    let mut endpoint = endpoints::set_in(&transaction, &endpoint_id.to_string(), change).await?;
+    if settings.end_rotation {
+        endpoint = end_rotation(&transaction, endpoint).await?;
+    }
+    options::set(&transaction, endpoint_id, &settings.options_change()).await?;
+    let routing = settings.routing(Routing::load(&transaction, endpoint_id).await?)?;
+    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    transaction.commit().await?;
+    drop(session);
+
+    let changes_template = Format::parse(&format) == Some(Format::Template)
+        && (settings.url.is_some() || settings.body_template.is_some() || settings.content_type.is_some());
+    if changes_template {
+        warnings.extend(render_undelivered(app, &endpoint).await?);
+    }
+    let mut retried = 0;
+    if settings.affects_attempts() {
+        retried = undelivered::retry_now(&app.database.session().await?, endpoint_id).await?;
+        app.wake_workers().await;
+    }
+    Ok(SavedEndpoint { retried, ..saved(app, endpoint, warnings).await? })
+}
+
+/// Starts a rotation with a generated secret. Requests are signed with both until an update sets `end_rotation`.
+pub(crate) async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint, AppError> {
+    let id = find(app, name).await?.endpoint_id.to_string();
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
+    let current = endpoints::set_in(&transaction, &id, EndpointChange::default()).await?;
+    if current.format == PAGERDUTY {
+        return Err(AppError::invalid("Only PagerDuty can generate a routing key.")
+            .hint(format!("Enter the new key with: surehook endpoint set {name} --secret-file -")));
+    }
+    if current.secret_next.is_some() {
+        return Err(AppError::conflict(format!("Endpoint {name} already has a second secret."))
+            .hint(format!("When the receiver uses it, run: surehook endpoint rotate-secret {name} --finish")));
+    }
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| AppError::unavailable(format!("Cannot generate a secret: {error}.")))?;
+    let secret = Secret::generate(bytes).expose_text().to_owned();
+    let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
+    let endpoint = endpoints::set_in(&transaction, &id, change).await?;
+    transaction.commit().await?;
+    drop(session);
+    Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, Vec::new()).await? })
+}
+
+impl CreateEndpoint {
+    fn format(&self, routing: &Routing) -> Result<Format, AppError> {
+        let format = match &self.format {
+            Some(name) => {
+                Format::parse(name).ok_or_else(|| invalid_choice("format", name, &Format::ALL.map(Format::as_str)))?
+            }
+            None if routing.template == Template::default() => Format::Native,
+            None => Format::Template,
+        };
+        let (problem, hint) = match format {
+            Format::Forge(_) if self.alerts => {
+                ("cannot carry alerts", "Use --format native, slack, template or pagerduty.")
+            }
+            Format::PagerDuty if !self.alerts => ("carries only alerts", "Use --alerts instead of --repo."),
+            Format::PagerDuty if self.settings.secret.is_none() => {
+                ("needs a routing key", "Pass the integration's key with --secret-file or SUREHOOK_SECRET.")
+            }
+            _ => return Ok(format),
+        };
+        Err(AppError::invalid(format!("The {} format {problem}.", format.as_str())).hint(hint))
+    }
+
+    async fn to_new(&self, app: &App, format: Format) -> Result<NewEndpoint, AppError> {
+        let mut settings = self.settings.change(app, format.as_str()).await?;
+        if self.settings.end_rotation {
+            return Err(AppError::invalid("A new endpoint has no rotation to end.").hint("Omit end_rotation."));
+        }
+        if self.alerts {
+            if settings.scope.is_some() || settings.event_types.is_some() || self.backfill_since.is_some() {
+                return Err(AppError::invalid("An endpoint for alerts takes no repository, event types or backfill.")
+                    .hint("Add another endpoint for pushes."));
+            }
+            (settings.scope, settings.event_types) = (Some(Scope::All), Some(Some(vec![ALERT_EVENT.to_owned()])));
+        }
+        settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
+        let Some(url) = settings.url.take().or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()))
+        else {
+            return Err(AppError::invalid("An endpoint needs a URL.").hint("Pass --url, or use --format pagerduty."));
+        };
+        let Some(scope) = settings.scope.take() else {
+            return Err(AppError::invalid("An endpoint needs a repository.").hint("Name a repository, GROUP/* or *."));
+        };
+        let secret = settings.secret.take();
+        Ok(NewEndpoint { name: self.name.clone(), url, scope, format: format.as_str().into(), secret, settings })
+    }
+}
+
+async fn saved(app: &App, endpoint: Endpoint, warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
+    let mut detail = detail(app, endpoint).await?;
+    detail.warnings.extend(warnings);
+    Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
+}
+
+async fn end_rotation(transaction: &Transaction<'_>, endpoint: Endpoint) -> Result<Endpoint, AppError> {
+    let Endpoint { endpoint_id, name, secret_next, .. } = endpoint;
+    if secret_next.is_none() {
+        return Err(AppError::conflict(format!("Endpoint {name} has no second secret."))
+            .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
+    }
+    let change = EndpointChange { secret: secret_next, secret_next: Some(None), ..EndpointChange::default() };
+    Ok(endpoints::set_in(transaction, &endpoint_id.to_string(), change).await?)
+}
+
+/// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
+async fn render_undelivered(app: &App, endpoint: &Endpoint) -> Result<Vec<String>, AppError> {
+    let result = configure::render_undelivered(&app.database, endpoint.endpoint_id).await?;
+    let mut warnings = Vec::new();
+    if result.dead_letters > 0 {
+        let letters = count(result.dead_letters, "dead letter was", "dead letters were");
+        warnings.push(format!(
+            "{letters} rendered again but not sent. Run: surehook dlq replay --endpoint {}",
+            endpoint.name
+        ));
+    }
+    if result.failed > 0 {
+        let webhooks = count(result.failed, "undelivered webhook", "undelivered webhooks");
+        warnings.push(format!("{webhooks} could not be rendered with the new template, and did not change."));
+    }
+    Ok(warnings)
+}

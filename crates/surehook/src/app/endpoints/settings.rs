@@ -1,0 +1,230 @@
+//! The settings that a request can give an endpoint, and their validation.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::model::endpoint::{Conflict, EndpointChange, OnDead, Scope};
+use surehook_outbox::store::options::DeliveryOptionsChange;
+use utoipa::ToSchema;
+
+use crate::app::{App, AppError, repositories};
+use crate::model::filter::{Pattern, PushFilter};
+use crate::payload::formats::template;
+use crate::routing::Routing;
+use crate::routing::configure::{self, ConfigureError};
+
+/// Endpoint settings. An omitted one keeps its value, or its default in a new endpoint. Lists replace the stored list.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct EndpointSettings {
+    /// The URL that webhooks are sent to. Its path and query may be a template.
+    pub(crate) url: Option<String>,
+    /// A repository name, `GROUP/*` or `*`.
+    pub(crate) repository: Option<String>,
+    /// An application's aggregate to subscribe to instead of a repository.
+    pub(crate) aggregate_id: Option<String>,
+    /// An empty list selects every type.
+    pub(crate) event_types: Option<Vec<String>>,
+    /// Custom request headers.
+    pub(crate) headers: Option<BTreeMap<String, String>>,
+    /// Replaces the signing secret and cancels a rotation.
+    pub(crate) secret: Option<String>,
+    /// Starts a rotation: requests are also signed with this secret.
+    pub(crate) secret_next: Option<String>,
+    /// Makes the second secret the only one.
+    pub(crate) end_rotation: bool,
+    /// Whether each repository's events are delivered in order.
+    pub(crate) ordered: Option<bool>,
+    /// After a dead letter, `skip` continues with the next delivery and `block` waits for an operator.
+    pub(crate) on_dead: Option<String>,
+    /// How a 409 response counts: `auto`, `success`, or `reject` (stored as `strike`).
+    pub(crate) conflict: Option<String>,
+    /// Whether the URL may resolve to a loopback or private address.
+    pub(crate) allow_private: Option<bool>,
+    /// The timeout of one attempt.
+    pub(crate) timeout_ms: Option<i32>,
+    /// The longest delay between attempts.
+    pub(crate) retry_max_delay_ms: Option<i32>,
+    /// Rejected attempts allowed before dead-lettering.
+    pub(crate) max_attempts: Option<i32>,
+    /// Timeouts or connection failures allowed before dead-lettering.
+    pub(crate) max_unanswered: Option<i32>,
+    /// Whether those failures also count while the whole endpoint is down.
+    pub(crate) count_every_silence: Option<bool>,
+    /// How long a delivery is retried.
+    pub(crate) max_age_s: Option<i32>,
+    /// The most concurrent requests per worker.
+    pub(crate) in_flight_max: Option<i32>,
+    /// The most requests per second per worker; 0 removes the limit.
+    pub(crate) rate_max_per_s: Option<i32>,
+    /// Restores the default timeout, which grows when the receiver is slow.
+    pub(crate) adaptive_timeout: bool,
+    /// PEM certificates to trust in addition to the system roots.
+    pub(crate) ca_certificates: Option<String>,
+    /// Removes the stored certificates.
+    pub(crate) clear_ca_certificates: bool,
+    /// Statuses that count as success in addition to 2xx.
+    pub(crate) accept_statuses: Option<Vec<u16>>,
+    /// Text before the digest in `X-Signature`: `sha256=` or `none`.
+    pub(crate) signature_prefix: Option<String>,
+    /// Removes all filters before the following ones are applied.
+    pub(crate) clear_filters: bool,
+    /// Globs for branch names. A leading `!` excludes.
+    pub(crate) branches: Option<Vec<String>>,
+    /// Globs for tag names.
+    pub(crate) tags: Option<Vec<String>>,
+    /// Globs for full ref names.
+    pub(crate) refs: Option<Vec<String>>,
+    /// Globs for changed files or directories.
+    pub(crate) paths: Option<Vec<String>>,
+    /// Whether to drop pushes that ask to skip CI.
+    pub(crate) skip_ci: Option<bool>,
+    /// A Jinja template for the request body.
+    pub(crate) body_template: Option<String>,
+    /// The media type of the rendered body.
+    pub(crate) content_type: Option<String>,
+}
+
+impl EndpointSettings {
+    /// Whether one of these settings can fix a failing delivery.
+    pub(super) fn affects_attempts(&self) -> bool {
+        let texts = [&self.url, &self.secret, &self.secret_next, &self.ca_certificates, &self.signature_prefix];
+        texts.into_iter().any(Option::is_some)
+            || self.end_rotation
+            || self.headers.is_some()
+            || self.allow_private.is_some()
+            || self.accept_statuses.is_some()
+    }
+
+    /// The change to the row of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
+    pub(super) async fn change(&self, app: &App, format: &str) -> Result<EndpointChange, AppError> {
+        self.check_exclusions()?;
+        let event_types = self.event_types.clone().map(|types| (!types.is_empty()).then_some(types));
+        let sets_secret = self.secret.is_some() || self.secret_next.is_some();
+        Ok(EndpointChange {
+            url: self.split_url()?.map(|(url, _)| url.to_owned()),
+            scope: self.scope(app).await?,
+            event_types: event_types.map(|types| configure::event_types(format, types)).transpose()?,
+            headers: self.headers.clone(),
+            secret: self.secret.clone().map(Into::into),
+            secret_next: sets_secret.then(|| self.secret_next.clone().map(Into::into)),
+            ordered: self.ordered,
+            on_dead: self.on_dead.as_deref().map(parse_on_dead).transpose()?,
+            conflict: self.conflict.as_deref().map(parse_conflict).transpose()?,
+            allow_private: self.allow_private,
+            timeout_ms: self.timeout_ms,
+            retry_max_delay_ms: self.retry_max_delay_ms,
+            max_attempts: self.max_attempts,
+            max_unanswered: self.max_unanswered,
+            count_every_silence: self.count_every_silence,
+            max_age_s: self.max_age_s,
+            in_flight_max: self.in_flight_max,
+            rate_max_per_s: self.rate_max_per_s.map(|rate| (rate != 0).then_some(rate)),
+        })
+    }
+
+    pub(super) fn options_change(&self) -> DeliveryOptionsChange {
+        let mut change = DeliveryOptionsChange::default();
+        change.ca_certificates = self.ca_certificates.clone().map(Some).or(self.clear_ca_certificates.then_some(None));
+        change.accept_statuses = self.accept_statuses.clone();
+        change.signature_prefix = self.signature_prefix.as_deref().map(|prefix| match prefix {
+            "" | "none" => None,
+            "sha256" => Some("sha256=".into()),
+            other => Some(other.into()),
+        });
+        change.reset_timeout = self.adaptive_timeout;
+        change
+    }
+
+    /// Applies the filter and template settings to the stored ones.
+    pub(super) fn routing(&self, Routing { mut filter, mut template }: Routing) -> Result<Routing, AppError> {
+        if self.clear_filters {
+            filter = PushFilter::default();
+        }
+        replace_patterns(&mut filter.refs.branches, self.branches.as_deref(), Pattern::branch)?;
+        replace_patterns(&mut filter.refs.tags, self.tags.as_deref(), Pattern::tag)?;
+        replace_patterns(&mut filter.refs.refs, self.refs.as_deref(), Pattern::full_ref)?;
+        replace_patterns(&mut filter.paths, self.paths.as_deref(), Pattern::path)?;
+        filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
+        template.path = self.split_url()?.map_or(template.path, |(_, path)| path);
+        template.body = self.body_template.clone().or(template.body);
+        template.content_type = self.content_type.clone().or(template.content_type);
+        Ok(Routing { filter, template })
+    }
+
+    fn check_exclusions(&self) -> Result<(), AppError> {
+        let exclusions = [
+            (self.repository.is_some() && self.aggregate_id.is_some(), "repository and aggregate_id"),
+            (self.end_rotation && (self.secret.is_some() || self.secret_next.is_some()), "end_rotation and a secret"),
+            (self.adaptive_timeout && self.timeout_ms.is_some(), "adaptive_timeout and timeout_ms"),
+            (self.clear_ca_certificates && self.ca_certificates.is_some(), "clear_ca_certificates and ca_certificates"),
+        ];
+        match exclusions.into_iter().find(|(has_both, _)| *has_both) {
+            Some((_, names)) => Err(AppError::invalid(format!("Cannot combine {names}.")).hint("Omit one of them.")),
+            None => Ok(()),
+        }
+    }
+
+    /// The fixed part of the URL, and the template of its path if it has one.
+    fn split_url(&self) -> Result<Option<(&str, Option<String>)>, ConfigureError> {
+        self.url
+            .as_deref()
+            .map(|url| template::split_url(url.trim()))
+            .transpose()
+            .map_err(ConfigureError::InvalidTemplate)
+    }
+
+    async fn scope(&self, app: &App) -> Result<Option<Scope>, AppError> {
+        let Some(name) = &self.repository else { return Ok(self.aggregate_id.clone().map(Scope::Aggregate)) };
+        match name.strip_suffix("/*") {
+            Some(group) if group.split('/').any(|part| part.is_empty() || part.contains('*')) => {
+                Err(AppError::invalid(format!("{name} is not a valid group.")).hint("Use a pattern such as team/*."))
+            }
+            Some(group) => Ok(Some(Scope::Group(group.into()))),
+            None if name == "*" => Ok(Some(Scope::All)),
+            None => Ok(Some(Scope::Aggregate(repositories::find(app, name).await?.repository_id.to_string()))),
+        }
+    }
+}
+
+fn parse_on_dead(name: &str) -> Result<OnDead, AppError> {
+    OnDead::from_word(name).ok_or_else(|| invalid_choice("on_dead", name, OnDead::WORDS))
+}
+
+fn parse_conflict(name: &str) -> Result<Conflict, AppError> {
+    let conflict = if name == "reject" { Some(Conflict::Strike) } else { Conflict::from_word(name) };
+    conflict.ok_or_else(|| invalid_choice("conflict", name, &["auto", "success", "reject"]))
+}
+
+pub(super) fn invalid_choice(setting: &str, value: &str, choices: &[&str]) -> AppError {
+    AppError::invalid(format!("Invalid {setting} {value:?}.")).hint(format!("Choose from: {}.", choices.join(", ")))
+}
+
+fn replace_patterns(
+    stored: &mut Vec<Pattern>,
+    globs: Option<&[String]>,
+    parse: fn(&str) -> Result<Pattern, String>,
+) -> Result<(), AppError> {
+    let parse =
+        |glob: &String| parse(glob).map_err(|reason| AppError::invalid(format!("Invalid glob {glob:?}: {reason}.")));
+    if let Some(globs) = globs {
+        *stored = globs.iter().map(parse).collect::<Result<_, _>>()?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn requests_are_validated_without_the_command_line() {
+        let settings = |value| from_value::<EndpointSettings>(value).unwrap();
+        assert!(from_value::<EndpointSettings>(json!({ "branch": ["main"] })).is_err());
+        assert!(settings(json!({ "repository": "a", "aggregate_id": "b" })).check_exclusions().is_err());
+        assert!(settings(json!({ "branches": ["^main$"] })).routing(Routing::default()).is_err());
+        assert!(parse_on_dead("stop").is_err() && parse_conflict("").is_err());
+    }
+}

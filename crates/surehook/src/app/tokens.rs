@@ -1,0 +1,106 @@
+//! Access tokens.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{App, AppError, time};
+use crate::store::scopes;
+use crate::store::tokens::{self, NewToken, Revoked, Token, TokenError};
+
+/// A new token. It needs at least one permission.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct CreateToken {
+    /// A description, which is shown as the pusher.
+    pub(crate) note: Option<String>,
+    /// Whether it has every permission.
+    pub(crate) is_admin: bool,
+    /// The repositories that it can push to and read: names, `GROUP/*` or `*`.
+    pub(crate) push: Vec<String>,
+    /// The repositories that it can only read.
+    pub(crate) read: Vec<String>,
+}
+
+/// A token's metadata, without its value.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct TokenView {
+    pub(crate) token_id: Uuid,
+    /// A description, which is shown as the pusher.
+    pub(crate) note: Option<String>,
+    /// Whether it has every permission.
+    pub(crate) is_admin: bool,
+    /// The repositories that it can push to and read: names, `GROUP/*` or `*`.
+    pub(crate) push: Vec<String>,
+    /// The repositories that it can only read.
+    pub(crate) read: Vec<String>,
+    pub(crate) created_at: Timestamp,
+    /// Updated at most once a minute.
+    pub(crate) last_used_at: Option<Timestamp>,
+    pub(crate) revoked_at: Option<Timestamp>,
+    /// The database's time when this was read.
+    pub(crate) as_of: Timestamp,
+}
+
+/// A token that was just created.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub(crate) struct CreatedToken {
+    #[serde(flatten)]
+    pub(crate) metadata: TokenView,
+    /// The value. It cannot be retrieved later.
+    pub(crate) token: String,
+    /// One for each grant that matches no repository.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The result of revoking a token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RevokedToken {
+    pub(crate) token_id: Uuid,
+    /// Always true.
+    pub(crate) revoked: bool,
+}
+
+/// Creates a token.
+pub(crate) async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
+    let CreateToken { note, is_admin, push, read } = request;
+    let (stored, token) = tokens::create(&app.database, NewToken { note, is_admin, push, read }).await?;
+    // The token exists by now, so a failed check must not keep it from being returned.
+    let unmatched = scopes::unmatched_grants(&app.database, stored.token_id).await.unwrap_or_default();
+    let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
+    Ok(CreatedToken { metadata: view(stored.created_at, stored), token, warnings })
+}
+
+/// Lists tokens, newest first.
+pub(crate) async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenView>, AppError> {
+    let (tokens, now) = (tokens::list(&app.database, include_revoked).await?, time::now(app).await?);
+    Ok(tokens.into_iter().map(|token| view(now, token)).collect())
+}
+
+/// Revokes a token. Idempotent.
+pub(crate) async fn revoke(app: &App, token_id: Uuid) -> Result<RevokedToken, AppError> {
+    match tokens::revoke(&app.database, token_id).await? {
+        Revoked::Now | Revoked::Before => Ok(RevokedToken { token_id, revoked: true }),
+        Revoked::Unknown => Err(AppError::not_found(format!("There is no token with the id {token_id}."))
+            .hint("List them with: surehook token list")),
+    }
+}
+
+fn view(as_of: Timestamp, token: Token) -> TokenView {
+    let Token { token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at } = token;
+    TokenView { token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at, as_of }
+}
+
+impl From<TokenError> for AppError {
+    fn from(error: TokenError) -> Self {
+        let problem = format!("Cannot create the token: {error}.");
+        match error {
+            TokenError::Database(error) => error.into(),
+            TokenError::Random(_) => Self::unavailable(problem).hint("Try again."),
+            TokenError::Pattern(_) | TokenError::NoGrant => {
+                Self::invalid(problem).hint("For example: surehook token create --push team/app")
+            }
+        }
+    }
+}
