@@ -24,9 +24,3 @@ pub(crate) mod in_http {
 pub(crate) mod in_subscriber {
     pub use crate::model::endpoint::SUBSCRIBER_SCHEME as SCHEME;
 }
-
-/// The former path of the routing types.
-pub mod routing {
-    pub use crate::model::routing::{Decision, Event, Subscription, Webhook};
-    pub use crate::store::routing::{Decisions, Router};
-}
