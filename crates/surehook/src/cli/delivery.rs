@@ -45,7 +45,7 @@ pub enum DeliveryCommand {
         /// Only for this event
         #[arg(long, value_name = "ID", value_parser = parse_id, conflicts_with = "commit")]
         event: Option<Uuid>,
-        /// Only for pushes that contain this commit (at least 7 digits)
+        /// Only for pushes that contain this commit (at least 7 hex digits)
         #[arg(long, value_name = "SHA", value_parser = parse_commit)]
         commit: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
@@ -72,14 +72,14 @@ pub enum DeliveryCommand {
         #[arg(value_name = "ID", value_parser = parse_id)]
         delivery_id: Uuid,
     },
-    /// Retry a delivery now; it must be the first in its lane (the queue of one endpoint and repository)
+    /// Retry a delivery now; it must be the next one for its endpoint and repository
     #[command(after_help = "Example:\n  surehook delivery retry 0d9bd7e6")]
     Retry {
         /// Delivery id (X-Webhook-Id), or a unique prefix
         #[arg(value_name = "ID", value_parser = parse_id)]
         delivery_id: Uuid,
     },
-    /// Give up on a delivery so that later ones can proceed; it must be the first in its lane
+    /// Give up on a delivery so that later ones can proceed; it must be the next one for its endpoint and repository
     #[command(after_help = "Example:\n  surehook delivery skip 0d9bd7e6")]
     Skip {
         /// Delivery id (X-Webhook-Id), or a unique prefix
@@ -89,7 +89,7 @@ pub enum DeliveryCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Send a published, skipped or failed delivery again
+    /// Send a delivered, skipped or failed webhook again
     #[command(after_help = "Examples:\n  \
         surehook delivery redeliver 0d9bd7e6\n  \
         surehook delivery redeliver 0d9bd7e6 --new-id\n\n\

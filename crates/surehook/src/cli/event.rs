@@ -29,7 +29,7 @@ pub enum EventCommand {
         /// The repository or aggregate.
         #[command(flatten)]
         of: OfArgs,
-        /// Only pushes that contain this commit (at least 7 digits)
+        /// Only pushes that contain this commit (at least 7 hex digits)
         #[arg(long, value_name = "SHA", value_parser = parse_commit)]
         commit: Option<String>,
         /// Only pushes to this branch, tag or full ref

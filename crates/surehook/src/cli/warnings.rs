@@ -14,7 +14,7 @@ impl Out {
         text: impl FnOnce(&T) -> String,
     ) -> Result<(), CliError> {
         for warning in &result.warnings {
-            eprintln!("warning: {}", crate::telemetry::terminal::escape(warning));
+            super::output::warn(warning);
         }
         self.one(&result.value, || text(&result.value))
     }
