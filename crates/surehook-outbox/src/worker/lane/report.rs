@@ -1,0 +1,146 @@
+//! Turns the result of a lane's delivery into a report for the recorder.
+
+use std::time::Duration;
+
+use super::{LaneRun, Step};
+use crate::http::Sent;
+use crate::model::delivery::Delivery;
+use crate::model::retry::{DeathReason, Head, Next, Outcome, Verdict};
+use crate::store::claim;
+use crate::store::record::{Attempt, DeadLetter, Ends, LaneState, Release};
+use crate::worker::recorder::Report;
+
+impl LaneRun {
+    /// Reports an attempt and returns whether the lane continues.
+    pub(super) fn conclude(&self, delivery: Delivery, verdict: &Verdict, sent: Sent) -> Step {
+        let seq = delivery.seq;
+        let (ends, stays) = match verdict.next {
+            Next::Published => (Some(Ends::Published), None),
+            // The URL changed during this attempt, so the new one has not been tried yet.
+            Next::Retry(_) if self.shared.limiter.has_moved(self.target.endpoint_id, &self.target.url) => {
+                (None, Some(Release::Now))
+            }
+            Next::Retry(delay) => (None, Some(Release::After(delay))),
+            Next::PauseEndpoint => (None, Some(Release::Now)),
+            // A blocking dead letter stays at the head until an operator replays or skips it.
+            Next::Dead(_) if self.target.block_on_dead => (Some(Ends::Failed), Some(Release::Blocked)),
+            Next::Dead(_) => (Some(Ends::Failed), None),
+        };
+        let mut report = Report {
+            succeeded: ends == Some(Ends::Published),
+            attempts: vec![Attempt {
+                lane_id: self.lane.lane_id,
+                seq,
+                attempt: verdict.head.attempts,
+                delivery_id: delivery.delivery_id,
+                outcome: verdict.outcome,
+                ends,
+                status_code: sent.status_code,
+                error: sent.error.clone().filter(|_| ends != Some(Ends::Published)),
+                response_body: sent.response_body,
+                started_at: self.shared.clock.at(sent.started),
+                duration: sent.duration,
+            }],
+            ..Report::default()
+        };
+        if ends == Some(Ends::Published) && delivery.replay {
+            report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
+        }
+        if verdict.next == Next::PauseEndpoint {
+            // Alerts match the start of this stored reason.
+            let message = "it answered 410 Gone; resume it when it accepts webhooks again".into();
+            report.pauses.push((self.lane.lane_id, self.target.endpoint_id, message));
+        }
+        if let Next::Dead(reason) = verdict.next {
+            report.dead.push(DeadLetter {
+                lane_id: self.lane.lane_id,
+                seq,
+                delivery,
+                reason,
+                attempts: verdict.head.attempts,
+                last_status_code: sent.status_code,
+                last_error: sent.error.clone(),
+            });
+        }
+        if stays.is_some() {
+            self.report(seq - 1, verdict.head, sent.error, report, stays);
+            return Step::Released;
+        }
+        self.advance(seq, report)
+    }
+
+    /// Reports a finished delivery. After the last known one, the same report releases the lane.
+    fn advance(&self, seq: i64, report: Report) -> Step {
+        let is_last = seq >= self.lease.last_seq();
+        self.report(seq, Head::default(), None, report, is_last.then_some(Release::Now));
+        if is_last { Step::Released } else { Step::Continue }
+    }
+
+    /// Dead-letters a delivery without making a request.
+    pub(super) fn dead_letter_unsent(
+        &self,
+        delivery: Delivery,
+        seq: i64,
+        head: Head,
+        reason: DeathReason,
+        message: &str,
+    ) -> Step {
+        tracing::error!(
+            endpoint = %self.target.name, delivery_id = %delivery.delivery_id, event_id = %delivery.event_id,
+            lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {message}"
+        );
+        let report = Report {
+            attempts: vec![Attempt {
+                lane_id: self.lane.lane_id,
+                seq,
+                attempt: head.attempts + 1,
+                delivery_id: delivery.delivery_id,
+                outcome: Outcome::NotSent,
+                ends: Some(Ends::Failed),
+                status_code: None,
+                error: Some(message.to_owned()),
+                response_body: None,
+                started_at: self.shared.clock.now(),
+                duration: Duration::ZERO,
+            }],
+            dead: vec![DeadLetter {
+                lane_id: self.lane.lane_id,
+                seq,
+                delivery,
+                reason,
+                attempts: head.attempts,
+                last_status_code: None,
+                last_error: Some(message.to_owned()),
+            }],
+            ..Report::default()
+        };
+        if self.target.block_on_dead {
+            self.report(seq - 1, head, Some(message.to_owned()), report, Some(Release::Blocked));
+            return Step::Released;
+        }
+        self.advance(seq, report)
+    }
+
+    pub(super) fn report(
+        &self,
+        done_seq: i64,
+        head: Head,
+        last_error: Option<String>,
+        mut report: Report,
+        release: Option<Release>,
+    ) {
+        report.endpoint_id = self.target.endpoint_id;
+        let first_tried_at = report.attempts.first().map(|attempt| attempt.started_at).filter(|_| head.attempts > 0);
+        report.lane = Some(LaneState {
+            lane_id: self.lane.lane_id,
+            epoch: self.lane.epoch,
+            done_seq,
+            head,
+            first_tried_at,
+            last_error,
+            release,
+            lease: claim::lease(self.target.timeout, self.shared.settings.deliveries_per_read),
+        });
+        self.reports.send(report);
+    }
+}
