@@ -63,27 +63,27 @@ fn the_steps_of_delivery_are_functions() {
     let steps = [
         (Step::Watch(0, true), "surehook-outbox/src/worker/heartbeat.rs"),
         (Step::DeclareDead(0), "surehook-outbox/src/store/workers.rs"),
-        (Step::Look(0), "surehook-outbox/src/worker/claims.rs"),
+        (Step::ClaimRound(0), "surehook-outbox/src/worker/claims.rs"),
         (Step::Claim(0, true), "surehook-outbox/src/store/claim.rs"),
         (Step::Named(0), "surehook-outbox/src/store/workers.rs"),
         (Step::GiveBack(0), "surehook-outbox/src/store/workers.rs"),
         (Step::Open(0), "surehook-outbox/src/worker/handover.rs"),
         (Step::EnqueueAndClaim(0, 0, true), "surehook-outbox/src/store/enqueue.rs"),
-        (Step::IsClearToSend(0, 0), "surehook-outbox/src/worker/lane.rs"),
-        (Step::Send(0, 0, Answer::Ok), "surehook-outbox/src/worker/lane.rs"),
+        (Step::IsClearToSend(0, 0), "surehook-outbox/src/worker/lane/mod.rs"),
+        (Step::Send(0, 0, Answer::Ok), "surehook-outbox/src/worker/lane/mod.rs"),
         (Step::Record(0, 0, true), "surehook-outbox/src/store/record.rs"),
     ];
     for (step, file) in steps {
         assert_is_there(&function_name(&step), file);
     }
     for (name, file) in [
-        ("beaten", "surehook-outbox/src/worker/fence.rs"),
-        ("life", "surehook-outbox/src/worker/fence.rs"),
+        ("record_heartbeat", "surehook-outbox/src/worker/fence.rs"),
+        ("generation", "surehook-outbox/src/worker/fence.rs"),
         ("beat_with_start", "surehook-outbox/src/store/workers.rs"),
         ("others", "surehook-outbox/src/store/workers.rs"),
         ("add", "surehook-outbox/src/worker/recorder.rs"),
-        ("note", "surehook-outbox/src/worker/recorder.rs"),
-        ("give_back_unknown", "surehook-outbox/src/worker/doubt.rs"),
+        ("update_claim", "surehook-outbox/src/worker/recorder.rs"),
+        ("release_unheld", "surehook-outbox/src/worker/orphans.rs"),
     ] {
         assert_is_there(name, file);
     }
@@ -92,7 +92,7 @@ fn the_steps_of_delivery_are_functions() {
 #[test]
 fn the_steps_of_staging_are_functions() {
     for (step, file) in [
-        (staging::Step::Publish, "publish.rs"),
+        (staging::Step::Publish, "../client/event.rs"),
         (staging::Step::FanOut(0), "staged/mod.rs"),
         (staging::Step::TryListen, "staged/connection.rs"),
         (staging::Step::StopListening, "staged/connection.rs"),

@@ -92,7 +92,7 @@ pub struct Guards {
     pub idle: bool,
     /// `Waiting::add` prefers the report of the newer claim to the report that arrived later.
     pub newer_report: bool,
-    /// `Fence::beaten` compares the start time of the worker's row; without: only its counter, which lost beats can raise.
+    /// `Fence::record_heartbeat` compares the start time of the worker's row; without: only its counter, which lost beats can raise.
     pub start_time: bool,
 }
 
@@ -154,7 +154,7 @@ pub enum Step {
     /// `workers::declare_dead`.
     DeclareDead(usize),
     /// The claim loop decides to claim.
-    Look(usize),
+    ClaimRound(usize),
     /// `claim::claim`, and the start of the lanes' tasks. `false`: the response is lost.
     Claim(usize, bool),
     /// `workers::named` lists the worker's lanes, to find orphaned ones.
@@ -211,7 +211,7 @@ impl Delivery {
                 && worker.is_fence_open(self.guards)
                 && state.is_something_due(self.guards)
             {
-                steps.push(Step::Look(index));
+                steps.push(Step::ClaimRound(index));
             }
         }
         if state.may_tick() {

@@ -202,7 +202,7 @@ impl Worker {
         }
     }
 
-    /// `Fence::life`.
+    /// `Fence::generation`.
     pub fn is_fence_open(&self, guards: Guards) -> bool {
         self.fence_age < HELD_FOR_ALIVE || !guards.fence
     }

@@ -43,7 +43,7 @@ pub fn take(state: &mut State, step: Step, model: &Delivery) {
         }
         Step::Watch(index, is_answered) => watch(state, index, is_answered, model),
         Step::DeclareDead(index) => declare_dead(state, index, guards),
-        Step::Look(index) => {
+        Step::ClaimRound(index) => {
             let worker = &mut state.workers[index];
             (worker.chosen, worker.chosen_in_old_life) = (true, false);
         }
@@ -106,7 +106,7 @@ fn watch(state: &mut State, index: usize, is_answered: bool, model: &Delivery) {
         worker.seen.fill(None);
         return;
     }
-    // `Fence::beaten`.
+    // `Fence::record_heartbeat`.
     let died = if guards.start_time { rows[index].died && worker.count > 0 } else { count <= worker.count };
     (worker.count, worker.fence_age) = (count, 0);
     if died {

@@ -125,7 +125,7 @@ fn rank(step: &Step) -> u8 {
         Step::Send(_, _, Answer::Ok) => 4,
         Step::IsClearToSend(..) => 5,
         Step::Claim(..) => 6,
-        Step::Look(_) => 7,
+        Step::ClaimRound(_) => 7,
         _ => 8,
     }
 }
