@@ -21,3 +21,9 @@ pub(crate) mod in_store {
     pub use crate::alerting::monitor as watch;
     pub use crate::receiver::store::{self as inbox, INBOX};
 }
+
+impl From<crate::store::tokens::TokenError> for crate::cli::CliError {
+    fn from(error: crate::store::tokens::TokenError) -> Self {
+        crate::app::AppError::from(error).into()
+    }
+}

@@ -20,7 +20,7 @@ pub enum AlertCommand {
         /// Include resolved alerts, and list the newest first
         #[arg(long)]
         all: bool,
-        /// The most alerts to list
+        /// Maximum alerts to list
         #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
         /// Continue from the cursor that the previous page printed

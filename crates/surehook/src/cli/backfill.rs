@@ -22,7 +22,7 @@ pub struct BackfillArgs {
     /// Count the deliveries without creating them
     #[arg(long)]
     dry_run: bool,
-    /// The most deliveries to enqueue per second
+    /// Maximum deliveries to enqueue per second
     #[arg(long, value_name = "N", default_value_t = DEFAULT_RATE, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     rate: i32,
     /// Return immediately and leave the job to the workers

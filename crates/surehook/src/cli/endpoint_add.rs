@@ -16,7 +16,7 @@ pub struct AddArgs {
     /// Subscribe to a repository, a group (GROUP/*) or all repositories (*)
     #[arg(long, value_name = "REPO", required_unless_present_any = ["aggregate", "alerts"])]
     repo: Option<String>,
-    /// Subscribe to an application's aggregate instead of a repository
+    /// Subscribe to the events that your application publishes under this aggregate id, such as an order id
     #[arg(long, value_name = "ID", conflicts_with = "repo")]
     aggregate: Option<String>,
     /// Subscribe to alerts, such as dead letters and overdue deliveries, instead of a repository

@@ -8,7 +8,6 @@ use surehook_outbox::store::SettingsError;
 use surehook_outbox::store::endpoints::EndpointError;
 
 use crate::app::AppError;
-use crate::store::tokens::TokenError;
 
 /// A failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,12 +62,6 @@ impl From<SettingsError> for CliError {
 
 impl From<EndpointError> for CliError {
     fn from(error: EndpointError) -> Self {
-        AppError::from(error).into()
-    }
-}
-
-impl From<TokenError> for CliError {
-    fn from(error: TokenError) -> Self {
         AppError::from(error).into()
     }
 }

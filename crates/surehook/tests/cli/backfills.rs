@@ -77,7 +77,7 @@ async fn what_cannot_be_done_is_told() {
 async fn a_new_endpoint_shows_its_secret_and_its_job() {
     let (world, _) = pushed().await;
     let words = world.text(&["endpoint", "add", "ci", "--repo", "*", "--url", URL, "--backfill", "7d"]);
-    for part in ["only time that the secret is shown", "with 3 items", "No worker is running", "surehook job show"] {
+    for part in ["secret is shown only once", "with 3 items", "No worker is running", "surehook job show"] {
         assert!(words.contains(part), "{part}: {words}");
     }
     let paused = world.json(&["endpoint", "add", "second", "--repo", "*", "--url", URL]);

@@ -131,7 +131,7 @@ async fn tokens() {
     assert!(text_of(&made["token"]).starts_with("sh_"));
     assert_eq!((&made["push"], &made["read"]), (&serde_json::json!(["team/app"]), &serde_json::json!(["team/*"])));
     let admin = world.text(&["token", "create", "--admin"]);
-    assert!(admin.contains("sh_") && admin.contains("everything"), "{admin}");
+    assert!(admin.contains("sh_") && admin.contains("permissions  admin"), "{admin}");
 
     let listed = world.json(&["token", "list"]);
     assert_eq!(listed.as_array().unwrap().len(), 2);

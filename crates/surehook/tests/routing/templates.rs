@@ -95,7 +95,7 @@ async fn a_failing_template_makes_a_dead_letter_that_can_be_replayed_after_a_fix
     for name in ["skip", "block"] {
         let fixed = r#"{"id": "{{ head_commit.id if head_commit else 'gone' }}"}"#;
         let advice = site.stderr(&["endpoint", "set", name, "--template", fixed]).unwrap();
-        let (_, command) = advice.split_once("Run: surehook ").unwrap();
+        let (_, command) = advice.rsplit_once("surehook ").unwrap();
         site.world.run(&command.split_whitespace().collect::<Vec<_>>());
     }
     site.settled(3).await;

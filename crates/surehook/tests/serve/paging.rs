@@ -326,7 +326,7 @@ async fn kinds_that_are_muted_are_shown_and_told_to_nobody() {
         .await;
     assert_eq!(
         world.json(&["alert", "list"])[0]["what_to_do"][1].as_str().unwrap().split(':').next(),
-        Some("Let it go on")
+        Some("If it is still in use")
     );
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type = 'surehook.alert'").await, 0);
     assert!(pager.receiver.requests().is_empty());

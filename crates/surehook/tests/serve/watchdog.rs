@@ -61,7 +61,7 @@ async fn a_database_that_goes_pages_within_the_threshold_and_resolves_when_it_is
     assert_eq!(page["payload"]["source"], "node-1");
     assert!(page["payload"]["custom_details"]["what to do"].as_str().unwrap().contains("PostgreSQL"), "{page}");
     let (status, text) = server.get("/metrics").await;
-    assert_eq!((status, text.as_str()), (503, "the database is away\n"), "no zeros, and no stale numbers");
+    assert_eq!((status, text.as_str()), (503, "the database is unavailable\n"), "no zeros, and no stale numbers");
     let resumed = Instant::now();
     cluster.resume().await;
     pager.until(&world, key, 1, 2).await;

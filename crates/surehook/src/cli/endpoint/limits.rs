@@ -26,10 +26,10 @@ pub(in crate::cli) struct LimitArgs {
     /// How long a delivery is retried before dead-lettering [default: 3d]
     #[arg(long, value_name = "TIME", value_parser = parse_s)]
     max_age: Option<i32>,
-    /// The most concurrent requests per worker [default: 256]
+    /// Maximum concurrent requests per worker [default: 256]
     #[arg(long, value_name = "N")]
     in_flight_max: Option<i32>,
-    /// The most requests per second per worker; 0 for no limit [default: no limit]
+    /// Maximum requests per second per worker; 0 for no limit [default: no limit]
     #[arg(long, value_name = "N")]
     rate_max: Option<i32>,
     /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]

@@ -44,7 +44,7 @@ pub enum EndpointCommand {
     #[command(after_help = "Examples:\n  \
         surehook endpoint backfill ci --since 7d --dry-run\n  \
         surehook endpoint backfill ci --since 2026-01-31T08:00:00Z --rate 20\n\n\
-        Repeating a backfill sends only the events that are still missing. New pushes wait until the older events of\n\
+        Repeating a backfill sends only the events that are still missing. New pushes wait until the older events of \
         their repository are enqueued. To watch, cancel or resume the job, see: surehook job --help")]
     Backfill(BackfillArgs),
     /// List endpoints with their health, backlog and last error
@@ -109,7 +109,7 @@ pub enum EndpointCommand {
     #[command(after_help = "Examples:\n  \
         surehook endpoint rotate-secret ci\n  \
         surehook endpoint rotate-secret ci --finish\n\n\
-        The webhook-signature header carries both signatures. Headers with a single value, such as X-Hub-Signature-256,\n\
+        The webhook-signature header carries both signatures. Headers with a single value, such as X-Hub-Signature-256, \
         use the old secret until --finish.")]
     RotateSecret {
         /// The endpoint's name or id

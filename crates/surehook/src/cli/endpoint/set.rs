@@ -17,7 +17,7 @@ pub struct SetArgs {
     /// Subscribe to a repository, a group (GROUP/*) or all repositories (*)
     #[arg(long, value_name = "REPO")]
     repo: Option<String>,
-    /// Subscribe to an application's aggregate instead of a repository
+    /// Subscribe to the events that your application publishes under this aggregate id, such as an order id
     #[arg(long, value_name = "ID", conflicts_with = "repo")]
     aggregate: Option<String>,
     /// The URL that webhooks are sent to. Waiting deliveries are retried immediately
