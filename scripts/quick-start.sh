@@ -62,8 +62,8 @@ git -c user.name=Test -c user.email=test@example.com commit --quiet --allow-empt
 
 run_block 1
 await 'surehook serves on' cat "$output"
-await 'surehook receives on' cat "$output"
 run_block 2
+await 'surehook receives on' cat "$output"
 run_block 3
 await '"state": *"finished"' surehook receive list --json
 await delivery_id surehook delivery list --state published --json
