@@ -171,18 +171,10 @@ pub(super) async fn with_app<T>(
     globals: &Globals,
     work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    with_database(globals, async |database| {
+    run_and_close(connect(globals).await?, async |database| {
         work(&App::new(database.clone()).with_data_directory(data_dir(globals))).await
     })
     .await
-}
-
-/// Connects, does something, and closes whatever comes of it.
-pub(super) async fn with_database<T>(
-    globals: &Globals,
-    work: impl AsyncFnOnce(&Database) -> Result<T, CliError>,
-) -> Result<T, CliError> {
-    with(connect(globals).await?, work).await
 }
 
 /// Runs use cases against the receiver's database.
@@ -192,10 +184,10 @@ pub(super) async fn with_receiver_app<T>(
 ) -> Result<T, CliError> {
     let connected =
         open(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await?;
-    with(connected, async |database| work(&App::new(database.clone())).await).await
+    run_and_close(connected, async |database| work(&App::new(database.clone())).await).await
 }
 
-async fn with<T>(
+async fn run_and_close<T>(
     connected: Connected,
     work: impl AsyncFnOnce(&Database) -> Result<T, CliError>,
 ) -> Result<T, CliError> {

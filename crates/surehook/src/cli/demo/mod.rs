@@ -24,6 +24,7 @@ use super::connect::{connect_receive, connect_service, data_dir};
 use super::services::Signals;
 use super::{CliError, Connected, Globals};
 use crate::app::repositories::{self, CreateRepository, RepositorySummary};
+use crate::app::tokens::{self, CreateToken};
 use crate::app::wording::shell_quote;
 use crate::app::{App, ErrorKind};
 use crate::config::file::Config;
@@ -31,7 +32,6 @@ use crate::receiver::runner::RunnerCommand;
 use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
 use crate::repository::hosted::Storage;
 use crate::server::{ServeSettings, Server};
-use crate::store::tokens::{self, NewToken};
 
 /// The demo's address, if it is free.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8080);
@@ -103,19 +103,24 @@ impl Demo {
         let app = App::new(database.clone()).with_storage(Storage::open(data, database).await?);
         let RepositorySummary { name, repository_id, .. } = create_repository(&app).await?;
         let note = Some("demo".to_owned());
-        let (token, password) =
-            tokens::create(database, NewToken { note, push: vec![name.clone()], ..NewToken::default() }).await?;
+        let created =
+            tokens::create(&app, CreateToken { note, push: vec![name.clone()], ..CreateToken::default() }).await?;
         step("repository", &format!("http://{}/{name}.git", server.address));
         let (secret, secret_text) = new_secret()?;
         let work = data.join("work").join(name.as_str());
-        let login = Login::write(&work.with_extension("login"), server.address, name.as_str(), &password.into())?;
+        let login = Login::write(&work.with_extension("login"), server.address, name.as_str(), &created.token.into())?;
         let receiver_stop = CancellationToken::new();
         let receiver = start_receiver(&receiving.database, data, secret, &login, receiver_stop.clone()).await?;
         step("receiver", &format!("http://{}", receiver.address()));
         add_endpoint(database, name.as_str(), repository_id, receiver.address(), secret_text).await?;
         step("endpoint", &format!("{name}: every push to {name} goes to the receiver\n"));
-        let demo =
-            Self { server, receiver: Some(receiver), receiver_stop, endpoint: name.clone(), token_id: token.token_id };
+        let demo = Self {
+            server,
+            receiver: Some(receiver),
+            receiver_stop,
+            endpoint: name.clone(),
+            token_id: created.metadata.token_id,
+        };
 
         let commit = client::commit(&work, &login).await?;
         let pushed_at = database_time(database).await?;
@@ -137,10 +142,11 @@ impl Demo {
 
     /// Also removes the endpoint, so that later pushes are not queued for a receiver that no longer exists.
     async fn stop(&mut self, database: &Database) {
-        let removed = endpoints::remove(database, &self.endpoint).await;
-        let revoked = tokens::revoke(database, self.token_id).await;
-        if let (Err(error), _) = (&removed, &revoked) {
+        if let Err(error) = endpoints::remove(database, &self.endpoint).await {
             tracing::warn!(%error, "cannot remove the demo's endpoint");
+        }
+        if let Err(error) = tokens::revoke(&App::new(database.clone()), self.token_id).await {
+            tracing::warn!(%error, "cannot revoke the demo's token");
         }
         self.receiver_stop.cancel();
         if let Some(receiver) = self.receiver.take()
