@@ -25,6 +25,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
 use super::{
     EmbeddedError,
     account::{self, Account},
@@ -221,18 +223,29 @@ fn make_data(data: &Path, account: Option<&Account>) -> Result<(), EmbeddedError
         if let Some(parent) = data.parent() {
             std::fs::create_dir_all(parent)?;
         }
-        match DirBuilder::new().mode(0o700).create(data) {
-            // Another surehook was faster.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
-            made => made?,
+        let created = match account {
+            Some(account) => create_for_group(data, account.group),
+            None => DirBuilder::new().mode(0o700).create(data),
+        };
+        match created {
+            // Another process was faster.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            created => created,
         }
-        if let Some(account) = account {
-            chown(data, None, Some(account.group))?;
-            std::fs::set_permissions(data, Permissions::from_mode(0o710))?;
-        }
-        Ok(())
     };
     make().map_err(EmbeddedError::file("create the data directory", data))
+}
+
+/// The directory appears with its final permissions, because a concurrent process checks them as soon as it exists.
+fn create_for_group(data: &Path, group: u32) -> io::Result<()> {
+    let staged = tempfile::tempdir_in(data.parent().unwrap_or(data))?;
+    chown(staged.path(), None, Some(group))?;
+    std::fs::set_permissions(staged.path(), Permissions::from_mode(0o710))?;
+    match renameat_with(CWD, staged.path(), CWD, data, RenameFlags::NOREPLACE) {
+        // Some file systems do not support the flag.
+        Err(rustix::io::Errno::INVAL) => std::fs::rename(staged.path(), data),
+        renamed => renamed.map_err(io::Error::from),
+    }
 }
 
 fn remove_socket_files(directory: &Path) {
