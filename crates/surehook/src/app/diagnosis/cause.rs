@@ -153,7 +153,7 @@ impl CauseKind {
                 "If the receiver has moved, change the URL. A redirect to a sign-in page means missing credentials."
             }
             Self::Unauthorized => {
-                "Check that the endpoint and the receiver have the same secret, and check any token or password."
+                "Check that the endpoint and the receiver have the same secret, and check any other credentials."
             }
             Self::WrongUrl => "Check the path in the endpoint's URL.",
             Self::Conflict => "If this receiver uses 409 only for duplicates, treat 409 as delivered.",
