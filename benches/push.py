@@ -23,17 +23,18 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 HISTORY_COMMITS = 500
-WARM_UP_PUSHES = 8
 SMALL_PUSH_REPEATS = 4
 # Lets a webhook finish, so that it does not slow down the next push to the peer.
 PAUSE_S = 0.03
 TIMEOUT_S = 600
+NULL_ID = "0" * 40
 ENVIRONMENT = {"PATH": os.environ["PATH"] + ":/usr/sbin", "GIT_CONFIG_NOSYSTEM": "1", "GIT_TERMINAL_PROMPT": "0"}
 
 
@@ -137,15 +138,15 @@ class Repository:
         self.hosted = servers.root / f"data/repositories/{name}.git"
         self.url = f"{servers.url}/{name}.git"
         servers.surehook("repo", "create", name)
-        token = servers.surehook("token", "create", "--push", name)["token"]
+        self.token = servers.surehook("token", "create", "--push", name)["token"]
         run("git", "init", "--bare", "--template=", self.client)
-        self.git("config", "http.extraHeader", f"Authorization: Bearer {token}")
+        self.git("config", "http.extraHeader", f"Authorization: Bearer {self.token}")
         self.git("config", "core.fsync", "none")
         self.commit(["refs/heads/main"] * HISTORY_COMMITS, parent="")
         self.git("push", "--quiet", self.url, "main")
 
-    def git(self, *arguments: str, stdin: str = "") -> None:
-        run("git", "-C", self.client, *arguments, stdin=stdin)
+    def git(self, *arguments: str, stdin: str = "") -> str:
+        return run("git", "-C", self.client, *arguments, stdin=stdin)
 
     def commit(self, refs: list[str], parent: str = "from refs/heads/main^0\n") -> None:
         """Creates one commit for each entry of `refs`."""
@@ -157,9 +158,24 @@ class Repository:
         self.commits += len(refs)
         self.git("fast-import", "--quiet", stdin=script)
 
-    def create_refs(self, prefix: str, count: int) -> None:
+    def create_refs(self, prefix: str, count: int) -> bytes:
+        """Creates refs in the client, and returns the request that pushes them."""
         self.commit([f"{prefix}/ref-{number}" for number in range(count)])
         self.git("pack-refs", "--all")
+        commands = self.git("for-each-ref", f"--format={NULL_ID} %(objectname) %(refname)", f"{prefix}/ref-*")
+        lines = commands.replace("\n", "\0report-status\n", 1).splitlines()
+        pack = self.git("pack-objects", "--quiet", "--all", "--window=0", "new", stdin="^main\n")
+        head = "".join(f"{len(line) + 4:04x}{line}" for line in lines) + "0000"
+        return head.encode() + (self.client / f"new-{pack}.pack").read_bytes()
+
+    def post(self, request: bytes) -> None:
+        """Pushes without Git's HTTP client, which takes minutes to match 10,000 refspecs."""
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/x-git-receive-pack-request"}
+        with closing(HTTPConnection(self.servers.url.removeprefix("http://"), timeout=TIMEOUT_S)) as connection:
+            connection.request("POST", f"/{self.name}.git/git-receive-pack", request, headers)
+            report = connection.getresponse().read()
+        if b"unpack ok" not in report or b"ng refs/" in report:
+            sys.exit(f"the push failed: {report[:1000]!r}")
 
     def add_endpoint(self, name: str) -> None:
         url = f"{self.servers.peer_url}/webhook"
@@ -172,11 +188,11 @@ class Repository:
 def push_new_refs(repository: Repository, prefix: str, count: int) -> list[float]:
     """Returns the CPU times for one push of `count` new refs."""
     servers = repository.servers
-    repository.create_refs(prefix, count)
+    request = repository.create_refs(prefix, count)
     repository.add_endpoint(repository.name)
     servers.surehook("endpoint", "pause", repository.name)
     before = servers.cpu_seconds()
-    repository.git("push", "--quiet", repository.url, f"{prefix}/*:{prefix}/*")
+    repository.post(request)
     repository.wait_for_events(count + 1)
     used = [end - start for start, end in zip(before, servers.cpu_seconds(), strict=True)]
     servers.surehook("endpoint", "remove", repository.name)
@@ -191,17 +207,18 @@ def compare_pushes(repository: Repository, pushes: int) -> tuple[float, float]:
     os.sync()
     urls = [repository.url, f"{servers.peer_url}/git/{repository.name}.git"]
     seconds: dict[str, list[float]] = {url: [] for url in urls}
-    for number in range(WARM_UP_PUSHES + pushes):
+    # The first pushes are not counted: each database connection prepares its statements once.
+    total = pushes + max(pushes // 3, 1)
+    for number in range(total):
         repository.commit(["refs/heads/main"])
         for url in reversed(urls) if number % 2 else urls:
             time.sleep(PAUSE_S)
             start = time.perf_counter()
             repository.git("push", "--quiet", url, "main")
             seconds[url].append(time.perf_counter() - start)
-    total = WARM_UP_PUSHES + pushes
     delivered = ["delivery", "list", "--endpoint", endpoint, "--state=published", f"--limit={total}"]
     wait_for("a webhook for each push", lambda: len(servers.surehook(*delivered)) == total)
-    ours, peer = (statistics.median(seconds[url][WARM_UP_PUSHES:]) for url in urls)
+    ours, peer = (statistics.median(seconds[url][-pushes:]) for url in urls)
     return ours, peer
 
 

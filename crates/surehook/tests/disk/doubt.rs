@@ -182,7 +182,7 @@ async fn a_mass_disappearance_waits_for_the_operators_word() {
     std::fs::create_dir(bare.join("refs/heads")).unwrap();
     until_alerts(&world, &["repository_held"]).await;
     let said = refused(&work).await;
-    assert!(said.contains("held until its operator confirms: 24 of 24 refs are gone"), "{said}");
+    assert!(said.contains("held until its operator confirms: 24 of 24 refs disappeared"), "{said}");
     let doctor = world.command(&world.database_url, &["doctor"]).output().unwrap();
     assert!(String::from_utf8_lossy(&doctor.stdout).contains("surehook repo confirm"));
     assert_eq!(events(&world).await, 24);
