@@ -129,7 +129,10 @@ async fn who_may_do_what() {
     work.commit("file", "text").await;
     for (url, says) in [
         (server.url_for("ada", "wrong", "x"), "Authentication failed"),
-        (server.url_for("reader", super::server::PASSWORD, "x"), "remote: does not have the required access"),
+        (
+            server.url_for("reader", super::server::PASSWORD, "x"),
+            "remote: this token does not have the required access",
+        ),
         (server.url("nothing/here"), "remote: repository not found"),
         (server.open_url("x"), "could not read Username"),
     ] {
