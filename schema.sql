@@ -1326,6 +1326,7 @@ END $function$;
 --   4. crates/surehook/migrations/20261222_pushes.sql
 --   5. crates/surehook/migrations/20261225_repository_settings.sql
 --   6. crates/surehook/migrations/20261226_repository_comments.sql
+--   7. crates/surehook/migrations/20261226_watches.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1425,10 +1426,25 @@ CREATE TABLE repositories (
     forge_id bigint,
     -- When the files of a deleted repository are erased. NULL: not deleted, or already erased.
     purge_after timestamp with time zone,
+    -- The watch that manages this imported repository, if any.
+    watch_id uuid,
+    -- Identifies its directory, then each parent on the same volume, by inode and birth time. Distinguishes a move from
+    -- a copy, and a deletion from an unmounted volume.
+    directory_ids bigint[],
+    -- Its URL path on the forge, such as team/App.
+    forge_path text,
+    -- The base URL of the forge, as last reported by a hook.
+    detected_url text,
+    -- Its id on the forge, as last reported by a hook. forge_id overrides it.
+    detected_forge_id bigint,
     CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
     CONSTRAINT repositories_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
+    CONSTRAINT repositories_watch_id_fkey FOREIGN KEY (watch_id) REFERENCES watches(watch_id) ON DELETE SET NULL,
     CONSTRAINT repositories_clone_url_check CHECK (clone_url <> ''::text),
+    CONSTRAINT repositories_detected_forge_id_check CHECK (detected_forge_id > 0),
+    CONSTRAINT repositories_detected_url_check CHECK (detected_url <> ''::text),
     CONSTRAINT repositories_forge_id_check CHECK (forge_id > 0),
+    CONSTRAINT repositories_forge_path_check CHECK (forge_path <> ''::text),
     CONSTRAINT repositories_last_commit_sha_check CHECK (last_commit_sha ~ '^([0-9a-f]{40}|[0-9a-f]{64})$'::text),
     CONSTRAINT repositories_last_sequence_check CHECK (last_sequence >= 0),
     CONSTRAINT repositories_name_check CHECK (octet_length(name) >= 1 AND octet_length(name) <= 200),
@@ -1526,6 +1542,41 @@ CREATE TABLE tokens (
     CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
     CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
+);
+
+-- Directories whose bare repositories are imported automatically.
+CREATE TABLE watches (
+    -- Random. The subject of its storage_unavailable alert.
+    watch_id uuid NOT NULL,
+    -- The storage whose server watches the directory.
+    storage_id uuid NOT NULL,
+    -- The canonical path, as bytes.
+    path bytea NOT NULL,
+    -- The group that contains its repositories. NULL: none.
+    prefix text,
+    -- Globs of relative paths, without .git, that are not watched.
+    exclude text[] NOT NULL,
+    -- Whether refs other than branches and tags are captured.
+    all_refs boolean NOT NULL,
+    -- The base URL of the forge, as configured.
+    url text,
+    -- The start of each SSH clone URL, ending in a colon or slash.
+    ssh_url text,
+    -- The first base URL that a hook reported. Applies to repositories that have not reported one.
+    detected_url text,
+    -- Why the directory, or a volume below it, cannot be read. NULL: it is available.
+    unavailable_reason text,
+    -- An object that maps each path that cannot be watched to the reason.
+    skipped jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- When watching began, by the clock of its node, because it is compared with file times.
+    created_at timestamp with time zone NOT NULL,
+    CONSTRAINT watches_pkey PRIMARY KEY (watch_id),
+    CONSTRAINT watches_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
+    CONSTRAINT watches_storage_id_path_key UNIQUE (storage_id, path),
+    CONSTRAINT watches_detected_url_check CHECK (detected_url <> ''::text),
+    CONSTRAINT watches_prefix_check CHECK (prefix <> ''::text),
+    CONSTRAINT watches_ssh_url_check CHECK (ssh_url <> ''::text),
+    CONSTRAINT watches_url_check CHECK (url <> ''::text)
 );
 
 -- =====================================================================================================================

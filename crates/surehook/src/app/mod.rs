@@ -26,6 +26,7 @@ mod storage;
 pub(crate) mod time;
 pub(crate) mod tokens;
 mod warnings;
+pub(crate) mod watches;
 pub(crate) mod wording;
 
 use surehook_outbox::Database;

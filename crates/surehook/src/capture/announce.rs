@@ -20,6 +20,7 @@ use crate::payload::facts::Limits;
 use crate::store::alerts::{self, AlertKind};
 use crate::store::announce as store;
 use crate::store::repositories::{self, Repository, RepositoryState};
+use crate::store::watches;
 
 /// The result of a capture.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -249,6 +250,12 @@ impl Announcer {
         }
         let (state, reason) = match &outcome {
             Ok(_) => (RepositoryState::Active, None),
+            // Its watch determines whether it was renamed, deleted or unmounted, and raises at most one alert.
+            Err(AnnounceError::Unavailable(_))
+                if !run.git_dir.exists() && watches::path_of(&self.database, repository_id).await?.is_some() =>
+            {
+                return outcome;
+            }
             Err(AnnounceError::Unavailable(reason)) => (RepositoryState::Unavailable, Some(reason.as_str())),
             Err(AnnounceError::Held(reason)) => (RepositoryState::Held, Some(reason.as_str())),
             Err(_) => return outcome,
@@ -268,7 +275,11 @@ impl Announcer {
             Ok((files, changed))
         };
         let (files, changed) = run.read_as_owner(compare).await?;
+        let hook_records = run.read_hook_records().await?;
         let announced = run.all(changed.as_deref()).await?;
+        if announced.is_complete() {
+            run.expire_hook_records(hook_records).await?;
+        }
         if let Some(mut files) = files.filter(|_| announced.is_complete()) {
             files.include(std::mem::take(&mut run.captured.lock().unwrap_or_else(PoisonError::into_inner)));
             let expected = HighWater { sequence: sequence + announced.events as i64, epoch };

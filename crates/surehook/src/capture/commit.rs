@@ -1,7 +1,5 @@
 //! The commit phase of a capture: attributes a batch to its pushes, and commits it between the two marks on disk.
 
-use std::sync::Arc;
-
 use surehook_outbox::crash::point;
 use surehook_outbox::store::Transaction;
 
@@ -10,15 +8,11 @@ use super::announce::AnnounceError;
 use super::folder;
 use super::numbering::Numbering;
 use super::prepare::{FACTS_BYTES, Prepared, PreparedStep};
-use super::read::Noted;
+use super::provenance::Provenance;
 use super::reservation::Reservation;
 use super::run::Run;
-use super::transitions::{Evidence, RefTransition};
 use crate::model::cursor::HighWater;
-use crate::model::push::NotedPush;
-use crate::payload::facts::Person;
 use crate::payload::native::Push;
-use crate::payload::text::Encoding;
 use crate::store::sequence::LockedRepository;
 
 /// The most event ids in one log line.
@@ -36,15 +30,12 @@ impl Run<'_> {
     ) -> Result<Option<(usize, HighWater)>, AnnounceError> {
         let id = repository.id;
         // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
-        let Noted { pushes, .. } = self.read_notes(&transaction).await?;
-        let pushes: Vec<Option<&NotedPush>> = prepared.steps.iter().map(|step| push_of(step, &pushes)).collect();
-        let fitting = fitting(&prepared.steps, &pushes);
-        let pushers: Vec<Option<Person>> =
-            fitting.iter().zip(&pushes).map(|(step, push)| pusher(step, *push)).collect();
-        let mut steps: Vec<Step<'_>> = fitting
+        let noted = self.read_notes(&transaction).await?;
+        let provenances: Vec<Provenance<'_>> = prepared.steps.iter().map(|step| Provenance::of(step, &noted)).collect();
+        let mut steps: Vec<Step<'_>> = fitting(&prepared.steps, &provenances)
             .iter()
-            .zip(pushes.iter().zip(&pushers))
-            .map(|(step, (push, pusher))| self.step(step, *push, pusher.as_ref(), prepared.default_branch.as_deref()))
+            .zip(&provenances)
+            .map(|(step, provenance)| self.step(step, provenance, prepared.default_branch.as_deref()))
             .collect();
         let numbering = match self.read_reservation().await? {
             Some(reservation) => {
@@ -84,63 +75,33 @@ impl Run<'_> {
     fn step<'s>(
         &'s self,
         prepared: &'s PreparedStep,
-        noted: Option<&'s NotedPush>,
-        pusher: Option<&'s Person>,
+        provenance: &'s Provenance<'s>,
         branch: Option<&'s [u8]>,
     ) -> Step<'s> {
         let transition = &prepared.step.transition;
-        let reconstructed = match transition.evidence {
-            Evidence::Exact => false,
-            Evidence::Reconstructed => true,
-            // Git deletes the reflog with the ref, so this is normal for a deletion.
-            Evidence::Unexplained => !transition.after.is_null(),
-        };
         let push = Push {
             repository_id: self.repository.repository_id,
             default_branch: branch,
             name: &prepared.step.name,
             before: transition.before,
             after: transition.after,
-            reconstructed,
+            reconstructed: provenance.reconstructed,
             facts: &prepared.facts,
-            pusher,
-            push_options: noted.map_or(&[], |push| &push.push_options),
+            pusher: provenance.pusher.as_ref(),
+            push_options: provenance.options,
         };
         Step { push, seq: prepared.seq, place: transition.place }
     }
 }
 
 /// The updates that fit into one transaction, at least one. Each event repeats the options of its push.
-fn fitting<'s>(steps: &'s [PreparedStep], pushes: &[Option<&NotedPush>]) -> &'s [PreparedStep] {
-    let options = |push: &NotedPush| push.push_options.iter().map(Vec::len).sum::<usize>();
+fn fitting<'s>(steps: &'s [PreparedStep], provenances: &[Provenance<'_>]) -> &'s [PreparedStep] {
     let mut bytes = 0;
-    let fits = |(step, push): &(&PreparedStep, &Option<&NotedPush>)| {
+    let fits = |(step, provenance): &(&PreparedStep, &Provenance<'_>)| {
         // In JSON a byte may take six.
-        bytes += step.facts.bytes() + 6 * push.map_or(0, options);
+        bytes += step.facts.bytes() + 6 * provenance.options.iter().map(Vec::len).sum::<usize>();
         bytes <= FACTS_BYTES
     };
-    let count = steps.iter().zip(pushes).take_while(fits).count();
+    let count = steps.iter().zip(provenances).take_while(fits).count();
     &steps[..count.max(1)]
-}
-
-/// The push that requested this update. Among several, prefers the one whose pusher is in the reflog, then the newest.
-fn push_of<'p>(prepared: &PreparedStep, pushes: &'p [Arc<NotedPush>]) -> Option<&'p NotedPush> {
-    let RefTransition { name, transition } = &prepared.step;
-    let mut asked =
-        pushes.iter().map(AsRef::as_ref).filter(|push: &&NotedPush| push.updates.get(name) == Some(&transition.after));
-    // git leaves out some of the punctuation.
-    let plain = |name: &[u8]| name.iter().copied().filter(u8::is_ascii_alphanumeric).collect::<Vec<u8>>();
-    let who = transition.identity.as_ref().map(|identity| plain(&identity.name));
-    let newest = asked.next()?;
-    let is_in_the_log = |push: &&NotedPush| push.pusher.as_deref().map(|name| plain(name.as_bytes())) == who;
-    std::iter::once(newest).chain(asked).find(is_in_the_log).or(Some(newest))
-}
-
-/// The pusher from the push record, or else from the reflog.
-fn pusher(prepared: &PreparedStep, noted: Option<&NotedPush>) -> Option<Person> {
-    if let Some(name) = noted.and_then(|push| push.pusher.clone()) {
-        return Some(Person { name, email: None });
-    }
-    let identity = prepared.step.transition.identity.as_ref()?;
-    Some(Person::decode(Encoding::Utf8, &identity.name, &identity.email))
 }

@@ -12,6 +12,7 @@ use super::backlog::Backlog;
 use super::folder::{self, HighWater};
 use super::snapshot::{self, Found};
 use super::transitions::{Cursor, Disappearance, RefTransition, Transition, merge};
+use crate::git::scope::RefScope;
 use crate::payload::facts::{Facts, Limits, Update};
 use crate::payload::objects::Objects;
 
@@ -92,9 +93,10 @@ impl Differences {
     pub(super) fn read(question: &Question<'_>, names: Option<&[Vec<u8>]>) -> Result<Self, Doubt> {
         let Question { git_dir, cursors, deletions, .. } = *question;
         let repository = open(question)?;
+        let (kind, scope) = (repository.object_hash(), RefScope::of(&repository));
         let found = match names {
-            Some(names) => snapshot::look_at(git_dir, repository.object_hash(), names, cursors, deletions),
-            None => snapshot::look(git_dir, repository.object_hash(), cursors, deletions),
+            Some(names) => snapshot::look_at(git_dir, kind, scope, names, cursors, deletions),
+            None => snapshot::look_within(git_dir, kind, scope, cursors, deletions),
         };
         open(question)?;
         match found.unreadable {

@@ -13,6 +13,7 @@ use super::backlog::Backlog;
 use super::folder;
 use super::prepare::{Differences, Question};
 use super::run::{Confirmed, Findings, Run, Scope, blocking, owner_error};
+use crate::git::hooks::records::Records;
 use crate::git::owner::Owner;
 use crate::model::cursor::Cursor;
 use crate::model::push::NotedPush;
@@ -26,6 +27,17 @@ pub(super) struct Noted {
     pub(super) pushes: Vec<Arc<NotedPush>>,
     /// The refs that any of them asks to delete.
     deletions: Arc<BTreeSet<Vec<u8>>>,
+    /// The updates that did not go through this server.
+    pub(super) hook_records: Arc<Records>,
+}
+
+impl Noted {
+    fn into_deletions(mut self) -> Arc<BTreeSet<Vec<u8>>> {
+        for name in self.hook_records.deletions() {
+            Arc::make_mut(&mut self.deletions).insert(name.clone());
+        }
+        self.deletions
+    }
 }
 
 /// The database's side of the comparison.
@@ -57,6 +69,9 @@ impl Run<'_> {
                 break (recorded, backlog);
             }
         };
+        if !backlog.is_empty() {
+            self.detect_forge(transaction).await?;
+        }
         let found = &backlog.batch.found;
         let (unknown, aside) = (found.unknown.clone(), recorded.aside.clone());
         *findings = Findings { unsettled: found.unsettled, unknown, aside, names: BTreeSet::new() };
@@ -109,7 +124,7 @@ impl Run<'_> {
         Ok(noted.clone())
     }
 
-    fn noted(&self) -> MutexGuard<'_, Noted> {
+    pub(super) fn noted(&self) -> MutexGuard<'_, Noted> {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -117,7 +132,7 @@ impl Run<'_> {
         let id = self.repository.repository_id;
         let (rows, deletions) = match names {
             Some(names) => (store::read_named_refs(client, id, names).await?, Arc::default()),
-            None => (store::read_refs(client, id).await?, self.read_notes(client).await?.deletions),
+            None => (store::read_refs(client, id).await?, self.read_notes(client).await?.into_deletions()),
         };
         let aside = rows.iter().filter(|(_, row)| row.set_aside.is_some()).map(|(name, _)| name.clone()).collect();
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();

@@ -217,7 +217,7 @@ fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
     }
 }
 
-fn read_packed(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, ObjectId>, String> {
+pub(super) fn read_packed(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, ObjectId>, String> {
     let path = git_dir.join("packed-refs");
     let mut bytes = Vec::new();
     match open_file(&path).and_then(|mut file| file.read_to_end(&mut bytes)) {

@@ -15,6 +15,7 @@ use super::refs::{self, RefState, Refs, absent_is_none};
 use super::transitions::{
     Cursor, Derived, Disappearance, Evidence, Transition, derive, derive_symbolic, judge_disappearance,
 };
+use crate::git::scope::RefScope;
 use crate::store::announce::REF_NAME_BYTES_MAX;
 
 /// The most attempts to read a ref that keeps changing.
@@ -52,24 +53,37 @@ pub fn look(
     cursors: &BTreeMap<Vec<u8>, Cursor>,
     deletions: &BTreeSet<Vec<u8>>,
 ) -> Found {
+    look_within(git_dir, kind, RefScope::All, cursors, deletions)
+}
+
+/// Like [`look`], for the refs in `scope`.
+pub(super) fn look_within(
+    git_dir: &Path,
+    kind: gix::hash::Kind,
+    scope: RefScope,
+    cursors: &BTreeMap<Vec<u8>, Cursor>,
+    deletions: &BTreeSet<Vec<u8>>,
+) -> Found {
     let all = Refs::read(git_dir, kind);
     if let Some(reason) = all.doubt_of_all() {
         return Found { unreadable: Some(reason.to_owned()), ..Found::default() };
     }
     let found = Found { unknown: all.doubts().map(str::to_owned).collect(), ..Found::default() };
     let names = all.names().chain(cursors.keys().map(Vec::as_slice).filter(|name| !all.contains(name)));
-    compare(git_dir, kind, names.map(|name| (name, all.state(name))), cursors, deletions, found)
+    let states = names.filter(|name| scope.includes(name)).map(|name| (name, all.state(name)));
+    compare(git_dir, kind, states, cursors, deletions, found)
 }
 
-/// Like [`look`], for only these refs.
+/// Like [`look_within`], for only these refs.
 pub(super) fn look_at(
     git_dir: &Path,
     kind: gix::hash::Kind,
+    scope: RefScope,
     names: &[Vec<u8>],
     cursors: &BTreeMap<Vec<u8>, Cursor>,
     deletions: &BTreeSet<Vec<u8>>,
 ) -> Found {
-    let states = refs::read_some(git_dir, kind, names.iter().map(Vec::as_slice));
+    let states = refs::read_some(git_dir, kind, names.iter().map(Vec::as_slice).filter(|name| scope.includes(name)));
     compare(git_dir, kind, states.into_iter(), cursors, deletions, Found::default())
 }
 

@@ -30,6 +30,7 @@ mod suggestions;
 pub mod token;
 mod values;
 mod warnings;
+pub mod watch;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -147,7 +148,7 @@ pub enum Command {
     Drill(drill::DrillArgs),
     /// Back up the database and hosted repositories without stopping the server
     #[command(after_help = "Example:\n  surehook backup /srv/backups/monday\n\n\
-        DIR must not exist yet. Requires pg_dump. Imported repositories and the receiver's builds are not included.\n\
+        DIR must not exist yet. Requires pg_dump. Imported or watched repositories and the receiver's builds are not included.\n\
         After a restore, webhooks for pushes made during the backup are sent again with their original ids.")]
     Backup(backup::BackupArgs),
     /// Restore a backup into an empty data directory and database

@@ -11,6 +11,7 @@ use super::connect::with_app;
 use super::import::{self, ImportArgs};
 use super::output::Out;
 use super::values::ask;
+use super::watch::{self, UnwatchArgs, WatchArgs};
 use super::{CliError, Globals};
 use crate::app::repositories::lifecycle::{self, DeleteRepository};
 use crate::app::repositories::{self, CreateRepository, UpdateRepository};
@@ -53,6 +54,13 @@ pub enum RepoCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Send webhooks for every bare repository below a directory, such as Gitea's
+    Watch(WatchArgs),
+    /// List watched directories
+    #[command(after_help = "Example:\n  surehook repo watches --json")]
+    Watches,
+    /// Stop watching a directory and detach its repositories
+    Unwatch(UnwatchArgs),
     /// List repositories
     #[command(after_help = "Example:\n  surehook repo list --json")]
     List,
@@ -164,6 +172,9 @@ async fn execute(app: &App, command: RepoCommand, out: Out) -> Result<(), CliErr
         }
         RepoCommand::Import(args) => import::import(app, args, out).await,
         RepoCommand::Detach { name, force } => import::detach(app, &name, force, out).await,
+        RepoCommand::Watch(args) => watch::watch(app, args, out).await,
+        RepoCommand::Watches => watch::list(app, out).await,
+        RepoCommand::Unwatch(args) => watch::unwatch(app, args, out).await,
         RepoCommand::List => list(app, out).await,
         RepoCommand::Trash => {
             let (trash, now) = (lifecycle::list_trash(app).await?, time::now(app).await?);

@@ -1,19 +1,19 @@
 //! Checks whether an existing repository can be imported, and makes the few changes that an import needs.
 //!
-//! It adds a reflog setting, an id and a `post-receive` hook, all as the repository's owner. Existing settings and
+//! It adds a reflog setting, an id and hooks, all as the repository's owner. Existing settings and
 //! hooks are never replaced, so [`ImportedRepository::release`] restores the original state.
 
-use std::fs::OpenOptions;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
 use super::backend::ObjectFormat;
 use super::command::{Git, GitError};
+use super::hooks::{self, IMPORT_MARK, POST_RECEIVE};
 use super::hosted::ID_KEY;
 use super::network_disk;
+use super::scope::{RefScope, SCOPE_KEY};
 use crate::git::owner::{Owner, Standing};
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
@@ -22,10 +22,10 @@ const LOG_ALWAYS: &str = "always";
 const LOG_ADDED_KEY: &str = "surehook.addedLogAllRefUpdates";
 /// Set if the import created the hooks directory.
 const HOOKS_ADDED_KEY: &str = "surehook.addedHooksFolder";
-/// Identifies a hook that an import installed.
-const HOOK_MARK: &str = "# Installed by `surehook repo import`";
-/// Larger hooks are not read.
-const HOOK_BYTES_MAX: u64 = 64 * 1024;
+/// Set if a watch enabled the reflogs of branches.
+const BRANCH_LOGS_ADDED_KEY: &str = "surehook.addedBranchReflogs";
+/// The storage that watches the repository. It identifies the installation after its database is restored.
+const WATCHED_BY_KEY: &str = "surehook.watchedBy";
 
 /// Why a repository cannot be imported or detached.
 #[derive(Debug, thiserror::Error)]
@@ -133,9 +133,7 @@ impl ImportedRepository {
             return Err(ImportedError::RefStorage(path));
         }
         let id = git.config_value(&path, ID_KEY).await?.and_then(|id| Uuid::parse_str(&id).ok());
-        let opened = super::open_options()
-            .open(&path)
-            .map_err(|error| ImportedError::NotBare { path: path.clone(), reason: error.to_string() })?;
+        let opened = open(&path)?;
         if !opened.is_bare() {
             return Err(ImportedError::NotBare { path, reason: "it has a work tree".into() });
         }
@@ -170,43 +168,62 @@ impl ImportedRepository {
         Ok(git.set_config_value(path, ID_KEY, &id.to_string()).await?)
     }
 
-    /// Installs the `post-receive` hook, unless another one exists. Idempotent.
+    /// Prepares the repository for a watch. Only branches get reflogs: on the refs of pull requests, they would keep
+    /// commits that were purged by a force push. Idempotent.
+    pub(crate) async fn adopt_watched(&self, id: Uuid, storage_id: Uuid, scope: RefScope) -> Result<(), ImportedError> {
+        let (git, path) = (&self.git, &self.path);
+        if self.setting(LOG_ADDED_KEY)?.is_some() {
+            self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
+            let logs = path.join("logs/refs/pull");
+            if logs.exists() {
+                self.owner.act(|| std::fs::remove_dir_all(&logs)).map_err(failed("removing", &logs))?;
+            }
+        }
+        if !open(path).map(|repository| logs_branches(&repository))? {
+            git.set_config_value(path, BRANCH_LOGS_ADDED_KEY, "true").await?;
+            git.add_config_value(path, LOG_KEY, "true").await?;
+        }
+        self.create_hooks_directory().await?;
+        self.install_recording_hooks()?;
+        let is_limited = (scope == RefScope::BranchesAndTags).to_string();
+        for (key, value) in
+            [(SCOPE_KEY, is_limited), (WATCHED_BY_KEY, storage_id.to_string()), (ID_KEY, id.to_string())]
+        {
+            if self.setting(key)?.as_ref() != Some(&value) {
+                git.set_config_value(path, key, &value).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The storage that last watched the repository.
+    pub(crate) fn watching_storage(&self) -> Result<Option<Uuid>, ImportedError> {
+        Ok(self.setting(WATCHED_BY_KEY)?.and_then(|id| id.parse().ok()))
+    }
+
+    /// Installs the `post-receive` hook, unless another one exists. If that one has a `post-receive.d` directory, as in
+    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. Idempotent.
     ///
     /// # Errors
     /// As [`Self::adopt`].
     pub async fn install_hook(&self, id: Uuid, ringer: &Ringer) -> Result<Hook, ImportedError> {
         let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
-        let directory = self.path.join("hooks");
-        let hook = directory.join("post-receive");
+        let hook = self.path.join("hooks").join(POST_RECEIVE);
         let line = notify_command(id, ringer);
         if let Some(elsewhere) = elsewhere {
             // Other repositories may share that directory.
-            return Ok(Hook::Line { hook: self.path.join(elsewhere).join("post-receive"), line });
+            return Ok(Hook::Line { hook: self.path.join(elsewhere).join(POST_RECEIVE), line });
         }
-        if !directory.exists() {
-            self.git.set_config_value(&self.path, HOOKS_ADDED_KEY, "true").await?;
-        }
+        self.create_hooks_directory().await?;
         let text = format!(
-            "#!/bin/sh\n{HOOK_MARK}; `surehook repo detach` removes it.\n\
+            "#!/bin/sh\n{IMPORT_MARK}; `surehook repo detach` removes it.\n\
              # It notifies the server of ref updates and never fails a push. The next scan finds any that it misses.\n\
              {line}\nexit 0\n"
         );
-        let installed = self.owner.act(|| {
-            std::fs::create_dir_all(&directory)?;
-            if std::fs::symlink_metadata(&hook).is_ok() {
-                if !is_our_hook(&hook) {
-                    return Ok(false);
-                }
-                std::fs::remove_file(&hook)?;
-            }
-            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o755).open(&hook)?;
-            file.set_permissions(std::fs::Permissions::from_mode(0o755))?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            Ok(true)
-        });
-        if !installed.map_err(failed("writing", &hook))? {
-            return Ok(Hook::Line { hook, line });
+        let Some(location) = hooks::location(&self.path, POST_RECEIVE) else { return Ok(Hook::Line { hook, line }) };
+        self.owner.act(|| hooks::write(&location, &text)).map_err(failed("writing", &location))?;
+        if location != hook {
+            self.install_recording_hooks()?;
         }
         let program = ringer.program.clone();
         let can_run = || Ok(rustix::fs::access(&program, rustix::fs::Access::EXEC_OK)?);
@@ -219,12 +236,9 @@ impl ImportedRepository {
     /// Some changes remain. Retry the call.
     pub async fn release(&self, files: &[&str]) -> Result<(), ImportedError> {
         let (git, path) = (&self.git, &self.path);
-        let hook = path.join("hooks/post-receive");
         let remove_directory = git.config_value(path, HOOKS_ADDED_KEY).await?.is_some();
         let removed = self.owner.act(|| {
-            if is_our_hook(&hook) {
-                std::fs::remove_file(&hook)?;
-            }
+            hooks::remove(path)?;
             if remove_directory {
                 // This fails if other hooks were added since.
                 let _ = std::fs::remove_dir(path.join("hooks"));
@@ -232,11 +246,11 @@ impl ImportedRepository {
             Ok(())
         });
         removed.map_err(failed("removing surehook's files from", path))?;
-        if git.config_value(path, LOG_ADDED_KEY).await?.is_some() {
-            git.remove_config_value(path, LOG_KEY, "^always$").await?;
-            git.unset_config_value(path, LOG_ADDED_KEY).await?;
+        self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
+        self.remove_log_setting(BRANCH_LOGS_ADDED_KEY, "^true$").await?;
+        for key in [HOOKS_ADDED_KEY, SCOPE_KEY, WATCHED_BY_KEY] {
+            git.unset_config_value(path, key).await?;
         }
-        git.unset_config_value(path, HOOKS_ADDED_KEY).await?;
         // Without the id, no capture writes these files again, and the detach can no longer be retried.
         git.unset_config_value(path, ID_KEY).await?;
         let removed = self.owner.act(|| {
@@ -250,6 +264,40 @@ impl ImportedRepository {
         });
         removed.map_err(failed("removing surehook's files from", path))
     }
+
+    /// Removes the reflog setting that matches `pattern`, if `marker` shows that surehook added it.
+    async fn remove_log_setting(&self, marker: &'static str, pattern: &'static str) -> Result<(), GitError> {
+        if self.git.config_value(&self.path, marker).await?.is_some() {
+            self.git.remove_config_value(&self.path, LOG_KEY, pattern).await?;
+            self.git.unset_config_value(&self.path, marker).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_hooks_directory(&self) -> Result<(), ImportedError> {
+        let directory = self.path.join("hooks");
+        if !directory.exists() {
+            self.git.set_config_value(&self.path, HOOKS_ADDED_KEY, "true").await?;
+            self.owner.act(|| std::fs::create_dir_all(&directory)).map_err(failed("creating", &directory))?;
+        }
+        Ok(())
+    }
+
+    fn install_recording_hooks(&self) -> Result<(), ImportedError> {
+        self.owner.act(|| hooks::install_recording(&self.path)).map_err(failed("installing hooks in", &self.path))
+    }
+
+    /// Reads a setting without starting a process.
+    fn setting(&self, key: &'static str) -> Result<Option<String>, ImportedError> {
+        Ok(open(&self.path)?.config_snapshot().string(key).map(|value| value.to_string()))
+    }
+}
+
+/// Whether the repository's own configuration enables reflogs for branches.
+pub(crate) fn logs_branches(repository: &gix::Repository) -> bool {
+    let config = repository.config_snapshot();
+    config.boolean(LOG_KEY) == Some(true)
+        || config.string(LOG_KEY).is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS.as_bytes()))
 }
 
 /// Whether the effective configuration enables reflogs for all refs.
@@ -258,12 +306,13 @@ pub async fn keeps_logs(git: &Git, repository: &Path) -> bool {
     value.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS))
 }
 
-/// Whether the repository has an executable `post-receive` hook that mentions this id.
+/// Whether the repository has an executable `post-receive` hook, or one in `post-receive.d`, that mentions this id.
 pub async fn rings(git: &Git, repository: &Path, id: Uuid) -> bool {
     let elsewhere = git.config_value(repository, "core.hooksPath").await.ok().flatten();
-    let hook = repository.join(elsewhere.as_deref().unwrap_or("hooks")).join("post-receive");
-    let is_executable = std::fs::metadata(&hook).is_ok_and(|found| found.permissions().mode() & 0o111 != 0);
-    is_executable && read_hook(&hook).is_some_and(|text| text.contains(&id.to_string()))
+    let hook = repository.join(elsewhere.as_deref().unwrap_or("hooks")).join(POST_RECEIVE);
+    let parts = std::fs::read_dir(hook.with_extension("d")).into_iter().flatten().flatten();
+    let mut scripts = parts.map(|part| part.path()).chain([hook]).filter_map(|path| hooks::read_executable(&path));
+    scripts.any(|script| script.contains(&id.to_string()))
 }
 
 /// A shell command that notifies the server and never fails.
@@ -277,14 +326,9 @@ fn quoted(path: &Path) -> String {
     format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
 }
 
-fn is_our_hook(hook: &Path) -> bool {
-    read_hook(hook).is_some_and(|text| text.contains(HOOK_MARK))
-}
-
-fn read_hook(hook: &Path) -> Option<String> {
-    let found = std::fs::metadata(hook).ok()?;
-    let bytes = (found.is_file() && found.len() <= HOOK_BYTES_MAX).then(|| std::fs::read(hook))?.ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+fn open(path: &Path) -> Result<gix::Repository, ImportedError> {
+    let opened = super::open_options().open(path);
+    opened.map_err(|error| ImportedError::NotBare { path: path.to_owned(), reason: error.to_string() })
 }
 
 fn check_layout(path: &Path) -> Result<(), ImportedError> {

@@ -8,6 +8,7 @@ pub mod backend;
 pub mod command;
 pub(crate) mod gate;
 pub(crate) mod head;
+pub(crate) mod hooks;
 pub mod hosted;
 pub mod imported;
 pub mod lock;
@@ -20,6 +21,7 @@ pub(crate) mod process;
 pub mod push_answer;
 pub mod push_request;
 pub(crate) mod ref_lock;
+pub(crate) mod scope;
 pub mod stale;
 
 pub use crate::compat::in_git::*;

@@ -5,3 +5,4 @@ pub mod hook_socket;
 pub mod hosted;
 pub mod imported;
 pub mod maintenance;
+pub(crate) mod watched;

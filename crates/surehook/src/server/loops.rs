@@ -89,6 +89,8 @@ impl Supervisor {
     pub(super) fn start_storage(&self, config: &Config, scan: Scan, maintenance: Upkeep) {
         let Scan { storage, announcer, database, .. } = scan.clone();
         let every = Duration::from_secs(config.scan.every_s);
+        let watched = scan.clone();
+        self.supervise("discovery", None, move |_, stop| super::watch::run(watched.clone(), stop));
         self.supervise("scan", None, move |_, stop| scan.clone().run(every, stop));
         let maintained = storage.clone();
         self.supervise("doorbell", None, move |_, stop| {

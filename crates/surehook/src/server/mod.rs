@@ -11,6 +11,7 @@ mod drift;
 mod hook_socket;
 mod loops;
 mod scan;
+mod watch;
 mod watchdog;
 
 use std::net::SocketAddr;

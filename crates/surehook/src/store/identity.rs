@@ -6,16 +6,24 @@ use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::repositories::Repository;
+
 /// The address of `serve` without options. Applies until a server records its own.
 pub(super) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
 
 /// Reads the identity, state and numbering of the repository `$1`. `$2` is [`DEFAULT_PUBLIC_URL`].
+///
+/// The repository's own settings come first, then those of its watch, then the values that hooks reported.
 pub(super) const SELECT: &str = "
-    SELECT r.name, r.ssh_url, r.created_at, coalesce(r.forge_id, r.number) AS forge_id,
-           coalesce(r.web_url, coalesce(s.public_url, $2) || '/' || r.name) AS web_url,
-           coalesce(r.clone_url, coalesce(s.public_url, $2) || '/' || r.name || '.git') AS clone_url,
-           r.state, r.last_sequence, r.sequence_epoch
-      FROM repositories AS r, LATERAL (SELECT (SELECT public_url FROM storages WHERE storage_id = r.storage_id)) AS s
+    SELECT r.name, r.created_at, coalesce(r.forge_id, r.detected_forge_id, r.number) AS forge_id,
+           coalesce(r.web_url, forge.web_url, hosted.web_url) AS web_url,
+           coalesce(r.clone_url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
+           coalesce(r.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch
+      FROM repositories AS r LEFT JOIN watches AS w USING (watch_id),
+           LATERAL (SELECT coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path AS web_url,
+                           w.ssh_url || r.forge_path || '.git' AS ssh_url) AS forge,
+           LATERAL (SELECT coalesce((SELECT public_url FROM storages WHERE storage_id = r.storage_id), $2)
+                           || '/' || r.name AS web_url) AS hosted
      WHERE r.repository_id = $1";
 
 /// A repository's identity, with defaults applied.
@@ -38,6 +46,32 @@ pub(crate) struct Overrides {
     pub(crate) clone_url: Option<String>,
     pub(crate) ssh_url: Option<String>,
     pub(crate) forge_id: Option<i64>,
+}
+
+/// The identity that a forge reported to a hook.
+pub(crate) struct Detected<'a> {
+    /// The forge's base URL.
+    pub(crate) url: Option<&'a str>,
+    /// `OWNER/NAME`.
+    pub(crate) path: &'a str,
+    pub(crate) forge_id: Option<i64>,
+}
+
+impl Detected<'_> {
+    /// Saves it, unless the repository has moved since it was read. The first URL also becomes its watch's default.
+    pub(crate) async fn save(&self, client: &impl Sql, repository: &Repository) -> Result<(), DatabaseError> {
+        let sql = "
+            WITH changed AS (
+                UPDATE repositories
+                   SET forge_path = $3, detected_url = coalesce($4, detected_url), detected_forge_id = coalesce($5, detected_forge_id)
+                 WHERE repository_id = $1 AND path = $2 AND (forge_path, detected_url, detected_forge_id)
+                       IS DISTINCT FROM ($3, coalesce($4, detected_url), coalesce($5, detected_forge_id))
+                RETURNING watch_id
+            )
+            UPDATE watches SET detected_url = $4 WHERE detected_url IS NULL AND watch_id IN (SELECT watch_id FROM changed)";
+        let Repository { repository_id, path, .. } = repository;
+        client.execute(sql, &[repository_id, path, &self.path, &self.url, &self.forge_id]).await.map(drop)
+    }
 }
 
 /// Returns the identity of a repository in any state, or `None` if the id is unknown.

@@ -14,6 +14,7 @@ pub(crate) mod routes;
 pub(crate) mod scopes;
 pub(crate) mod sequence;
 pub mod tokens;
+pub(crate) mod watches;
 
 use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
 use surehook_outbox::store::{Database, DatabaseError};
@@ -34,6 +35,7 @@ pub const REPOSITORIES: &[Migration] = &[
         name: "20261226_repository_comments",
         sql: include_str!("../../migrations/20261226_repository_comments.sql"),
     },
+    Migration { name: "20261226_watches", sql: include_str!("../../migrations/20261226_watches.sql") },
 ];
 
 /// The tables of a server or worker.

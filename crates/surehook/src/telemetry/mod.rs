@@ -3,3 +3,4 @@
 pub mod logs;
 pub mod metrics;
 pub(crate) mod terminal;
+pub(crate) mod watches;

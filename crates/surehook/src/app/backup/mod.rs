@@ -21,6 +21,7 @@ use super::{App, AppError, WithWarnings};
 use crate::postgres::{EmbeddedError, dump};
 use crate::repository::backup::{Copied, copy_storage, coverage};
 use crate::repository::hosted::freeze_layout;
+use crate::store::watches;
 
 const DUMP: &str = "database.dump";
 const REPOSITORIES: &str = "repositories";
@@ -73,6 +74,10 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
              pg_dump {server} to match the server."
         ));
     }
+    let watched = watches::list(&database.session().await?).await?;
+    warnings.extend(watched.iter().map(|watch| {
+        format!("The backup has the settings and events of {}, but not its repositories.", watch.path.display())
+    }));
     let copy = to.join(REPOSITORIES);
     let Copied { repositories, files, bytes } =
         copy_storage(from, &copy).await.map_err(|error| file_error(from, &error))?;

@@ -7,6 +7,7 @@ mod imported;
 mod locks;
 mod retention;
 mod storage;
+mod watches;
 
 use serde::{Deserialize, Serialize};
 use surehook_outbox::error_chain;

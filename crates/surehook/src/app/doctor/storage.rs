@@ -1,5 +1,6 @@
 //! Checks the data directory, the registered storages and their repositories.
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
@@ -11,9 +12,9 @@ use crate::app::storage::StorageAccess;
 use crate::app::wording::count;
 use crate::app::{App, AppError};
 use crate::capture::storage::read_id;
-use crate::store::installation;
 use crate::store::lookup::{self, Storage, Unfinished};
 use crate::store::repositories::{self, Origin};
+use crate::store::{installation, watches};
 
 pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     let database = &app.database;
@@ -56,10 +57,19 @@ async fn check_storage(database: &Database, storage: &Storage) -> Result<Vec<Fin
         return Ok(vec![Finding::fail("storage", found, advice)]);
     }
     let mut findings = vec![Finding::ok("storage", found)];
+    let mut watched = HashSet::new();
+    for watch in watches::of_storage(database, storage.storage_id).await? {
+        let members = watches::members(database, storage.storage_id, Some(watch.watch_id)).await?;
+        findings.extend(super::watches::check(&watch, &members));
+        watched.extend(members.iter().map(|member| member.repository_id));
+    }
     for repository in repositories::list_of_storage(database, storage.storage_id).await? {
         let git_dir = repository.git_dir(root);
         findings.extend(locks::check(&repository, &git_dir));
-        if repository.origin == Origin::Imported && repository.state.is_followed() {
+        if repository.origin == Origin::Imported
+            && repository.state.is_followed()
+            && !watched.contains(&repository.repository_id)
+        {
             findings.extend(imported::check(&repository, &git_dir).await);
         }
     }

@@ -8,12 +8,14 @@ use uuid::Uuid;
 
 use super::lifecycle::drain;
 use super::{find, lost_by_rename, orphaned_endpoints};
-use crate::app::wording::count;
+use crate::app::wording::{count, shell_quote};
 use crate::app::{App, AppError, WithWarnings};
 use crate::capture::announce::Baseline;
 use crate::git::imported::Hook;
+use crate::repository::hosted::Storage;
 use crate::repository::imported::{ImportError, Imported, Importer};
-use crate::store::repositories::{Origin, RepositoryState};
+use crate::store::repositories::{Origin, Repository, RepositoryState};
+use crate::store::watches;
 
 /// A bare repository to watch in place.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -109,12 +111,30 @@ pub(crate) async fn detach(
         return Err(ImportError::NotImported(repository.name).into());
     }
     let storage = app.open_storage().await?;
+    if let Some(watched) = watches::path_of(&app.database, repository.repository_id).await?
+        && repository.state.is_followed()
+        && repository.git_dir(&storage.root).join("HEAD").exists()
+    {
+        return Err(AppError::conflict(format!("{name} is in a watched directory, and would be imported again."))
+            .hint(format!("Leave it out with: surehook repo watch {} --exclude GLOB", shell_quote(&watched))));
+    }
     let mut warnings = Vec::new();
-    let _drained = drain(&storage, &repository, request.force, &mut warnings).await?;
-    Importer { storage: &storage, database: &app.database }.detach(&repository).await?;
+    release(app, &storage, &repository, request.force, &mut warnings).await?;
     warnings.extend(orphaned_endpoints(app, &repository.name).await?);
     let state = RepositoryState::Detached.as_str().to_owned();
     Ok(WithWarnings { value: DetachedRepository { name: repository.name, state }, warnings })
+}
+
+/// Captures the last pushes to an imported repository, then detaches it.
+pub(in crate::app) async fn release(
+    app: &App,
+    storage: &Storage,
+    repository: &Repository,
+    force: bool,
+    warnings: &mut Vec<String>,
+) -> Result<(), AppError> {
+    let _drained = drain(storage, repository, force, warnings).await?;
+    Ok(Importer { storage, database: &app.database }.detach(repository).await?)
 }
 
 impl ImportReport {

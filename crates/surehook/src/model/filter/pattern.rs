@@ -55,7 +55,7 @@ impl Pattern {
     }
 
     /// Whether the glob matches `name` or a directory that contains it.
-    pub(super) fn covers(&self, name: &str) -> bool {
+    pub(crate) fn covers(&self, name: &str) -> bool {
         self.matches(name) || name.match_indices('/').any(|(end, _)| self.matches(&name[..end]))
     }
 

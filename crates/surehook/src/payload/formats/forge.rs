@@ -1,5 +1,7 @@
 //! The parts that the GitHub, Gitea and GitLab formats share: their events, and the values derived from a push.
 
+use std::path::Path;
+
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use surehook_outbox::model::routing::Webhook;
@@ -120,6 +122,8 @@ impl Push {
         let RepositoryIdentity { name, web_url, .. } = &self.repository;
         match web_url.splitn(4, '/').nth(3) {
             Some(path) if !name.contains('/') && path.split_once('/').is_some_and(|(_, last)| last == name) => path,
+            // The name of a watched repository may have a prefix, and lacks the forge's capitalization.
+            Some(path) if path.contains('/') && Path::new(name).ends_with(path.to_lowercase()) => path,
             _ => name,
         }
     }

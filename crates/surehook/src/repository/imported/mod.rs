@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-pub(crate) use self::resume::Resumed;
+pub(crate) use self::resume::{Resumed, hash_kind};
 use crate::capture::announce::{AnnounceError, Announcer, Baseline};
 use crate::capture::folder::HIGH_WATER_FILE;
 use crate::capture::reservation::RESERVATION_FILE;
@@ -20,9 +20,10 @@ use crate::git::name::{NameError, RepoName};
 use crate::git::owner::Owner;
 use crate::repository::hosted::Storage;
 use crate::store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
+use crate::store::watches;
 
 /// The files that capture writes into a repository.
-const MARK_FILES: &[&str] = &[HIGH_WATER_FILE, RESERVATION_FILE];
+pub(super) const MARK_FILES: &[&str] = &[HIGH_WATER_FILE, RESERVATION_FILE];
 
 /// Why a repository could not be imported or detached.
 #[derive(Debug, thiserror::Error)]
@@ -210,6 +211,7 @@ impl Importer<'_> {
             ours.release(MARK_FILES).await?;
         }
         repositories::mark_detached(self.database, id).await?;
+        watches::leave(&self.database.session().await?, id).await?;
         Ok(())
     }
 

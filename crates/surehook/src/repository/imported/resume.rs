@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt as _;
 
 use gix::ObjectId;
+use surehook_outbox::DatabaseError;
 
 use super::{ImportError, Imported, Importer, MARK_FILES, name_of};
 use crate::capture::announce::{AnnounceError, Announcer, Baseline};
@@ -19,6 +20,7 @@ use crate::git::owner::Owner;
 use crate::store::announce::read_refs;
 use crate::store::lifecycle::{self, Location, Relocated};
 use crate::store::repositories::{self, Origin, Repository, RepositoryState};
+use crate::store::watches;
 
 type Refs = BTreeMap<Vec<u8>, (ObjectId, Place)>;
 
@@ -132,6 +134,7 @@ impl Importer<'_> {
         if let Relocated::Taken = lifecycle::relocate(&transaction, &row, &location).await? {
             return Err(ImportError::NameTaken(name.to_string()));
         }
+        watches::leave(&transaction, id).await?;
         if let Some(cursors) = cursors {
             lifecycle::reset_cursors(&transaction, id, hash_kind(found).null(), cursors).await?;
         }
@@ -163,7 +166,8 @@ impl Importer<'_> {
         Ok(values.is_empty() || opened.is_ok_and(|repository| values.values().any(|id| repository.has_object(id))))
     }
 
-    async fn captured_values(&self, row: &Repository) -> Result<BTreeMap<Vec<u8>, ObjectId>, ImportError> {
+    /// The last captured value of each existing ref.
+    pub(crate) async fn captured_values(&self, row: &Repository) -> Result<BTreeMap<Vec<u8>, ObjectId>, DatabaseError> {
         let rows = read_refs(&self.database.session().await?, row.repository_id).await?;
         Ok(rows.into_iter().map(|(name, row)| (name, row.cursor.value)).filter(|(_, id)| !id.is_null()).collect())
     }
@@ -185,7 +189,7 @@ fn count_changes(before: &BTreeMap<Vec<u8>, ObjectId>, now: &Refs) -> usize {
     updated.count() + before.keys().filter(|name| !now.contains_key(*name)).count()
 }
 
-fn hash_kind(found: &ImportedRepository) -> gix::hash::Kind {
+pub(crate) fn hash_kind(found: &ImportedRepository) -> gix::hash::Kind {
     match found.object_format {
         ObjectFormat::Sha1 => gix::hash::Kind::Sha1,
         ObjectFormat::Sha256 => gix::hash::Kind::Sha256,

@@ -1,0 +1,86 @@
+//! Checks a watched directory, and the hooks and reflog settings of its repositories.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::Finding;
+use crate::app::wording::{count, shell_quote};
+use crate::git::hooks;
+use crate::git::imported::logs_branches;
+use crate::store::watches::{Member, Watch};
+
+const CHECK: &str = "watch";
+const SKIPPED_NAMED_MAX: usize = 10;
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Defect {
+    MissingHook(&'static str),
+    HooksPath,
+    NoReflogs,
+}
+
+pub(super) fn check(watch: &Watch, members: &[Member]) -> Vec<Finding> {
+    let command = format!("surehook repo watch {}", shell_quote(&watch.path));
+    let (size, skipped) = (count(members.len(), "repository", "repositories"), &watch.status.skipped);
+    let found = format!("{}: {size} watched, {} skipped", watch.path.display(), skipped.len());
+    // The stored status is stale if no server is running.
+    let unreadable = || watch.path.read_dir().err().map(|error| error.to_string());
+    let mut findings = vec![match watch.status.unavailable_reason.clone().or_else(unreadable) {
+        None => Finding::ok(CHECK, found),
+        Some(reason) => Finding::fail(
+            CHECK,
+            format!("{found}; {reason}"),
+            "Mount the volume. If the repositories are gone for good, use `repo detach` or `repo unwatch --force`.",
+        ),
+    }];
+    findings.extend(skipped.iter().take(SKIPPED_NAMED_MAX).map(|(path, reason)| {
+        let advice = format!("Fix the cause, or leave it out with: {command} --exclude GLOB");
+        Finding::warn(CHECK, format!("{path} sends no webhooks: {reason}"), advice)
+    }));
+    // A defect usually affects every repository of a forge, so each is reported once.
+    let mut affected: BTreeMap<Defect, (&Path, usize)> = BTreeMap::new();
+    for member in members {
+        for defect in defects(&member.path) {
+            affected.entry(defect).or_insert((&member.path, 0)).1 += 1;
+        }
+    }
+    findings.extend(affected.into_iter().map(|(defect, (example, number))| {
+        let (found, advice) = defect.describe(&command);
+        let subject = count(number, "repository", "repositories");
+        Finding::warn(CHECK, format!("in {subject}, including {}, {found}", example.display()), advice)
+    }));
+    findings
+}
+
+fn defects(git_dir: &Path) -> Vec<Defect> {
+    // An alert already reports an unreadable repository.
+    let Ok(repository) = crate::git::open_options().open(git_dir) else { return Vec::new() };
+    let mut defects: Vec<Defect> = hooks::missing_recording(git_dir).map(Defect::MissingHook).collect();
+    defects.extend(repository.config_snapshot().string("core.hooksPath").map(|_| Defect::HooksPath));
+    defects.extend((!logs_branches(&repository)).then_some(Defect::NoReflogs));
+    defects
+}
+
+impl Defect {
+    /// The problem and its fix.
+    fn describe(&self, watch_command: &str) -> (String, String) {
+        let effect = "so webhooks may lack the pusher or push options";
+        match self {
+            Self::MissingHook(name) => (
+                format!("surehook's {name} hook is missing, {effect}"),
+                format!(
+                    "If another {name} hook exists, create hooks/{name}.d and make that hook run the files in it.\n\
+                     Run: {watch_command}"
+                ),
+            ),
+            Self::HooksPath => (
+                format!("core.hooksPath is set, {effect}"),
+                "Make sure that the hooks there also run those in each repository's own hooks directory.".into(),
+            ),
+            Self::NoReflogs => (
+                "reflogs are off, so consecutive pushes may be merged into one event".into(),
+                "In each, run: git config --replace-all core.logAllRefUpdates true".into(),
+            ),
+        }
+    }
+}

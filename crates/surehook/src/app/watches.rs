@@ -1,0 +1,297 @@
+//! Watches directories of bare repositories that another program hosts.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::repositories::import::release;
+use super::wording::shell_quote;
+use super::{App, AppError, WithWarnings};
+use crate::config::urls;
+use crate::git::name::RepoName;
+use crate::model::filter::Pattern;
+use crate::repository::hosted::Storage;
+use crate::repository::watched::{Discovery, Pass, Tree, WatchLock, is_repository};
+use crate::store::repositories;
+use crate::store::watches::{self, Watch};
+
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// A directory to watch. If it is already watched, omitted fields keep their values.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WatchDirectory {
+    /// Its path on the machine that has the storage.
+    #[schema(value_type = String)]
+    pub(crate) path: PathBuf,
+    /// The group for its repositories. Cannot be changed later.
+    pub(crate) prefix: Option<String>,
+    /// Globs of relative paths, without `.git`, to leave out.
+    pub(crate) exclude: Option<Vec<String>>,
+    /// Also capture refs other than branches and tags. Cannot be changed later.
+    pub(crate) all_refs: Option<bool>,
+    /// The forge's base URL. An empty string restores the detected one.
+    pub(crate) url: Option<String>,
+    /// The start of each SSH clone URL, such as `git@git.example.com:`. An empty string removes it.
+    pub(crate) ssh_url: Option<String>,
+}
+
+/// Options for ending a watch.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UnwatchDirectory {
+    /// Proceed despite running pushes or an unavailable directory. Webhooks may be lost.
+    #[serde(default)]
+    pub(crate) force: bool,
+}
+
+/// A watched directory.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct WatchView {
+    pub(crate) watch_id: Uuid,
+    /// The storage whose server watches it.
+    pub(crate) storage_id: Uuid,
+    /// The canonical path.
+    pub(crate) path: String,
+    /// The group that contains its repositories.
+    pub(crate) prefix: Option<String>,
+    /// Globs of relative paths that are left out.
+    pub(crate) exclude: Vec<String>,
+    /// Whether refs other than branches and tags are captured.
+    pub(crate) all_refs: bool,
+    /// The forge's base URL, as configured or detected.
+    pub(crate) url: Option<String>,
+    /// The start of each SSH clone URL.
+    pub(crate) ssh_url: Option<String>,
+    /// The number of watched repositories.
+    pub(crate) repositories: i64,
+    /// Why the directory, or a volume below it, cannot be read.
+    pub(crate) unavailable_reason: Option<String>,
+    /// Paths that cannot be watched, and send no webhooks.
+    pub(crate) skipped: Vec<SkippedPath>,
+    pub(crate) created_at: Timestamp,
+}
+
+/// A repository or directory that cannot be watched.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct SkippedPath {
+    pub(crate) path: String,
+    pub(crate) reason: String,
+}
+
+/// The result of ending a watch.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct UnwatchedDirectory {
+    pub(crate) path: String,
+    /// The number of repositories that were detached.
+    pub(crate) repositories: usize,
+}
+
+/// Starts watching a directory, or changes the settings of a watched one and repairs its hooks.
+pub(crate) async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<WatchView>, AppError> {
+    let (storage, database) = (&app.open_storage().await?, &app.database);
+    let path = check_directory(&request.path, storage)?;
+    let _lock = lock(&path).await?;
+    let existing = watches::of_storage(database, storage.storage_id).await?;
+    let (watch, pass) =
+        match existing.into_iter().find(|other| other.path.starts_with(&path) || path.starts_with(&other.path)) {
+            Some(same) if same.path == path => (same, Pass::Command),
+            Some(other) => {
+                let message = format!("{} overlaps the watched directory {}.", path.display(), other.path.display());
+                return Err(AppError::conflict(message).hint(unwatch_first(&other)));
+            }
+            None => (new_watch(path, storage), Pass::Initial),
+        };
+    let watch = &configure(watch, request, pass)?;
+    watches::save(database, watch).await?;
+    let (tree, mut warnings) = (Tree::new(watch, &storage.root), Vec::new());
+    for member in watches::members(database, storage.storage_id, Some(watch.watch_id)).await? {
+        if tree.excludes(&member.path) {
+            release_member(app, storage, member.repository_id, false, &mut warnings).await?;
+        }
+    }
+    let status = Discovery { storage, database, watch, pass }.run().await?.status;
+    warnings.extend(status.unavailable_reason.clone());
+    warnings.extend(status.skipped.iter().map(|(path, reason)| format!("{path} is not watched: {reason}")));
+    let size = watches::sizes(&database.session().await?).await?.remove(&watch.watch_id);
+    Ok(WithWarnings { value: WatchView::new(Watch { status, ..watch.clone() }, size), warnings })
+}
+
+/// Lists the watches of all servers, by path.
+pub(crate) async fn list(app: &App) -> Result<Vec<WatchView>, AppError> {
+    let session = app.database.session().await?;
+    let (all, sizes) = (watches::list(&session).await?, watches::sizes(&session).await?);
+    let view = |watch: Watch| {
+        let size = sizes.get(&watch.watch_id).copied();
+        WatchView::new(watch, size)
+    };
+    Ok(all.into_iter().map(view).collect())
+}
+
+/// Captures the last pushes, detaches every repository and ends the watch. An interrupted call can be repeated.
+pub(crate) async fn unwatch(
+    app: &App,
+    path_or_id: &str,
+    request: UnwatchDirectory,
+) -> Result<WithWarnings<UnwatchedDirectory>, AppError> {
+    let (storage, database) = (&app.open_storage().await?, &app.database);
+    let _lock = lock(&find(app, storage, path_or_id).await?.path).await?;
+    let watch = &find(app, storage, path_or_id).await?;
+    let mut warnings = Vec::new();
+    // Repositories may have been created or moved since the server's last pass.
+    let discovered = Discovery { storage, database, watch, pass: Pass::Command }.run().await?;
+    if let Some(reason) = discovered.status.unavailable_reason {
+        if !request.force {
+            return Err(AppError::conflict(format!("The directory is unavailable: {reason}")).hint(
+                "Mount its volume, or pass --force to leave surehook's hooks and settings in its repositories.",
+            ));
+        }
+        warnings.push("surehook's hooks and settings remain in the unavailable repositories".into());
+    }
+    let members = watches::members(database, storage.storage_id, Some(watch.watch_id)).await?;
+    for member in &members {
+        release_member(app, storage, member.repository_id, request.force, &mut warnings).await?;
+    }
+    watches::delete(database, watch.watch_id).await?;
+    app.wake_workers().await;
+    let value = UnwatchedDirectory { path: watch.path.display().to_string(), repositories: members.len() };
+    Ok(WithWarnings { value, warnings })
+}
+
+async fn release_member(
+    app: &App,
+    storage: &Storage,
+    repository_id: Uuid,
+    force: bool,
+    warnings: &mut Vec<String>,
+) -> Result<(), AppError> {
+    match repositories::find_by_id(&app.database, repository_id).await? {
+        Some(repository) => release(app, storage, &repository, force, warnings).await,
+        None => Ok(()),
+    }
+}
+
+async fn find(app: &App, storage: &Storage, path_or_id: &str) -> Result<Watch, AppError> {
+    // The directory may be gone, or may have become a symbolic link.
+    let paths = [std::path::absolute(path_or_id), std::fs::canonicalize(path_or_id)];
+    let all = watches::of_storage(&app.database, storage.storage_id).await?;
+    let by_path = paths.iter().flatten().find_map(|path| all.iter().find(|watch| watch.path == *path));
+    by_path.or_else(|| all.iter().find(|watch| path_or_id.parse() == Ok(watch.watch_id))).cloned().ok_or_else(|| {
+        AppError::not_found(format!("{path_or_id} is not watched by this server."))
+            .hint("List the watched directories with: surehook repo watches")
+    })
+}
+
+async fn lock(path: &Path) -> Result<WatchLock, AppError> {
+    WatchLock::acquire(path, LOCK_WAIT_MAX).await.ok_or_else(|| {
+        AppError::conflict(format!("Another process has locked {}.", path.display()))
+            .hint("Nothing was changed; try again.")
+    })
+}
+
+/// Returns the canonical path of a directory that can be watched.
+fn check_directory(given: &Path, storage: &Storage) -> Result<PathBuf, AppError> {
+    let unreadable = |error: std::io::Error| {
+        AppError::invalid(format!("Cannot read the directory {}: {error}.", given.display()))
+            .hint("Check the path, and run surehook as the owner of the repositories or as root.")
+    };
+    let path = given.read_dir().and_then(|_| given.canonicalize()).map_err(unreadable)?;
+    if is_repository(&path).map_err(unreadable)? {
+        return Err(AppError::invalid(format!("{} is a single repository.", path.display()))
+            .hint(format!("Watch its parent directory, or run: surehook repo import {}", shell_quote(&path))));
+    }
+    if path.starts_with(&storage.root) {
+        return Err(AppError::invalid(format!("{} holds hosted repositories.", path.display()))
+            .hint("Hosted repositories send webhooks without a watch."));
+    }
+    Ok(path)
+}
+
+fn new_watch(path: PathBuf, storage: &Storage) -> Watch {
+    // This time is compared with file times, so it comes from this machine's clock.
+    let created_at = Timestamp::UNIX_EPOCH + UNIX_EPOCH.elapsed().unwrap_or_default();
+    Watch { watch_id: Uuid::new_v4(), storage_id: storage.storage_id, path, created_at, ..Watch::default() }
+}
+
+/// Validates the request and applies it to `watch`.
+fn configure(mut watch: Watch, request: WatchDirectory, pass: Pass) -> Result<Watch, AppError> {
+    let fixed = (watch.prefix.clone(), watch.all_refs);
+    watch.all_refs = request.all_refs.unwrap_or(watch.all_refs);
+    set(&mut watch.prefix, request.prefix, "prefix", parse_prefix)?;
+    if pass != Pass::Initial && fixed != (watch.prefix.clone(), watch.all_refs) {
+        return Err(AppError::conflict("The prefix and the captured refs of a watch cannot be changed.")
+            .hint(unwatch_first(&watch)));
+    }
+    set(&mut watch.url, request.url, "URL", urls::public_url)?;
+    set(&mut watch.ssh_url, request.ssh_url, "SSH URL", parse_ssh_base)?;
+    if let Some(globs) = request.exclude {
+        let globs = globs.iter().map(|glob| glob.trim()).filter(|glob| !glob.is_empty());
+        watch.exclude = globs.map(|glob| parse_exclusion(glob, &watch.path)).collect::<Result<_, _>>()?;
+    }
+    Ok(watch)
+}
+
+/// Keeps the setting if there is no input, and clears it if the input is empty.
+fn set(
+    setting: &mut Option<String>,
+    input: Option<String>,
+    noun: &str,
+    parse: fn(&str) -> Result<String, String>,
+) -> Result<(), AppError> {
+    if let Some(input) = input {
+        let parsed = Some(input.trim()).filter(|text| !text.is_empty()).map(parse).transpose();
+        *setting = parsed.map_err(|reason| AppError::invalid(format!("Invalid {noun}: {reason}.")))?;
+    }
+    Ok(())
+}
+
+fn parse_prefix(text: &str) -> Result<String, String> {
+    RepoName::parse(text.trim_end_matches('/')).map(|name| name.to_string()).map_err(|error| error.to_string())
+}
+
+/// Adds the separator after which a repository's path can be appended.
+fn parse_ssh_base(text: &str) -> Result<String, String> {
+    let base = match text {
+        _ if text.ends_with([':', '/']) => text.to_owned(),
+        _ if text.contains(':') => format!("{text}/"),
+        _ => format!("{text}:"),
+    };
+    urls::ssh_url(&format!("{base}app.git")).map(|_| base)
+}
+
+/// Also accepts the full path of a repository's directory.
+fn parse_exclusion(text: &str, root: &Path) -> Result<String, AppError> {
+    let glob = Path::new(text).strip_prefix(root).ok().and_then(Path::to_str).unwrap_or(text).trim_end_matches('/');
+    let glob = glob.strip_suffix(".git").unwrap_or(glob);
+    let parsed = if glob.starts_with('!') { Err("an exclusion cannot be negated".into()) } else { Pattern::path(glob) };
+    parsed
+        .map(|_| glob.to_owned())
+        .map_err(|reason| AppError::invalid(format!("Invalid exclusion {text:?}: {reason}.")))
+}
+
+fn unwatch_first(watch: &Watch) -> String {
+    format!("First run: surehook repo unwatch {}", shell_quote(&watch.path))
+}
+
+impl WatchView {
+    fn new(watch: Watch, repositories: Option<i64>) -> Self {
+        Self {
+            watch_id: watch.watch_id,
+            storage_id: watch.storage_id,
+            path: watch.path.display().to_string(),
+            prefix: watch.prefix,
+            exclude: watch.exclude,
+            all_refs: watch.all_refs,
+            url: watch.url.or(watch.detected_url),
+            ssh_url: watch.ssh_url,
+            repositories: repositories.unwrap_or(0),
+            unavailable_reason: watch.status.unavailable_reason,
+            skipped: watch.status.skipped.into_iter().map(|(path, reason)| SkippedPath { path, reason }).collect(),
+            created_at: watch.created_at,
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Uses the records that hooks write in an imported repository: loads them, saves the forge's identity, and expires them.
+
+use std::sync::Arc;
+
+use surehook_outbox::store::Sql;
+
+use super::announce::AnnounceError;
+use super::run::Run;
+use crate::config::urls;
+use crate::git::hooks::records::Records;
+use crate::store::identity;
+use crate::store::repositories::Origin;
+
+impl Run<'_> {
+    /// Reads the records, and keeps them for the commit phase.
+    pub(super) async fn read_hook_records(&self) -> Result<Arc<Records>, AnnounceError> {
+        if self.repository.origin == Origin::Hosted {
+            return Ok(Arc::default());
+        }
+        let records = Arc::new(self.read_as_owner(|git_dir| Ok(Records::read(git_dir))).await?);
+        self.noted().hook_records = Arc::clone(&records);
+        Ok(records)
+    }
+
+    /// Reads the records of the updates just found, and saves the URL and id that they report. Call it before locking
+    /// the repository's row, which also reads its identity.
+    pub(super) async fn detect_forge(&self, transaction: Option<&impl Sql>) -> Result<(), AnnounceError> {
+        let records = self.read_hook_records().await?;
+        let Some(record) = records.forge(&self.git_dir) else { return Ok(()) };
+        let url = urls::public_url(&record.url).ok().filter(|url| !url.is_empty());
+        let detected = identity::Detected { url: url.as_deref(), path: &record.path, forge_id: record.forge_id };
+        Ok(match transaction {
+            Some(transaction) => detected.save(transaction, &self.repository).await?,
+            None => detected.save(&self.announcer.database.session().await?, &self.repository).await?,
+        })
+    }
+
+    /// Deletes the expired files among records that were read before a complete capture.
+    pub(super) async fn expire_hook_records(&self, records: Arc<Records>) -> Result<(), AnnounceError> {
+        if records.expired.is_empty() {
+            return Ok(());
+        }
+        self.read_as_owner(move |_| {
+            // The next capture retries after a failure.
+            records.expired.iter().for_each(|path| drop(std::fs::remove_file(path)));
+            Ok(())
+        })
+        .await
+    }
+}

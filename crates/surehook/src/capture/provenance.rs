@@ -1,0 +1,62 @@
+//! Determines who made a ref update and with which options: from this server's push records, then from the records of
+//! hooks, then from the reflog. Pure.
+
+use std::sync::Arc;
+
+use super::prepare::PreparedStep;
+use super::read::Noted;
+use super::transitions::{Evidence, RefTransition};
+use crate::model::push::NotedPush;
+use crate::payload::facts::Person;
+use crate::payload::text::Encoding;
+
+/// The details of an update that the ref itself does not hold.
+pub(super) struct Provenance<'n> {
+    pub(super) pusher: Option<Person>,
+    pub(super) options: &'n [Vec<u8>],
+    /// The event may stand for several updates.
+    pub(super) reconstructed: bool,
+}
+
+impl<'n> Provenance<'n> {
+    pub(super) fn of(prepared: &PreparedStep, noted: &'n Noted) -> Self {
+        let RefTransition { name, transition } = &prepared.step;
+        let push = push_of(prepared, &noted.pushes);
+        let hook = noted.hook_records.find(name, transition.after, transition.seconds);
+        let from_push = push.and_then(|push| push.pusher.clone()).map(|name| Person { name, email: None });
+        let from_hook = || {
+            let record = hook.as_ref().map(|hook| hook.record).filter(|record| !record.pusher.is_empty())?;
+            let person = Person::decode(Encoding::Utf8, record.pusher.as_bytes(), record.email.as_bytes());
+            Some(Person { email: person.email.filter(|email| !email.is_empty()), ..person })
+        };
+        let from_reflog =
+            || transition.identity.as_ref().map(|who| Person::decode(Encoding::Utf8, &who.name, &who.email));
+        let reconstructed = match transition.evidence {
+            Evidence::Exact => false,
+            Evidence::Reconstructed => true,
+            // Git deletes the reflog with the ref, and the tags of a watched repository have none.
+            Evidence::Unexplained => {
+                !transition.after.is_null() && hook.as_ref().is_none_or(|hook| hook.before != transition.before)
+            }
+        };
+        let options = push.map(|push| push.push_options.as_slice()).or(hook.as_ref().map(|hook| hook.options));
+        Self {
+            pusher: from_push.or_else(from_hook).or_else(from_reflog),
+            options: options.unwrap_or_default(),
+            reconstructed,
+        }
+    }
+}
+
+/// The push that requested this update. Among several, prefers the one whose pusher is in the reflog, then the newest.
+fn push_of<'p>(prepared: &PreparedStep, pushes: &'p [Arc<NotedPush>]) -> Option<&'p NotedPush> {
+    let RefTransition { name, transition } = &prepared.step;
+    let mut asked =
+        pushes.iter().map(AsRef::as_ref).filter(|push: &&NotedPush| push.updates.get(name) == Some(&transition.after));
+    // git leaves out some of the punctuation.
+    let plain = |name: &[u8]| name.iter().copied().filter(u8::is_ascii_alphanumeric).collect::<Vec<u8>>();
+    let who = transition.identity.as_ref().map(|identity| plain(&identity.name));
+    let newest = asked.next()?;
+    let is_in_the_log = |push: &&NotedPush| push.pusher.as_deref().map(|name| plain(name.as_bytes())) == who;
+    std::iter::once(newest).chain(asked).find(is_in_the_log).or(Some(newest))
+}

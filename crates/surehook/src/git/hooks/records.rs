@@ -1,0 +1,177 @@
+//! Reads the records that `record.sh` writes before each ref update. Blocking.
+//!
+//! A record is a series of `\0key=value` fields, from `stage` to `updates`. Records only describe updates that capture
+//! finds in the refs, so a missing, damaged or stale one never adds or drops an event.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use gix::ObjectId;
+use gix::bstr::ByteSlice as _;
+use rustix::fs::{Mode, OFlags};
+
+/// A record is kept this long, because its update may still be waiting for other hooks.
+const KEEP: Duration = Duration::from_secs(300);
+/// The most bytes read from the records of one repository.
+const BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// The environment of one hook run. Unknown values are empty.
+#[derive(Debug, Default)]
+pub(crate) struct Record {
+    /// Git had accepted the update. A record from `pre-receive` may belong to a rejected push.
+    is_prepared: bool,
+    unix_seconds: i64,
+    options: Vec<Vec<u8>>,
+    pub(crate) pusher: String,
+    pub(crate) email: String,
+    /// The forge's base URL.
+    pub(crate) url: String,
+    /// `OWNER/NAME` on the forge.
+    pub(crate) path: String,
+    pub(crate) forge_id: Option<i64>,
+}
+
+/// The recorded details of one ref update.
+pub(crate) struct Attribution<'a> {
+    pub(crate) record: &'a Record,
+    pub(crate) options: &'a [Vec<u8>],
+    /// The previous value. Git reports zeros if the caller did not specify it.
+    pub(crate) before: ObjectId,
+}
+
+/// A ref's name and new value.
+type Target = (Vec<u8>, ObjectId);
+
+/// The records of one repository.
+#[derive(Debug, Default)]
+pub(crate) struct Records {
+    /// Oldest first.
+    records: Vec<Record>,
+    /// The index of each record that mentions a target, with the ref's previous value.
+    updates: HashMap<Target, Vec<(usize, ObjectId)>>,
+    /// The files that can be deleted once the refs, read after these records, are captured.
+    pub(crate) expired: Vec<PathBuf>,
+}
+
+/// The directory that holds a repository's records.
+pub(crate) fn directory(git_dir: &Path) -> PathBuf {
+    git_dir.join("surehook-pushes")
+}
+
+impl Records {
+    /// Skips whatever is unreadable.
+    pub(crate) fn read(git_dir: &Path) -> Self {
+        let (mut records, mut bytes_left, directory) = (Self::default(), BYTES_MAX, directory(git_dir));
+        // Expiry must not delete files outside the repository.
+        if directory.is_symlink() {
+            return records;
+        }
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        let mut files: Vec<_> = entries.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?))).collect();
+        files.sort_by_key(|(_, file)| (file.mtime(), file.mtime_nsec()));
+        for (path, file) in files.into_iter().filter(|(_, file)| file.is_file()) {
+            let bytes = read_up_to(&path, bytes_left).unwrap_or_default();
+            bytes_left -= bytes.len() as u64;
+            records.parse(&bytes, file.mtime());
+            if file.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > KEEP)) {
+                records.expired.push(path);
+            }
+        }
+        records
+    }
+
+    /// Finds the record that set a ref to `after`: the one closest to the reflog's time, or else the newest.
+    pub(crate) fn find(&self, name: &[u8], after: ObjectId, unix_seconds: Option<i64>) -> Option<Attribution<'_>> {
+        let candidates = self.updates.get(&(name.to_vec(), after))?;
+        let best = |wanted: &dyn Fn(&Record) -> bool| {
+            let newest_first = candidates.iter().rev().map(|(index, before)| (&self.records[*index], *before));
+            // Git reads the clock shortly before or after the hook runs.
+            let distance = |record: &Record| unix_seconds.map(|time| time.abs_diff(record.unix_seconds).max(1));
+            newest_first.filter(|(record, _)| wanted(record)).min_by_key(|(record, _)| distance(record))
+        };
+        let (record, before) = best(&|record| record.is_prepared).or_else(|| best(&|_| true))?;
+        let received = best(&|other| !other.is_prepared && other.pusher == record.pusher);
+        Some(Attribution { record, before, options: received.map_or(&[], |(push, _)| &push.options) })
+    }
+
+    /// The refs that Git was asked to delete.
+    pub(crate) fn deletions(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.updates.keys().filter(|(_, after)| after.is_null()).map(|(name, _)| name)
+    }
+
+    /// The newest record that names the repository on its forge, and does not predate a rename or copy.
+    pub(crate) fn forge(&self, git_dir: &Path) -> Option<&Record> {
+        // Gitea's directory names are in lower case.
+        self.records.iter().rfind(|record| git_dir.ends_with(format!("{}.git", record.path.to_lowercase())))
+    }
+
+    fn parse(&mut self, bytes: &[u8], unix_seconds: i64) {
+        let mut record = Record::default();
+        for (key, value) in bytes.split_str(b"\0").filter_map(|field| field.split_once_str(b"=")) {
+            let text = || value.to_str_lossy().into_owned();
+            match key {
+                b"stage" => record = Record { is_prepared: value == b"prepared", unix_seconds, ..Record::default() },
+                b"pusher" => record.pusher = text(),
+                b"email" => record.email = text(),
+                b"url" => record.url = text(),
+                b"path" => record.path = text(),
+                b"id" => record.forge_id = text().parse().ok().filter(|id| *id > 0),
+                b"option" => record.options.push(value.to_vec()),
+                b"updates" => {
+                    for (before, target) in value.lines().filter_map(parse_update) {
+                        self.updates.entry(target).or_default().push((self.records.len(), before));
+                    }
+                    self.records.push(std::mem::take(&mut record));
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Parses `BEFORE AFTER REF`.
+fn parse_update(line: &[u8]) -> Option<(ObjectId, Target)> {
+    let mut words = line.splitn_str(3, b" ");
+    let (before, after) = (ObjectId::from_hex(words.next()?).ok()?, ObjectId::from_hex(words.next()?).ok()?);
+    Some((before, (words.next()?.to_vec(), after)))
+}
+
+fn read_up_to(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let mut bytes = Vec::new();
+    File::from(rustix::fs::open(path, flags, Mode::empty())?).take(bytes_max).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_is_attributed_to_the_push_that_made_it() {
+        let after = ObjectId::from_bytes_or_panic(&[1; 20]);
+        let mut records = Records::default();
+        for (seconds, fields) in [
+            (10, "received\0pusher=first\0option=a=b"),
+            (10, "prepared\0pusher=first"),
+            (20, "received\0pusher=second\0option=rejected"),
+            (21, "received\0option=truncated\0stage=received\0pusher=second"),
+            (21, "prepared\0pusher=second"),
+            (22, "received\0pusher=rejected"),
+        ] {
+            records.parse(format!("\0stage={fields}\0updates=junk\n{:040} {after} refs/tags/v", 0).as_bytes(), seconds);
+        }
+        let find = |seconds| {
+            let found = records.find(b"refs/tags/v", after, seconds).unwrap();
+            (found.record.pusher.as_str(), found.options.concat())
+        };
+        assert_eq!(find(Some(11)), ("first", b"a=b".to_vec()));
+        assert_eq!(find(Some(20)), ("second", Vec::new()));
+        assert_eq!(find(None), ("second", Vec::new()));
+        assert!(records.find(b"refs/tags/other", after, None).is_none());
+    }
+}

@@ -1,0 +1,213 @@
+//! Keeps the imported repositories of a watch in step with the directories below it.
+//!
+//! A discovery pass compares a listing with the database, so it handles changes made while the server was down in the
+//! same way as live ones, and can be interrupted at any point. A removed repository is detached without events. It
+//! keeps its cursors, and resumes if it reappears.
+
+mod adopt;
+mod directory;
+mod repair;
+mod tree;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use surehook_outbox::{Database, DatabaseError, error_chain};
+use uuid::Uuid;
+
+use self::adopt::{AdoptError, Candidate};
+use self::directory::Fate;
+use self::tree::Listing;
+pub(crate) use self::tree::{Tree, is_repository};
+use super::hosted::Storage;
+use crate::git::gate::Gate;
+use crate::git::scope::RefScope;
+use crate::store::repositories;
+use crate::store::watches::{self, Member, Status, Watch};
+
+/// The interval between [`Pass::Thorough`] passes.
+pub(crate) const THOROUGH_EVERY: Duration = Duration::from_secs(60);
+
+/// The kind of a discovery pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pass {
+    /// Handles added, moved and removed directories.
+    Quick,
+    /// Also retries skipped repositories and repairs hooks.
+    Thorough,
+    /// Like `Thorough`, but does not wait for new repositories to settle.
+    Command,
+    /// Like `Command`, for a new watch: existing refs produce no events.
+    Initial,
+}
+
+/// The result of a pass.
+#[derive(Default)]
+pub(crate) struct Discovered {
+    pub(crate) members: Vec<Member>,
+    /// The directories in which a repository may appear.
+    pub(crate) directories: Vec<PathBuf>,
+    pub(crate) status: Status,
+}
+
+/// Excludes other passes and commands on a watched directory until it is dropped.
+pub(crate) struct WatchLock {
+    /// `None` if the directory is inaccessible, in which case nothing in it can be changed.
+    _gate: Option<Gate>,
+}
+
+impl WatchLock {
+    /// Returns `None` if another process still holds the lock after `wait_max`.
+    pub(crate) async fn acquire(path: &Path, wait_max: Duration) -> Option<Self> {
+        match Gate::close(path, wait_max).await {
+            Ok(None) => None,
+            gate => Some(Self { _gate: gate.ok().flatten() }),
+        }
+    }
+}
+
+/// The refs that a watch captures.
+pub(crate) fn scope(watch: &Watch) -> RefScope {
+    if watch.all_refs { RefScope::All } else { RefScope::BranchesAndTags }
+}
+
+/// One discovery pass. The caller holds the [`WatchLock`], and has read the watch since acquiring it.
+pub(crate) struct Discovery<'a> {
+    pub(crate) storage: &'a Storage,
+    pub(crate) database: &'a Database,
+    pub(crate) watch: &'a Watch,
+    pub(crate) pass: Pass,
+}
+
+impl Discovery<'_> {
+    /// A repository that cannot be watched is reported in the status, and does not stop the others.
+    pub(crate) async fn run(&self) -> Result<Discovered, DatabaseError> {
+        let mut members = self.members().await?;
+        let tree = Tree::new(self.watch, &self.storage.root);
+        let (listing, unavailable_reason) = match blocking(move || tree.list()).await {
+            Ok(listing) => (listing, None),
+            Err(error) => (Listing::default(), Some(format!("cannot read {}: {error}", self.watch.path.display()))),
+        };
+        let Listing { repositories: mut unknown, directories, skipped } = listing;
+        let mut status = Status { unavailable_reason, skipped };
+        let missing: Vec<Member> = members
+            .extract_if(.., |member| {
+                let is_in_place = unknown.get(&member.path).is_some_and(|id| member.directory_ids.first() == Some(id));
+                !(is_in_place && unknown.remove(&member.path).is_some())
+            })
+            .collect();
+        if self.pass != Pass::Quick {
+            self.repair(&members).await;
+        }
+        let candidates = self.inspect_all(unknown.into_iter().collect(), &mut status).await?;
+        let unreachable = self.detach_removed(&missing, &candidates, &mut status).await?;
+        for candidate in &candidates {
+            skip_on_error(self.adopt(candidate).await, &candidate.found.path, &mut status)?;
+        }
+        if status != self.watch.status || !unreachable.is_empty() {
+            watches::save_status(self.database, self.watch, &status, &unreachable).await?;
+            self.log_changes(&status);
+        }
+        if !candidates.is_empty() || !missing.is_empty() {
+            members = self.members().await?;
+            members.retain(|member| directory::fate(member) == Fate::Present);
+        }
+        Ok(Discovered { members, directories, status })
+    }
+
+    async fn members(&self) -> Result<Vec<Member>, DatabaseError> {
+        watches::members(self.database, self.watch.storage_id, Some(self.watch.watch_id)).await
+    }
+
+    /// Returns the repositories that can be watched, with each original before its copies.
+    async fn inspect_all(
+        &self,
+        mut unknown: Vec<(PathBuf, i64)>,
+        status: &mut Status,
+    ) -> Result<Vec<Candidate>, DatabaseError> {
+        unknown.sort();
+        let mut candidates = Vec::new();
+        for (path, directory_id) in unknown {
+            if self.pass == Pass::Quick
+                && let Some((shown, reason)) = self.watch.status.skipped.get_key_value(&*path.to_string_lossy())
+                && !directory::changed_within(&path, THOROUGH_EVERY)
+            {
+                status.skipped.insert(shown.clone(), reason.clone());
+            } else {
+                candidates.extend(skip_on_error(self.inspect(&path, directory_id).await, &path, status)?);
+            }
+        }
+        candidates.sort_by_key(|candidate| candidate.likeness);
+        Ok(candidates)
+    }
+
+    /// Detaches the missing repositories that were removed. Returns those that have newly become unreachable.
+    async fn detach_removed(
+        &self,
+        missing: &[Member],
+        candidates: &[Candidate],
+        status: &mut Status,
+    ) -> Result<Vec<Uuid>, DatabaseError> {
+        let mut unreachable = Vec::new();
+        for member in missing {
+            let id = member.repository_id;
+            let occupant = candidates.iter().find(|candidate| candidate.found.path == member.path);
+            // A repository that was replaced must give up its path and name, even if it resumes elsewhere.
+            let continues = match occupant {
+                Some(occupant) => occupant.found.id == Some(id),
+                None => candidates.iter().any(|candidate| candidate.is_original_of(id)),
+            };
+            match directory::fate(member) {
+                _ if continues => {}
+                Fate::Present => {}
+                Fate::Removed => {
+                    repositories::mark_detached(self.database, id).await?;
+                    tracing::info!(repository_id = %id, path = %member.path.display(), "a watched repository was removed");
+                }
+                Fate::Unreachable(path) => {
+                    let reason =
+                        format!("{} is missing, unreadable or replaced; is its volume mounted?", path.display());
+                    status.unavailable_reason.get_or_insert(reason);
+                    unreachable.extend((!member.is_unavailable).then_some(id));
+                }
+            }
+        }
+        Ok(unreachable)
+    }
+
+    fn log_changes(&self, status: &Status) {
+        let earlier = &self.watch.status;
+        for (path, reason) in status.skipped.iter().filter(|(path, _)| !earlier.skipped.contains_key(*path)) {
+            tracing::warn!(path, reason, "cannot watch a repository; it sends no webhooks");
+        }
+        match (&earlier.unavailable_reason, &status.unavailable_reason) {
+            (None, Some(reason)) => tracing::error!(reason, "a watched directory is unavailable"),
+            (Some(_), None) => {
+                tracing::info!(path = %self.watch.path.display(), "a watched directory is available again")
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Records why one repository failed. Only a database error ends the pass.
+fn skip_on_error<T>(
+    result: Result<T, AdoptError>,
+    path: &Path,
+    status: &mut Status,
+) -> Result<Option<T>, DatabaseError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(AdoptError::Database(error)) => Err(error),
+        Err(error) => {
+            // PostgreSQL cannot store NUL, which a damaged file could put in the message.
+            status.skipped.insert(path.display().to_string(), error_chain(&error).replace('\0', ""));
+            Ok(None)
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}

@@ -1,0 +1,28 @@
+//! The gauges of watched directories.
+
+use prometheus::{Encoder as _, IntGauge, Registry, TextEncoder};
+
+/// Totals over all watched directories.
+pub(crate) struct WatchGauges {
+    pub(crate) repositories: i64,
+    pub(crate) skipped: i64,
+    pub(crate) unavailable: i64,
+}
+
+impl WatchGauges {
+    /// Appends the gauges to a metrics page.
+    pub(crate) fn append_to(&self, mut page: Vec<u8>) -> Result<Vec<u8>, prometheus::Error> {
+        let registry = Registry::new();
+        for (name, help, value) in [
+            ("surehook_watched_repositories", "Repositories in watched directories.", self.repositories),
+            ("surehook_watch_skipped_paths", "Paths in watched directories that cannot be watched.", self.skipped),
+            ("surehook_watches_unavailable", "Watched directories with an unavailable volume.", self.unavailable),
+        ] {
+            let gauge = IntGauge::new(name, help)?;
+            gauge.set(value);
+            registry.register(Box::new(gauge))?;
+        }
+        TextEncoder::new().encode(&registry.gather(), &mut page)?;
+        Ok(page)
+    }
+}
