@@ -38,9 +38,13 @@ ALLOWED_HOST_LIST = loopback
 class Gitea:
     port: int
     token: str
+    repositories: Path
+
+    def request(self, method: str, path: str, body: Any = None) -> Any:
+        return call(f"http://127.0.0.1:{self.port}/api/v1/{path}", body, method, Authorization=f"token {self.token}")
 
     def post(self, path: str, body: Any) -> Any:
-        return call(f"http://127.0.0.1:{self.port}/api/v1/{path}", body, Authorization=f"token {self.token}")
+        return self.request("POST", path, body)
 
     def create_repository(self, name: str, webhook_url: str, secret: str) -> Any:
         repository = self.post("user/repos", {"name": name, "private": True, "default_branch": "main"})
@@ -69,7 +73,7 @@ def start(log: Path) -> Iterator[Gitea]:
         gitea = [installed("gitea") / "gitea", "--config", settings]
         run([*gitea, "migrate"], **options)
         user = ["--username", USER, "--password", secrets.token_hex(), "--email", "team@example.com"]
-        run([*gitea, "admin", "user", "create", *user, "--must-change-password=false"], **options)
+        run([*gitea, "admin", "user", "create", *user, "--admin", "--must-change-password=false"], **options)
         token = run([*gitea, "admin", "user", "generate-access-token", "-u", USER, "--scopes=all", "--raw"], **options)
         with server([*gitea, "web"], port, log, **options):
-            yield Gitea(port, token.split()[-1])
+            yield Gitea(port, token.split()[-1], Path(home, "data/gitea-repositories"))

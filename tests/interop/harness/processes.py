@@ -51,7 +51,7 @@ def free_port() -> int:
 
 
 @contextmanager
-def server(command: Command, port: int | None, log: Path, **options: Any) -> Iterator[None]:
+def server(command: Command, port: int | None, log: Path, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a process for the duration of the block, which starts once `port` accepts connections."""
     options.setdefault("env", environment())
     with log.open("wb") as output:
@@ -66,7 +66,7 @@ def server(command: Command, port: int | None, log: Path, **options: Any) -> Ite
 
     try:
         wait_for(f"{command[0]} to listen (see {log})", listening)
-        yield
+        yield process
     finally:
         process.terminate()
         try:

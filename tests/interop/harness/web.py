@@ -23,16 +23,16 @@ class Request:
         return json.loads(self.body)
 
 
-def call(url: str, body: Any = None, **headers: str) -> Any:
-    """Sends a GET, or a POST if there is a body, and returns the decoded response."""
+def call(url: str, body: Any = None, method: str | None = None, **headers: str) -> Any:
+    """Returns the decoded response. The default method is GET, or POST if there is a body."""
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(url, data, {"Content-Type": "application/json", **headers})
+    request = urllib.request.Request(url, data, {"Content-Type": "application/json", **headers}, method=method)
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT_S) as response:
-        return json.load(response)
+        return json.loads(response.read() or "null")
 
 
 @contextmanager
-def recorder() -> Iterator[tuple[str, list[Request]]]:
+def recorder(port: int = 0) -> Iterator[tuple[str, list[Request]]]:
     """Yields a URL and the growing list of requests sent to it."""
     requests: list[Request] = []
 
@@ -43,7 +43,7 @@ def recorder() -> Iterator[tuple[str, list[Request]]]:
             self.send_response_only(204)
             self.end_headers()
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as httpd:
+    with ThreadingHTTPServer(("127.0.0.1", port), Handler) as httpd:
         thread = threading.Thread(target=httpd.serve_forever, args=(0.05,))
         thread.start()
         try:

@@ -1,0 +1,272 @@
+"""`repo watch` on plain bare repositories. The tests share a server, and each watches its own directory."""
+
+import os
+import shutil
+import subprocess
+import time
+from dataclasses import replace
+
+import pytest
+from harness import watch
+from harness.history import ZERO, Clone, Push
+from harness.processes import environment, run, wait_for
+
+pytestmark = pytest.mark.watch
+
+
+@pytest.fixture(scope="module")
+def watcher(tmp_path_factory):
+    with watch.start(tmp_path_factory.mktemp("watcher") / "log") as running:
+        yield running
+
+
+@pytest.fixture
+def root(watcher, tmp_path):
+    directory = tmp_path / "git's root"
+    directory.mkdir()
+    yield directory
+    for watched in watcher.surehook("repo", "watches"):
+        watcher.surehook("repo", "unwatch", watched["path"], "--force")
+
+
+def git(bare, *args):
+    return run(["git", "-C", bare, *args])
+
+
+def create(root, name):
+    """Creates a bare repository, and a clone that pushes to it as gitolite's user `ada`."""
+    bare = root / f"{name}.git"
+    git(root, "init", "--bare", "--initial-branch=main", bare)
+    clone = Clone(root.parent / f"clone-{len(list(root.parent.iterdir()))}", "origin")
+    clone.git("remote", "add", "origin", bare)
+    receive = "env -u GIT_COMMITTER_DATE GL_USER=ada git -c receive.advertisePushOptions receive-pack"
+    clone.git("config", "remote.origin.receivepack", receive)
+    return clone
+
+
+def push(clone, to=None):
+    if to:
+        clone.git("remote", "set-url", "origin", to)
+    clone.commit(clone.directory.name, "file")
+    return clone.push("push")
+
+
+def move(source, target):
+    target.parent.mkdir(exist_ok=True)
+    return source.rename(target)
+
+
+def error_of(watcher, *args):
+    done = subprocess.run([*watcher.surehook.command, *args], capture_output=True, text=True, env=environment())
+    assert done.returncode != 0, done.stdout
+    return done.stderr
+
+
+def test_only_pushes_after_the_watch_are_sent_including_a_first_push(watcher, root):
+    old, outside = create(root, "team/old"), create(root, "../outside")
+    push(old)
+    push(outside)
+    watched = watcher.surehook("repo", "watch", root, "--prefix=forge", "--ssh-url=git@example.com")
+    assert (watched["repositories"], watcher.gauge("surehook_watched_repositories")) == (1, 1)
+    moved_in = move(root.parent / "outside.git", root / "moved.git")
+    git(root, "clone", "--bare", "team/old.git", "fork.git")
+    [event] = watcher.expect("forge/a/b/_profile", push(create(root, "a/b/.profile")))
+    assert event["repository"]["clone_url"] == "git@example.com:a/b/.profile.git"
+    for name, clone, bare in (("moved", outside, moved_in), ("fork", old, root / "fork.git")):
+        watcher.discovered(f"forge/{name}")
+        watcher.expect(f"forge/{name}", push(clone, bare))
+    assert watcher.repositories()["forge/team/old"]["last_sequence"] == 0
+    assert watcher.problems() == ""
+
+
+def test_branches_and_tags_are_captured_with_their_pusher(watcher, root):
+    clone, bare = create(root, "refs"), root / "refs.git"
+    watcher.surehook("repo", "watch", root)
+    option = 'message=it\'s "$HOME" \\n %s é'
+    clone.git("config", "push.pushOption", option)
+    main = push(clone)
+    clone.git("config", "--unset", "push.pushOption")
+    [event] = watcher.expect("refs", main)
+    assert (event["pusher"], event["push_options"]) == ({"name": "ada"}, [option])
+
+    clone.git("push", "origin", "main:refs/pull/1/head", "main:refs/tags/a/b/v1")
+    [event] = watcher.expect("refs", replace(main, ref="refs/tags/a/b/v1"))
+    assert (event["pusher"], event["push_options"], event["reconstructed"]) == ({"name": "ada"}, [], False)
+    assert not (bare / "logs/refs/pull").exists()
+
+    records = set((bare / "surehook-pushes").iterdir())
+    git(bare, "gc", "--quiet")
+    assert set((bare / "surehook-pushes").iterdir()) == records
+    for record in records:
+        os.utime(record, (0, time.time() - 3600))
+    git(bare, "tag", "--delete", "a/b/v1")
+    [event] = watcher.expect("refs", Push("delete", "refs/tags/a/b/v1", main.after, ZERO, None))
+    assert event["pusher"] is None
+    wait_for("old records to expire", lambda: not any(record.exists() for record in records))
+
+    # A deliberate mass deletion does not hold the repository.
+    tags = [replace(main, ref=f"refs/tags/{number}") for number in range(25)]
+    clone.git("push", "origin", *(f"main:{tag.ref}" for tag in tags))
+    watcher.expect("refs", *tags)
+    clone.git("push", "--atomic", "origin", *(f":{tag.ref}" for tag in tags))
+    watcher.expect("refs", *(replace(tag, before=tag.after, after=ZERO) for tag in tags))
+
+
+def test_a_move_keeps_the_identity_and_a_copy_gets_its_own(watcher, root):
+    clone = create(root, "team/app")
+    watcher.surehook("repo", "watch", root)
+    original = watcher.discovered("team/app")
+    watcher.expect("team/app", push(clone))
+    moved = move(root / "team/app.git", root / "other/renamed.git")
+    [event] = watcher.expect("other/renamed", push(clone, moved))
+    assert (event["repository"]["id"], event["sequence"]) == (original, 2)
+
+    copy = shutil.copytree(moved, root / "copy.git")
+    assert watcher.discovered("copy") != original
+    update = push(clone, copy)
+    watcher.expect("copy", update)
+    clone.git("push", moved, "main")
+    assert watcher.expect("other/renamed", update)[0]["repository"]["id"] == original
+
+    shutil.rmtree(root / "other")
+    wait_for("the deletion", lambda: watcher.repositories().keys() == {"copy"})
+    assert len(watcher.surehook("event", "list", "--repo", "other/renamed")) == 3
+    assert watcher.surehook("alert", "list") == []
+
+
+def test_an_unmounted_volume_is_not_a_deletion(watcher, root):
+    clones = {name: create(root, name) for name in ("volume/one", "volume/two")}
+    watcher.surehook("repo", "watch", root)
+    ids = {name: watcher.discovered(name) for name in clones}
+    # Unmounting leaves another, empty directory at the same path.
+    volume = move(root, root.parent / "unmounted")
+    root.mkdir()
+    [alert] = wait_for("an alert", lambda: watcher.surehook("alert", "list"))
+    assert (alert["kind"], watcher.gauge("surehook_watches_unavailable")) == ("storage_unavailable", 1)
+    assert [repository["state"] for repository in watcher.repositories().values()] == ["unavailable"] * 2
+    assert "2 repositories watched" in watcher.problems(status=1)
+    assert "--force" in error_of(watcher, "repo", "unwatch", root)
+    pushes = {name: push(clone, volume / f"{name}.git") for name, clone in clones.items()}
+    move(volume, root)
+    for name, update in pushes.items():
+        assert watcher.expect(name, update)[0]["repository"]["id"] == ids[name]
+    assert watcher.surehook("alert", "list") == []
+
+
+def test_changes_while_the_server_is_down(watcher, root):
+    clones = {name: create(root, name) for name in ("left", "right", "source", "replaced")}
+    watcher.surehook("repo", "watch", root)
+    ids = {name: watcher.discovered(name) for name in clones}
+    with watcher.killed():
+        updates = [push(clones["left"]) for _ in range(3)]
+        for source, target in (("left", "swap"), ("right", "left"), ("swap", "right"), ("source", "z-moved")):
+            move(root / f"{source}.git", root / f"{target}.git")
+        copied = push(clones["source"], shutil.copytree(root / "z-moved.git", root / "a-copy.git"))
+        shutil.rmtree(root / "replaced.git")
+        first = push(create(root, "replaced"))
+        git(root / "replaced.git", "gc", "--quiet")
+        git(root, "clone", "--bare", "right.git", "forked.git")
+        forked = push(clones["left"], root / "forked.git")
+    assert [event["pusher"]["name"] for event in watcher.expect("right", *updates)] == ["ada"] * 3
+    for name, update in (("a-copy", copied), ("replaced", first), ("forked", forked)):
+        assert watcher.expect(name, update)[0]["repository"]["id"] not in ids.values()
+    for old, new in (("left", "right"), ("right", "left"), ("source", "z-moved")):
+        assert watcher.discovered(new) == ids[old]
+
+
+def test_unwatch_restores_the_repositories_and_a_new_watch_resumes_them(watcher, root):
+    clone, bare = create(root, "undo"), root / "undo.git"
+    push(clone)
+
+    def contents():
+        paths = {*bare.iterdir(), *bare.glob("hooks/**/*")} - {bare / "logs"}
+        return {path: path.is_file() and path.read_bytes() for path in paths}
+
+    before = contents()
+    original = watcher.surehook("repo", "import", bare)["repository_id"]
+    watcher.surehook("repo", "watch", root)
+    assert git(bare, "config", "--get-all", "core.logAllRefUpdates") == "true"
+    assert "--exclude" in error_of(watcher, "repo", "detach", "undo")
+    last = push(clone)
+    assert watcher.surehook("repo", "unwatch", root)["repositories"] == 1
+    watcher.expect("undo", last)
+    assert (contents(), watcher.repositories()) == (before, {})
+
+    unwatched = push(clone)
+    watcher.surehook("repo", "watch", root, "--all-refs")
+    clone.git("push", "origin", "main:refs/pull/2/head")
+    [event] = watcher.expect("undo", replace(unwatched, ref="refs/pull/2/head", before=ZERO))
+    assert event["repository"]["id"] == original
+    assert watcher.surehook("repo", "watch", root, "--exclude=un*")["repositories"] == 0
+    assert contents() == before
+
+
+def test_hooks_never_fail_a_push_or_replace_another_hook(watcher, root):
+    clone, bare = create(root, "guest"), root / "guest.git"
+    theirs, script = bare / "hooks/pre-receive", "#!/bin/sh\nexit 0\n"
+    theirs.write_text(script)
+    theirs.chmod(0o755)
+    watcher.surehook("repo", "watch", root)
+    assert "pre-receive hook is missing" in watcher.problems()
+    assert watcher.expect("guest", push(clone))[0]["pusher"] == {"name": "ada"}
+
+    (bare / "hooks/pre-receive.d").mkdir()
+    shutil.rmtree(bare / "surehook-pushes")
+    watcher.expect("guest", push(clone))
+    watcher.surehook("repo", "watch", root)
+    assert (watcher.problems(), theirs.read_text()) == ("", script)
+
+    # On a machine without surehook, or any other program, the hooks succeed silently.
+    for hook in (["hooks/pre-receive.d/surehook"], ["hooks/reference-transaction", "prepared"]):
+        assert str(watcher.surehook.command[0]) not in (bare / hook[0]).read_text()
+        done = subprocess.run(hook, cwd=bare, env={"PATH": str(root)}, input=b"", capture_output=True)
+        assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
+
+
+def test_problems_are_reported(watcher, root):
+    for name in ("group/good", "group/good.wiki", ".snapshots/good", "taken", "broken"):
+        create(root, name)
+    git(root, "init", "checkout")
+    (root / "broken.git/config").write_text("[")
+    (root / "link").symlink_to(root.parent)
+    watcher.surehook("repo", "create", "taken")
+    watched = watcher.surehook("repo", "watch", root)
+    assert watched["repositories"] == 1
+    assert [entry["path"] for entry in watched["skipped"]] == [
+        f"{root}/{n}" for n in ("broken.git", "link", "taken.git")
+    ]
+    assert watcher.problems().count("sends no webhooks") == watcher.gauge("surehook_watch_skipped_paths") == 3
+    for arguments, message in (
+        ([root / "missing"], "Cannot read"),
+        ([root / "taken.git"], "repo import"),
+        ([root / "group"], "overlaps"),
+        ([watcher.data / "repositories"], "hosted"),
+        ([root, "--prefix=other"], "cannot be changed"),
+        ([root, "--exclude=["], "Invalid exclusion"),
+        ([root, "--url=example.com"], "Invalid URL"),
+    ):
+        assert message in error_of(watcher, "repo", "watch", *arguments)
+    assert "not watched" in error_of(watcher, "repo", "unwatch", root / "group")
+    watcher.surehook("repo", "delete", "taken", "--purge")
+    assert watcher.surehook("repo", "watch", root, "--exclude=broken.git", "--exclude=link")["skipped"] == []
+    assert watcher.repositories().keys() == {"group/good", "taken"}
+
+
+def test_a_restored_backup_resumes_with_the_same_ids(tmp_path):
+    root, backup = tmp_path / "git", tmp_path / "backup"
+    root.mkdir()
+    clones = {"earlier": create(root, "earlier")}
+    with watch.start(tmp_path / "log") as watcher:
+        watcher.surehook("repo", "watch", root)
+        assert str(root) in "".join(watcher.surehook("backup", backup)["warnings"])
+        clones["later"] = create(root, "later")
+        pushes = {name: push(clone) for name, clone in clones.items()}
+        sent = [watcher.expect(name, update)[0]["event_id"] for name, update in pushes.items()]
+        watcher.process.close()
+        shutil.rmtree(watcher.data)
+        watcher.data.mkdir(0o755)
+        watcher.requests.clear()
+        watcher.taken.clear()
+        watcher.surehook("restore", backup)
+        watcher.serve()
+        assert [watcher.expect(name, update)[0]["event_id"] for name, update in pushes.items()] == sent
