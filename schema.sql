@@ -1327,6 +1327,7 @@ END $function$;
 --   5. crates/surehook/migrations/20261225_repository_settings.sql
 --   6. crates/surehook/migrations/20261226_repository_comments.sql
 --   7. crates/surehook/migrations/20261226_watches.sql
+--   8. crates/surehook/migrations/20261226_audit_log.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1359,6 +1360,32 @@ CREATE TABLE alerts (
 );
 CREATE INDEX alerts_untold ON alerts (opened_at) WHERE told IS NULL OR told = 'open'::text AND resolved_at IS NOT NULL;
 CREATE UNIQUE INDEX alerts_open_key ON alerts (kind, subject) WHERE resolved_at IS NULL;
+
+-- Administrative actions. Each new entry deletes some expired ones.
+CREATE TABLE audit_log (
+    -- Random.
+    audit_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- When the action started.
+    occurred_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- The note of the token, or USER@HOST for a local command.
+    actor text NOT NULL,
+    -- The token that authorized the action, if any.
+    token_id uuid,
+    -- cli, api, dashboard or server.
+    channel text NOT NULL,
+    -- NOUN.VERB, such as endpoint.pause.
+    action text NOT NULL,
+    -- The name or id of the affected record.
+    target text NOT NULL,
+    -- The options of the action, without secrets.
+    details jsonb NOT NULL,
+    -- Remains started if the process stopped before it could record the result.
+    outcome text NOT NULL DEFAULT 'started'::text,
+    CONSTRAINT audit_log_pkey PRIMARY KEY (audit_id),
+    CONSTRAINT audit_log_outcome_check CHECK (outcome = ANY (ARRAY['started'::text, 'succeeded'::text,
+        'failed'::text]))
+);
+CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
 
 -- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
 -- for at least a day.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deadpool::managed::{Hook, PoolError, QueueMode, TimeoutType, Timeouts};
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio_postgres::{AsyncMessage, Client};
 
 use super::connection::{ConnectionSettings, Connector};
@@ -18,6 +18,9 @@ use super::session::Session;
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the
 /// server behind it has failed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long to wait for a free connection.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One for each worker loop that uses the database.
 const WORKER_SESSIONS: usize = 5;
@@ -68,6 +71,8 @@ pub struct Database {
     types: Option<ParameterTypes>,
     /// Set once the check for an undeclared transaction pooler has passed.
     pooler_checked: Arc<OnceCell<()>>,
+    /// Limits the connections that this handle and its clones hold.
+    quota: Option<Arc<Semaphore>>,
 }
 
 impl Database {
@@ -110,7 +115,7 @@ impl Database {
             Pool::builder(Manager { connections: connections.clone(), silent_max })
                 .max_size(size)
                 .runtime(deadpool::Runtime::Tokio1)
-                .wait_timeout(Some(Duration::from_secs(10)))
+                .wait_timeout(Some(WAIT_TIMEOUT))
         };
         let pool = builder(shared_max, None).build()?;
         // The one used last is taken first: its plans are made, and what it reads is near its processor.
@@ -119,7 +124,22 @@ impl Database {
         if pooler == Pooler::None {
             workers = workers.post_create(Hook::async_fn(plans::begin)).post_recycle(Hook::async_fn(plans::renew));
         }
-        Ok(Self { pool, workers: workers.build()?, connections, answers_within, types, pooler_checked: Arc::default() })
+        Ok(Self {
+            pool,
+            workers: workers.build()?,
+            connections,
+            answers_within,
+            types,
+            pooler_checked: Arc::default(),
+            quota: None,
+        })
+    }
+
+    /// A handle to the same pool that, together with its clones, holds at most `sessions_max` connections (at least one).
+    /// Give it to work that must not starve the pool's other users. Waiting for the quota adds up to 10 s.
+    #[must_use]
+    pub fn with_quota(&self, sessions_max: usize) -> Self {
+        Self { quota: Some(Arc::new(Semaphore::new(sessions_max.clamp(1, Semaphore::MAX_PERMITS)))), ..self.clone() }
     }
 
     /// The settings that it connects with.
@@ -170,7 +190,14 @@ impl Database {
 
     /// Takes a connection from the pool, waiting up to 10 s. May be repeated after an error.
     pub async fn session(&self) -> Result<Session, DatabaseError> {
-        self.take(&self.pool).await
+        let permit = match &self.quota {
+            None => None,
+            Some(quota) => match tokio::time::timeout(WAIT_TIMEOUT, Arc::clone(quota).acquire_owned()).await {
+                Ok(permit) => permit.ok(),
+                Err(_) => return Err(pool::error(PoolError::Timeout(TimeoutType::Wait))),
+            },
+        };
+        Ok(self.take(&self.pool).await?.holding(permit))
     }
 
     /// Takes a connection that has the worker's planner settings.

@@ -4,6 +4,7 @@ use std::future::Future;
 
 use deadpool_postgres::StatementCache;
 use futures_util::future::{BoxFuture, FutureExt as _};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
@@ -26,6 +27,8 @@ pub struct Session {
     object: Object,
     types: Option<ParameterTypes>,
     autocommit: Autocommit,
+    /// Declared last, so that the connection returns to the pool first.
+    _quota: Option<OwnedSemaphorePermit>,
 }
 
 /// A transaction of a [`Session`]. It is rolled back when dropped, and any failed statement aborts it.
@@ -75,7 +78,11 @@ mod sealed {
 impl Session {
     pub(super) fn new(object: Object, types: Option<ParameterTypes>) -> Self {
         let autocommit = Autocommit::new(types.as_ref().and_then(|types| types.schema.clone()));
-        Self { object, types, autocommit }
+        Self { object, types, autocommit, _quota: None }
+    }
+
+    pub(super) fn holding(self, quota: Option<OwnedSemaphorePermit>) -> Self {
+        Self { _quota: quota, ..self }
     }
 
     /// Whether a pooler may give each of its transactions to another server process.

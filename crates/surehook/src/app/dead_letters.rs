@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use surehook_outbox::store::operate::{
     self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterState, Dismissed,
 };
@@ -189,18 +189,25 @@ pub(crate) async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppErr
 
 /// Marks a dead letter as no longer needed. It can still be replayed until retention removes it.
 pub(crate) async fn dismiss(app: &App, id: Uuid) -> Result<Dismissal, AppError> {
-    match operate::dismiss(&app.database, id).await? {
-        Dismissed::Done => Ok(Dismissal { dismissed: 1, stop_their_lanes: 0 }),
-        Dismissed::StopsItsLane => Err(AppError::conflict(format!("Dead letter {id} is blocking later deliveries."))
-            .hint(format!("Skip it first: surehook delivery skip {id}"))),
-        Dismissed::Settled(state) => Err(AppError::conflict(format!("Dead letter {id} is already {state}."))
-            .hint(format!("See: surehook dlq show {id}"))),
-        Dismissed::Unknown => Err(not_found(id)),
-    }
+    let change = async {
+        match operate::dismiss(&app.database, id).await? {
+            Dismissed::Done => Ok(Dismissal { dismissed: 1, stop_their_lanes: 0 }),
+            Dismissed::StopsItsLane => {
+                Err(AppError::conflict(format!("Dead letter {id} is blocking later deliveries."))
+                    .hint(format!("Skip it first: surehook delivery skip {id}")))
+            }
+            Dismissed::Settled(state) => Err(AppError::conflict(format!("Dead letter {id} is already {state}."))
+                .hint(format!("See: surehook dlq show {id}"))),
+            Dismissed::Unknown => Err(not_found(id)),
+        }
+    };
+    app.audited("dead_letter.dismiss", id, json!({}), change).await
 }
 
 pub(crate) async fn dismiss_many(app: &App, query: DeadLetterQuery) -> Result<Dismissal, AppError> {
-    let (dismissed, stop_their_lanes) = operate::dismiss_many(&app.database, &query.resolve_bulk(app).await?).await?;
+    let (details, filter) = (json!(query), query.resolve_bulk(app).await?);
+    let change = operate::dismiss_many(&app.database, &filter);
+    let (dismissed, stop_their_lanes) = app.audited("dead_letter.dismiss_many", "", details, change).await?;
     Ok(Dismissal { dismissed, stop_their_lanes })
 }
 

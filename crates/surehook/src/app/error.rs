@@ -21,6 +21,8 @@ pub(crate) enum ErrorKind {
     /// The request is valid, but not in the current state.
     Conflict,
     Invalid,
+    /// The caller has no valid token.
+    Unauthenticated,
     Forbidden,
     /// The database or the storage cannot be used. The same request may succeed later.
     Unavailable,
@@ -40,6 +42,10 @@ impl AppError {
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self { kind: ErrorKind::Invalid, message: message.into(), hint: None }
+    }
+
+    pub(crate) fn unauthenticated(message: impl Into<String>) -> Self {
+        Self { kind: ErrorKind::Unauthenticated, message: message.into(), hint: None }
     }
 
     pub(crate) fn forbidden(message: impl Into<String>) -> Self {
@@ -65,7 +71,9 @@ impl AppError {
 
     /// No `noun` has this name. The hint suggests the closest of `names`, or lists them.
     pub(crate) fn unknown_name(noun: &str, name: &str, names: &[String], list_command: &str) -> Self {
-        let closest = names.iter().map(|known| (strsim::levenshtein(name, known), known)).min();
+        // Comparing costs the product of the lengths, and `name` can be as long as a request.
+        let comparable = names.iter().filter(|known| name.len() <= 2 * known.len() + 2);
+        let closest = comparable.map(|known| (strsim::levenshtein(name, known), known)).min();
         let hint = match closest {
             Some((edits, known)) if edits <= 1 + name.chars().count() / 3 => format!("Did you mean {known}?"),
             _ if names.is_empty() => format!("There is no {noun} yet."),

@@ -123,16 +123,18 @@ pub(crate) async fn list(app: &App, query: EventQuery, page: PageRequest) -> Res
 }
 
 pub(crate) async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
-    let (event, payload) = operate::show_event(&app.database, event_id).await?.ok_or_else(|| {
-        AppError::not_found(format!("There is no event {event_id}."))
-            .hint("It may be older than the retention period. List events with: surehook event list")
-    })?;
+    let (event, payload) = operate::show_event(&app.database, event_id).await?.ok_or_else(|| not_found(event_id))?;
     let endpoints = explain::outcomes(&app.database, &event).await?.into_iter().map(Into::into).collect();
     Ok(EventDetail {
         event: EventView::new(PushSummary::of(&payload), event),
         endpoints,
         payload: json_or_base64(&payload),
     })
+}
+
+pub(super) fn not_found(event_id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no event {event_id}."))
+        .hint("It may be older than the retention period. List events with: surehook event list")
 }
 
 pub(super) fn json_or_base64(bytes: &[u8]) -> Value {

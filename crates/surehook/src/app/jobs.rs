@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::store::jobs::{self, Job, JobKind, JobState, OnJob, Stepped};
 use surehook_outbox::store::operate::DeadLetterReason;
 use surehook_outbox::store::workers;
@@ -134,11 +135,16 @@ pub(crate) async fn show(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
 
 /// Stops a running job. Deliveries that it has queued are still sent.
 pub(crate) async fn cancel(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
-    changed(job_id, jobs::cancel(&app.database, job_id).await?, "Only a running job can be cancelled.")
+    let change =
+        async { changed(job_id, jobs::cancel(&app.database, job_id).await?, "Only a running job can be cancelled.") };
+    app.audited("job.cancel", job_id, json!({}), change).await
 }
 
 pub(crate) async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
-    changed(job_id, jobs::resume(&app.database, job_id).await?, "Only a cancelled or failed job can be resumed.")
+    let change = async {
+        changed(job_id, jobs::resume(&app.database, job_id).await?, "Only a cancelled or failed job can be resumed.")
+    };
+    app.audited("job.resume", job_id, json!({}), change).await
 }
 
 /// Runs a job's next step in this process, or waits briefly if none is due. Workers may be running the job too.

@@ -3,7 +3,9 @@
 //! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
 //! validates its input, and neither prints nor depends on how it was called.
 
+pub(crate) mod access;
 pub(crate) mod alerts;
+pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod builds;
 pub(crate) mod dead_letters;
@@ -19,6 +21,7 @@ pub(crate) mod jobs;
 pub(crate) mod mask;
 pub(crate) mod migrations;
 mod paging;
+pub(crate) mod publish;
 pub(crate) mod pushes;
 pub(crate) mod replay;
 pub(crate) mod repositories;
@@ -29,23 +32,29 @@ mod warnings;
 pub(crate) mod watches;
 pub(crate) mod wording;
 
+use std::sync::Arc;
+
 use surehook_outbox::Database;
 use surehook_outbox::worker::notifications;
 
+pub(crate) use access::Caller;
 pub(crate) use error::{AppError, ErrorKind};
 pub(crate) use paging::{Page, PageRequest};
 pub(crate) use warnings::WithWarnings;
 
-/// What every use case needs. Cheap to clone.
+/// The resources of the use cases, and the permission to run them (see [`access`]). Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct App {
     database: Database,
     storage: Option<storage::StorageAccess>,
+    actor: access::Actor,
+    /// Set for a repository token.
+    readable: Option<Arc<crate::store::access::Readable>>,
 }
 
 impl App {
     pub(crate) fn new(database: Database) -> Self {
-        Self { database, storage: None }
+        Self { database, storage: None, actor: access::Actor::local(), readable: None }
     }
 
     /// Notifies workers that something has become due. A failure only delays the work until their next poll.

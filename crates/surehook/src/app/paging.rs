@@ -41,6 +41,19 @@ impl PageRequest {
         self.cursor.as_ref().map(|cursor| decode(cursor).ok_or_else(invalid)).transpose()
     }
 
+    /// Cuts the page from a complete list that is sorted by `key`.
+    pub(crate) fn slice<T, Key>(&self, mut items: Vec<T>, key: impl Fn(&T) -> Key) -> Result<Page<T>, AppError>
+    where
+        Key: Ord + Serialize + DeserializeOwned,
+    {
+        if let Some(after) = self.after::<Key>()? {
+            // The database may collate text differently, so the order is used only if the last item is gone.
+            let next = items.iter().position(|item| key(item) == after).map(|last| last + 1);
+            items.drain(..next.unwrap_or_else(|| items.partition_point(|item| key(item) < after)));
+        }
+        Ok(self.page(items, key))
+    }
+
     /// How many rows to read: the extra row shows whether there is another page.
     pub(super) fn rows_to_read(&self) -> i64 {
         i64::from(self.limit) + 1

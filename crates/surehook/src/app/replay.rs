@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::store::jobs::{NewReplay, create_replay};
 use surehook_outbox::store::operate::{self, DeadLetterCount, DeadLetterReason, HowToReplay, Replayed};
 use utoipa::ToSchema;
@@ -103,31 +104,40 @@ impl From<DeadLetterCount> for DeadLetterGroup {
 
 /// Queues a dead letter again.
 pub(crate) async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedReplay, AppError> {
-    let outcome = operate::replay(&app.database, id, &HowToReplay::from(&options)).await?;
-    let (delivery_id, ahead) =
-        queued(id, outcome, "dlq replay", &options)?.ok_or_else(|| dead_letters::not_found(id))?;
+    let change = async {
+        let outcome = operate::replay(&app.database, id, &HowToReplay::from(&options)).await?;
+
+        queued(id, outcome, "dlq replay", &options)?.ok_or_else(|| dead_letters::not_found(id))
+    };
+    let (delivery_id, ahead) = app.audited("dead_letter.replay", id, json!(options), change).await?;
     app.wake_workers().await;
     Ok(QueuedReplay { delivery_id, replaces: (delivery_id != id).then_some(id), result: "replaying".into(), ahead })
 }
 
 /// Queues a published, skipped or failed delivery again.
 pub(crate) async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
-    let outcome = operate::redeliver(&app.database, id, &HowToReplay::from(&options)).await?;
-    let (delivery_id, ahead) =
-        queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| deliveries::not_found(id))?;
+    let change = async {
+        let outcome = operate::redeliver(&app.database, id, &HowToReplay::from(&options)).await?;
+
+        queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| deliveries::not_found(id))
+    };
+    let (delivery_id, ahead) = app.audited("delivery.redeliver", id, json!(options), change).await?;
     app.wake_workers().await;
     Ok(QueuedRedelivery { delivery_id, redelivery_of: id, result: "queued".into(), ahead })
 }
 
 /// Creates a job that replays the matching dead letters, oldest event first.
 pub(crate) async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, AppError> {
+    let details = json!(request);
     let replay = NewReplay {
         rate: jobs::rate(request.rate)?,
         filter: request.filter.resolve_bulk(app).await?,
         anyway: request.options.force,
         new_ids: request.options.new_id,
     };
-    jobs::started(app, create_replay(&app.database, &replay).await?).await
+    let change = create_replay(&app.database, &replay);
+    let job = app.audited_creation("dead_letter.replay_many", details, change, |job| job.job_id).await?;
+    jobs::started(app, job).await
 }
 
 /// Counts what [`start`] would replay and skip. It checks every matching dead letter, and changes nothing.

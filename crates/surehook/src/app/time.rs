@@ -2,6 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use surehook_outbox::store::operate::database_time;
 use utoipa::ToSchema;
 
@@ -9,10 +10,23 @@ use super::{App, AppError};
 
 /// An RFC 3339 timestamp, or a number of milliseconds before now.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(untagged)]
+#[serde(untagged, try_from = "Value")]
 pub(crate) enum TimeSpec {
     At(Timestamp),
     AgoMs(i64),
+}
+
+impl TryFrom<Value> for TimeSpec {
+    type Error = &'static str;
+
+    /// In a query string, a number arrives as text.
+    fn try_from(value: Value) -> Result<Self, Self::Error> {
+        let time = match value {
+            Value::String(text) => text.parse().map(Self::AgoMs).or_else(|_| text.parse().map(Self::At)).ok(),
+            other => other.as_i64().map(Self::AgoMs),
+        };
+        time.ok_or("expected an RFC 3339 timestamp, or a number of milliseconds before now")
+    }
 }
 
 impl TimeSpec {

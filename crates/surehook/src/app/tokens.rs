@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -64,8 +65,10 @@ pub(crate) struct RevokedToken {
 
 /// Creates a token.
 pub(crate) async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
+    let details = json!(request);
     let CreateToken { note, is_admin, push, read } = request;
-    let (stored, token) = tokens::create(&app.database, NewToken { note, is_admin, push, read }).await?;
+    let change = tokens::create(&app.database, NewToken { note, is_admin, push, read });
+    let (stored, token) = app.audited_creation("token.create", details, change, |(stored, _)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.
     let unmatched = scopes::unmatched_grants(&app.database, stored.token_id).await.unwrap_or_default();
     let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
@@ -80,11 +83,14 @@ pub(crate) async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenVi
 
 /// Revokes a token. Idempotent.
 pub(crate) async fn revoke(app: &App, token_id: Uuid) -> Result<RevokedToken, AppError> {
-    match tokens::revoke(&app.database, token_id).await? {
-        Revoked::Now | Revoked::Before => Ok(RevokedToken { token_id, revoked: true }),
-        Revoked::Unknown => Err(AppError::not_found(format!("There is no token with the id {token_id}."))
-            .hint("List them with: surehook token list")),
-    }
+    let change = async {
+        match tokens::revoke(&app.database, token_id).await? {
+            Revoked::Now | Revoked::Before => Ok(RevokedToken { token_id, revoked: true }),
+            Revoked::Unknown => Err(AppError::not_found(format!("There is no token with the id {token_id}."))
+                .hint("List them with: surehook token list")),
+        }
+    };
+    app.audited("token.revoke", token_id, json!({}), change).await
 }
 
 fn view(as_of: Timestamp, token: Token) -> TokenView {

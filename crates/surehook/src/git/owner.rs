@@ -38,6 +38,11 @@ impl Owner {
         Ok(Self { user: metadata.uid(), group: metadata.gid() })
     }
 
+    /// The account that this process runs as.
+    pub(crate) fn of_process() -> Self {
+        Self { user: geteuid().as_raw(), group: rustix::process::getegid().as_raw() }
+    }
+
     /// The relation of this process to the owner.
     pub fn standing(self) -> Standing {
         let us = geteuid();

@@ -13,6 +13,7 @@ mod loops;
 mod scan;
 mod watch;
 mod watchdog;
+mod web;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -155,7 +156,7 @@ impl Engine {
         Ok(Self { workers, wake, metrics, supervisor, pulse, watchdog, ready: Arc::new(AtomicBool::new(false)) })
     }
 
-    fn health_router(&self, database: &Database) -> Router {
+    fn router(&self, database: &Database, storage: Option<&Storage>, config: &Config) -> Router {
         health::router(Health {
             database: database.clone(),
             metrics: self.metrics.clone(),
@@ -163,6 +164,7 @@ impl Engine {
             pulse: self.pulse.clone(),
             ready: Arc::clone(&self.ready),
         })
+        .merge(web::router(database, storage, config, &self.supervisor))
     }
 
     async fn stop(&self, now: bool) {
@@ -222,13 +224,13 @@ impl Server {
         let pulse = engine.pulse.of("scan");
         let scan = Scan { announcer, storage: storage.clone(), database: database.clone(), drift, pulse };
         engine.supervisor.start_storage(&config, scan, maintenance);
-        let router = engine.health_router(&database).merge(service.router());
+        let router = engine.router(&database, Some(&storage), &config).merge(service.router());
         let server = Self::listen(listener, database, engine, Some(service), Some(router), config.grace())?;
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
         Ok(server)
     }
 
-    /// Starts delivery alone; with an address also `/healthz`, `/readyz` and `/metrics`.
+    /// Starts delivery alone; with an address also the API, `/healthz`, `/readyz` and `/metrics`.
     pub async fn start_worker(
         listen: Option<SocketAddr>,
         database: Database,
@@ -241,7 +243,7 @@ impl Server {
             None => None,
         };
         let engine = Engine::start(&database, &config, watchdog)?;
-        let router = listener.is_some().then(|| engine.health_router(&database));
+        let router = listener.is_some().then(|| engine.router(&database, None, &config));
         let server = match listener {
             Some(listener) => Self::listen(listener, database, engine, None, router, config.grace())?,
             None => {

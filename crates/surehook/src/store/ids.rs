@@ -26,7 +26,9 @@ impl Prefix {
 }
 
 /// The kinds of record that commands address by id.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Deserialize, strum::Display, utoipa::ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Kind {
     Alert,
     DeadLetter,

@@ -1,11 +1,14 @@
 //! The server's SQL, by table. The outbox's tables are accessed only through `surehook_outbox`.
 #![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
 
+pub(crate) mod access;
 pub mod alerts;
 pub mod announce;
+pub(crate) mod audit;
 pub(crate) mod identity;
 pub(crate) mod ids;
 pub(crate) mod installation;
+pub(crate) mod json;
 pub(crate) mod lifecycle;
 pub mod lookup;
 pub mod pushes;
@@ -36,6 +39,7 @@ pub const REPOSITORIES: &[Migration] = &[
         sql: include_str!("../../migrations/20261226_repository_comments.sql"),
     },
     Migration { name: "20261226_watches", sql: include_str!("../../migrations/20261226_watches.sql") },
+    Migration { name: "20261226_audit_log", sql: include_str!("../../migrations/20261226_audit_log.sql") },
 ];
 
 /// The tables of a server or worker.

@@ -190,34 +190,36 @@ pub async fn authorize(
     repository: &str,
     access: Access,
 ) -> Result<Verdict, DatabaseError> {
-    // A malformed token needs no query.
-    if text.len() != TEXT_BYTES || !text.starts_with(PREFIX) {
+    if !is_well_formed(text) {
         return Ok(Verdict::Unknown);
     }
     let session = database.session().await?;
-    let row = session
-        .query_opt(
-            "SELECT t.token_id, t.note, t.is_admin,
-                    t.is_admin OR EXISTS (
-                        SELECT 1 FROM token_grants AS g
-                         WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
-                           AND (g.repository = '*' OR g.repository = $2
-                                OR (right(g.repository, 2) = '/*' AND starts_with($2, left(g.repository, -1))))) AS granted,
-                    t.last_used_at IS NULL OR t.last_used_at < clock_timestamp() - interval '1 minute' AS note_use
-               FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL",
-            &[&hash(text), &repository, &access.as_str()],
-        )
-        .await?;
+    let sql = format!(
+        "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use,
+                t.is_admin OR EXISTS (
+                    SELECT FROM token_grants AS g, (SELECT $2::text AS name) AS r
+                     WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
+                       AND {GRANT_COVERS_REPOSITORY}) AS granted
+           FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL"
+    );
+    let row = session.query_opt(&sql, &[&hash(text), &repository, &access.as_str()]).await?;
     let Some(row) = row else { return Ok(Verdict::Unknown) };
     let token_id: Uuid = row.try_get("token_id")?;
     if !row.try_get::<_, bool>("granted")? {
         return Ok(Verdict::Forbidden);
     }
     if row.try_get("note_use")? {
-        session.execute("UPDATE tokens SET last_used_at = clock_timestamp() WHERE token_id = $1", &[&token_id]).await?;
+        session.execute(RECORD_USE, &[&token_id]).await?;
     }
     Ok(Verdict::Granted { token_id, note: row.try_get("note")?, is_admin: row.try_get("is_admin")? })
 }
+
+/// A condition on a grant `g` and a repository `r`.
+pub(super) const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name) OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1))))";
+/// A condition on a token `t`.
+pub(super) const IS_USE_OUTDATED: &str =
+    "(t.last_used_at IS NULL OR t.last_used_at < clock_timestamp() - interval '1 minute')";
+pub(super) const RECORD_USE: &str = "UPDATE tokens SET last_used_at = clock_timestamp() WHERE token_id = $1";
 
 /// Lets secret scanners recognize a leaked token.
 const PREFIX: &str = "sh_";
@@ -231,7 +233,12 @@ fn new_text() -> Result<String, TokenError> {
     Ok(format!("{PREFIX}{}", base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)))
 }
 
-fn hash(text: &str) -> Vec<u8> {
+/// A malformed token needs no query.
+pub(super) fn is_well_formed(text: &str) -> bool {
+    text.len() == TEXT_BYTES && text.starts_with(PREFIX)
+}
+
+pub(super) fn hash(text: &str) -> Vec<u8> {
     Sha256::digest(text.as_bytes()).to_vec()
 }
 

@@ -1,4 +1,29 @@
 //! HTTP routes. Handlers translate between HTTP and the layers below, and contain no SQL.
 
+pub(crate) mod api;
 pub mod git;
 pub(crate) mod health;
+mod state;
+
+use axum::http::StatusCode;
+use axum::{Router, middleware};
+
+pub(crate) use self::state::WebState;
+use crate::app::{AppError, ErrorKind};
+
+/// The routes that run use cases.
+pub(crate) fn router(state: WebState) -> Router {
+    let routes = api::router();
+    routes.route_layer(middleware::from_fn_with_state(state.clone(), state::admit)).with_state(state)
+}
+
+pub(crate) fn status_of(error: &AppError) -> StatusCode {
+    match error.kind {
+        ErrorKind::Unauthenticated => StatusCode::UNAUTHORIZED,
+        ErrorKind::Forbidden => StatusCode::FORBIDDEN,
+        ErrorKind::NotFound => StatusCode::NOT_FOUND,
+        ErrorKind::Conflict => StatusCode::CONFLICT,
+        ErrorKind::Invalid => StatusCode::UNPROCESSABLE_ENTITY,
+        ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}

@@ -4,6 +4,7 @@ mod explanation;
 mod views;
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::store::operate::{self, Delivery, DeliveryFilter, DeliveryStatus, EventFilter, LIMIT_MAX, OnHead};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -77,7 +78,8 @@ pub(crate) async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError
 /// Makes the first delivery of a lane due now.
 pub(crate) async fn retry(app: &App, id: Uuid) -> Result<DeliveryChange, AppError> {
     let if_in_flight = format!("Check the result with: surehook delivery explain {id}");
-    require_done(id, operate::retry_now(&app.database, id).await?, if_in_flight)?;
+    let change = async { require_done(id, operate::retry_now(&app.database, id).await?, if_in_flight) };
+    app.audited("delivery.retry", id, json!({}), change).await?;
     app.wake_workers().await;
     Ok(DeliveryChange { delivery_id: id, result: "due".into() })
 }
@@ -85,7 +87,8 @@ pub(crate) async fn retry(app: &App, id: Uuid) -> Result<DeliveryChange, AppErro
 /// Gives up on the first delivery of a lane. `force` allows that while it is in flight.
 pub(crate) async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, AppError> {
     let if_in_flight = format!("To skip it although it may still arrive, run: surehook delivery skip {id} --force");
-    require_done(id, operate::skip(&app.database, id, force).await?, if_in_flight)?;
+    let change = async { require_done(id, operate::skip(&app.database, id, force).await?, if_in_flight) };
+    app.audited("delivery.skip", id, json!({ "force": force }), change).await?;
     app.wake_workers().await;
     Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
 }

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::store::jobs::{Backfill, BackfillCount, BackfillError, count_backfill_routed, create_backfill};
 use utoipa::ToSchema;
 
@@ -80,7 +81,8 @@ pub(crate) async fn start(app: &App, name: &str, request: BackfillRequest) -> Re
     let endpoint = find(app, name).await?;
     let backfill = Backfill { since: request.since.resolve(app).await?, rate: jobs::rate(request.rate)? };
     let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?;
-    let job = create_backfill(&app.database, endpoint.endpoint_id, &backfill).await?;
+    let change = create_backfill(&app.database, endpoint.endpoint_id, &backfill);
+    let job = app.audited("endpoint.backfill", &endpoint.name, json!({ "since": backfill.since }), change).await?;
     Ok(StartedBackfill { started: jobs::started(app, job).await?, paused_notice: paused_notice(&endpoint), warning })
 }
 

@@ -1,6 +1,7 @@
 //! Endpoints. Every use case accepts a name or an id; a removed endpoint is found only by its id.
 
 pub(crate) mod backfill;
+mod credentials;
 pub(crate) mod probe;
 mod read;
 mod record;
@@ -9,6 +10,7 @@ mod settings;
 mod status;
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
 use surehook_outbox::store::endpoints::{self, EndpointError};
 use utoipa::ToSchema;
@@ -21,6 +23,8 @@ pub(crate) use self::status::ConcurrencyView;
 use super::{App, AppError};
 use crate::routing::configure::ConfigureError;
 
+pub(crate) const DEFAULT_PAUSE_REASON: &str = "paused by an operator";
+
 /// The result of removing an endpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct RemovedEndpoint {
@@ -32,29 +36,30 @@ pub(crate) struct RemovedEndpoint {
 
 /// Holds an endpoint's deliveries until it is resumed. Idempotent.
 pub(crate) async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord, AppError> {
-    find(app, name).await?;
-    Ok(endpoints::pause(&app.database, name, reason).await?.into())
+    let target = find(app, name).await?.name;
+    let details = json!({ "reason": reason });
+    Ok(app.audited("endpoint.pause", target, details, endpoints::pause(&app.database, name, reason)).await?.into())
 }
 
 /// Resumes delivery. Idempotent.
 pub(crate) async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
-    find(app, name).await?;
-    let endpoint = endpoints::resume(&app.database, name).await?;
+    let target = find(app, name).await?.name;
+    let endpoint = app.audited("endpoint.resume", target, json!({}), endpoints::resume(&app.database, name)).await?;
     app.wake_workers().await;
     Ok(endpoint.into())
 }
 
 /// Removes an endpoint and cancels its pending deliveries. Its history and dead letters are kept.
 pub(crate) async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
-    find(app, name).await?;
-    let removed = endpoints::remove(&app.database, name).await?;
+    let target = find(app, name).await?.name;
+    let removed = app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
     Ok(RemovedEndpoint { record: removed.endpoint.into(), cancelled: removed.cancelled })
 }
 
-/// Finds an endpoint, or suggests a similar name.
+/// Finds an endpoint, or suggests a similar name to an administrator.
 pub(super) async fn find(app: &App, name: &str) -> Result<Endpoint, AppError> {
     match endpoints::find(&app.database, name).await {
-        Err(EndpointError::NotFound(_)) => {
+        Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
             let names: Vec<_> =
                 endpoints::list(&app.database, false).await?.into_iter().map(|found| found.name).collect();
             Err(AppError::unknown_name("endpoint", name, &names, "surehook endpoint list"))

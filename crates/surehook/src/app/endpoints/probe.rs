@@ -1,6 +1,7 @@
 //! Sends test webhooks through the workers' sender, without recording or retrying them.
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::model::delivery::Delivery;
@@ -98,7 +99,12 @@ impl TestReport {
 
 /// Renders the subject for the endpoint and sends each resulting webhook once. A rejection is a report, not an error.
 pub(crate) async fn send(app: &App, name: &str, subject: TestSubject) -> Result<TestReport, AppError> {
-    let (database, endpoint) = (&app.database, &find(app, name).await?);
+    let endpoint = find(app, name).await?;
+    app.audited("endpoint.test", &endpoint.name, json!({ "subject": subject }), send_to(app, &endpoint, subject)).await
+}
+
+async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject) -> Result<TestReport, AppError> {
+    let (database, name) = (&app.database, &endpoint.name);
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
     let target = target.filter(|target| target.url.starts_with("http")).ok_or_else(|| {
         AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))

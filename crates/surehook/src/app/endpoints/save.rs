@@ -2,6 +2,7 @@
 
 use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::Transaction;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, Scope};
 use surehook_outbox::model::target::PAGERDUTY;
@@ -57,6 +58,10 @@ pub(crate) struct SavedEndpoint {
 
 /// Creates an endpoint, which receives every matching event from then on.
 pub(crate) async fn create(app: &App, request: CreateEndpoint) -> Result<SavedEndpoint, AppError> {
+    app.audited("endpoint.create", &request.name, request.settings.audit_details(), insert(app, &request)).await
+}
+
+async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, AppError> {
     let routing = request.settings.routing(Routing::default())?;
     let new = request.to_new(app, request.format(&routing)?).await?;
     let backfill = match request.backfill_since {
@@ -86,8 +91,14 @@ pub(crate) async fn create(app: &App, request: CreateEndpoint) -> Result<SavedEn
 }
 
 /// Changes an endpoint's settings. If the change can fix a failure, waiting deliveries are retried immediately.
-pub(crate) async fn update(app: &App, name: &str, settings: EndpointSettings) -> Result<SavedEndpoint, AppError> {
-    let Endpoint { endpoint_id, format, name, .. } = find(app, name).await?;
+pub(crate) async fn update(app: &App, name: &str, mut settings: EndpointSettings) -> Result<SavedEndpoint, AppError> {
+    let stored = find(app, name).await?;
+    settings.keep_displayed_values(app, &stored).await?;
+    app.audited("endpoint.update", stored.name.clone(), settings.audit_details(), apply(app, stored, &settings)).await
+}
+
+async fn apply(app: &App, stored: Endpoint, settings: &EndpointSettings) -> Result<SavedEndpoint, AppError> {
+    let Endpoint { endpoint_id, format, name, .. } = stored;
     let change = settings.change(app, &format).await?;
     if format == PAGERDUTY && (change.event_types.is_some() || change.scope.is_some()) {
         return Err(AppError::invalid(format!(
@@ -123,7 +134,12 @@ pub(crate) async fn update(app: &App, name: &str, settings: EndpointSettings) ->
 
 /// Starts a rotation with a generated secret. Requests are signed with both until an update sets `end_rotation`.
 pub(crate) async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint, AppError> {
-    let id = find(app, name).await?.endpoint_id.to_string();
+    let stored = find(app, name).await?;
+    app.audited("endpoint.rotate_secret", &stored.name, json!({}), add_secret(app, &stored)).await
+}
+
+async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppError> {
+    let (id, name) = (stored.endpoint_id.to_string(), &stored.name);
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.

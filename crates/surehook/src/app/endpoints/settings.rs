@@ -19,6 +19,8 @@ use crate::routing::configure::{self, ConfigureError};
 pub(crate) struct EndpointSettings {
     /// The URL that webhooks are sent to. Its path and query may be a template.
     pub(crate) url: Option<String>,
+    /// Applies `url` even if it equals the displayed URL, which drops the stored userinfo and path template.
+    pub(crate) replace_url: bool,
     /// A repository name, `GROUP/*` or `*`.
     pub(crate) repository: Option<String>,
     /// An application's aggregate to subscribe to instead of a repository.
@@ -99,6 +101,7 @@ impl EndpointSettings {
     /// The change to the row of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
     pub(super) async fn change(&self, app: &App, format: &str) -> Result<EndpointChange, AppError> {
         self.check_exclusions()?;
+        self.reject_masked_values()?;
         let event_types = self.event_types.clone().map(|types| (!types.is_empty()).then_some(types));
         let sets_secret = self.secret.is_some() || self.secret_next.is_some();
         Ok(EndpointChange {

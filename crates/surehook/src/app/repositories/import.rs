@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -32,6 +33,7 @@ pub(crate) struct ImportRepository {
 
 /// Options for detaching an imported repository.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct DetachRepository {
     /// Do not wait for running pushes. Their webhooks may be lost.
     #[serde(default)]
@@ -85,7 +87,9 @@ pub(crate) async fn import(app: &App, request: ImportRepository) -> Result<WithW
     let storage = app.open_storage().await?;
     let importer = Importer { storage: &storage, database: &app.database };
     let baseline = if request.send_existing { Baseline::Told } else { Baseline::Silent };
-    let (imported, resumed) = importer.import_or_resume(&request.path, request.name.as_deref(), baseline).await?;
+    let change = importer.import_or_resume(&request.path, request.name.as_deref(), baseline);
+    let details = json!({ "name": request.name, "send_existing": request.send_existing });
+    let (imported, resumed) = app.audited("repository.import", request.path.display(), details, change).await?;
     app.wake_workers().await;
     let name = &imported.name;
     let mut warnings = Vec::new();

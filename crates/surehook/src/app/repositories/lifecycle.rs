@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use surehook_outbox::error_chain;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -18,6 +19,7 @@ use crate::store::repositories::{self, Origin, Repository, RepositoryState};
 
 /// Options for deleting a hosted repository.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct DeleteRepository {
     /// Erase its files now. Also applies to a repository that is already in the trash.
     #[serde(default)]
@@ -60,7 +62,8 @@ pub(crate) struct ConfirmedRepository {
 /// Renames a repository. It keeps its id, endpoints and token grants.
 pub(crate) async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
     let (repository, new_name) = (find(app, name).await?, parse_name(new_name)?);
-    app.open_storage().await?.rename(&repository, &new_name).await?;
+    let (storage, details) = (app.open_storage().await?, json!({ "new_name": new_name.as_str() }));
+    app.audited("repository.rename", &repository.name, details, storage.rename(&repository, &new_name)).await?;
     let mut warnings = lost_by_rename(app, &repository.name, new_name.as_str()).await?;
     warnings.extend(orphaned_endpoints(app, new_name.as_str()).await?);
     Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
@@ -76,6 +79,14 @@ pub(crate) async fn delete(
     app: &App,
     name: &str,
     request: DeleteRepository,
+) -> Result<WithWarnings<DeletedRepository>, AppError> {
+    app.audited("repository.delete", without_suffix(name), json!(request), trash_or_purge(app, name, &request)).await
+}
+
+async fn trash_or_purge(
+    app: &App,
+    name: &str,
+    request: &DeleteRepository,
 ) -> Result<WithWarnings<DeletedRepository>, AppError> {
     let (target, live) = deletion_target(app, name, request.purge).await?;
     if request.expected_id.is_some_and(|id| id != target.repository_id) {
@@ -119,13 +130,16 @@ pub(crate) async fn undelete(
         ));
     };
     let new_name = parse_name(new_name.unwrap_or(&deleted.name))?;
-    app.open_storage().await?.undelete(&deleted, &new_name).await.map_err(|error| match error {
-        LifecycleError::Hosting(HostingError::NameTaken(taken)) => {
-            AppError::conflict(format!("Another repository is named {taken}."))
-                .hint(format!("Use a new name: surehook repo undelete {name_or_id} --name {taken}-restored"))
-        }
-        error => error.into(),
-    })?;
+    let change = async {
+        app.open_storage().await?.undelete(&deleted, &new_name).await.map_err(|error| match error {
+            LifecycleError::Hosting(HostingError::NameTaken(taken)) => {
+                AppError::conflict(format!("Another repository is named {taken}."))
+                    .hint(format!("Use a new name: surehook repo undelete {name_or_id} --name {taken}-restored"))
+            }
+            error => error.into(),
+        })
+    };
+    app.audited("repository.undelete", &deleted.name, json!({ "new_name": new_name.as_str() }), change).await?;
     let warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
     Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
 }
@@ -142,11 +156,14 @@ pub(crate) async fn confirm(app: &App, name: &str) -> Result<ConfirmedRepository
     }
     let storage = app.open_storage().await?;
     storage.require_local(storage_id, &name)?;
-    let captured = Announcer::of_command(&app.database, &storage.root).confirm_held(repository_id).await;
-    let captured = captured.map_err(|error| {
-        AppError::unavailable(format!("Cannot record the ref deletions in {name}: {}.", error_chain(&error)))
-            .hint("Nothing was confirmed; try again.")
-    })?;
+    let change = async {
+        let captured = Announcer::of_command(&app.database, &storage.root).confirm_held(repository_id).await;
+        captured.map_err(|error| {
+            AppError::unavailable(format!("Cannot record the ref deletions in {name}: {}.", error_chain(&error)))
+                .hint("Nothing was confirmed; try again.")
+        })
+    };
+    let captured = app.audited("repository.confirm", &name, json!({}), change).await?;
     app.wake_workers().await;
     Ok(ConfirmedRepository { name, state: RepositoryState::Active.as_str().to_owned(), events: captured.events })
 }

@@ -8,6 +8,7 @@ mod tests;
 mod views;
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use utoipa::ToSchema;
 
 pub(crate) use self::views::{RepositoryDetails, RepositorySummary, TrashedRepository};
@@ -22,6 +23,7 @@ use crate::store::{lookup, scopes};
 
 /// A new hosted repository.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct CreateRepository {
     /// Groups are separated by slashes.
     pub(crate) name: String,
@@ -31,6 +33,7 @@ pub(crate) struct CreateRepository {
 
 /// Changes to a repository. Omitted fields keep their values.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct UpdateRepository {
     /// The branch that clones check out and payloads report.
     pub(crate) default_branch: Option<String>,
@@ -54,7 +57,7 @@ pub(crate) async fn create(app: &App, request: CreateRepository) -> Result<WithW
             return Err(AppError::invalid(format!("Unknown object format {other:?}.")).hint("Use sha1 or sha256."));
         }
     };
-    app.open_storage().await?.create(&name, format).await?;
+    app.audited("repository.create", &name, json!({}), app.open_storage().await?.create(&name, format)).await?;
     let warnings = orphaned_endpoints(app, name.as_str()).await?;
     Ok(WithWarnings { value: show(app, name.as_str()).await?, warnings })
 }
@@ -81,6 +84,7 @@ pub(crate) async fn update(app: &App, name: &str, request: UpdateRepository) -> 
     if request.forge_id.is_some_and(i64::is_negative) {
         return Err(AppError::invalid("The forge id cannot be negative."));
     }
+    let details = json!(request);
     let overrides = Overrides {
         web_url: parse_url("web", request.web_url, urls::web_url)?,
         clone_url: parse_url("clone", request.clone_url, urls::clone_url)?,
@@ -88,10 +92,13 @@ pub(crate) async fn update(app: &App, name: &str, request: UpdateRepository) -> 
         forge_id: request.forge_id,
     };
     let repository = find(app, name).await?;
-    if let Some(branch) = request.default_branch {
-        app.open_storage().await?.set_default_branch(&repository, branch.trim()).await?;
-    }
-    identity::update(&app.database, repository.repository_id, &overrides).await?;
+    let change = async {
+        if let Some(branch) = request.default_branch {
+            app.open_storage().await?.set_default_branch(&repository, branch.trim()).await?;
+        }
+        identity::update(&app.database, repository.repository_id, &overrides).await.map_err(AppError::from)
+    };
+    app.audited("repository.update", &repository.name, details, change).await?;
     show(app, name).await
 }
 

@@ -81,7 +81,7 @@ pub enum EndpointCommand {
         /// The endpoint's name or id
         name: String,
         /// A note that `endpoint show` displays
-        #[arg(long, value_name = "TEXT", default_value = "paused by an operator")]
+        #[arg(long, value_name = "TEXT", default_value = endpoints::DEFAULT_PAUSE_REASON)]
         reason: String,
     },
     /// Resume delivery to a paused endpoint

@@ -68,6 +68,7 @@ impl SetArgs {
         let limits = self.limits.into_settings();
         let mut settings = EndpointSettings {
             url: self.url,
+            replace_url: true,
             repository: self.repo,
             aggregate_id: self.aggregate,
             secret: read_secret(SecretArgs { secret: self.secret, secret_file: self.secret_file }).await?,

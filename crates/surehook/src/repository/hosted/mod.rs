@@ -141,6 +141,10 @@ impl Storage {
         Self { hosted: HostedRepositories::new(self.root.clone(), git), ..self }
     }
 
+    pub(crate) fn with_database(self, database: Database) -> Self {
+        Self { database, ..self }
+    }
+
     /// Checks that the directory is the registered storage. The error describes the mismatch.
     pub fn check(&self) -> Result<(), String> {
         storage::check(&self.root, self.storage_id)

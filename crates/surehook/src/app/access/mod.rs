@@ -1,0 +1,124 @@
+//! Authentication and authorization.
+//!
+//! Use cases take an [`App`], and a [`Caller`] gives its `App` only to an administrator. A new use case is therefore
+//! closed to repository tokens until it is added to `reads`.
+
+mod reads;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{App, AppError};
+use crate::git::owner::Owner;
+use crate::store::access::{self, TokenAccess, TokenKey};
+
+/// The person or program on whose behalf a use case runs.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Actor {
+    /// The token's note, or `USER@HOST` without a token.
+    pub(crate) name: String,
+    pub(crate) token_id: Option<Uuid>,
+    /// Whether it has every permission.
+    pub(crate) is_admin: bool,
+    pub(crate) channel: Channel,
+}
+
+/// The interface that an actor uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum Channel {
+    Cli,
+    Api,
+    Dashboard,
+    Server,
+}
+
+/// An authenticated client of the server.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    app: App,
+}
+
+/// Identifies the holder of a token.
+pub(crate) async fn authenticate(system: &App, token: &str) -> Result<Caller, AppError> {
+    find_caller(system, TokenKey::Value(token)).await
+}
+
+/// Identifies the holder of a session that was started with this token, unless the token has been revoked since.
+pub(crate) async fn resume(system: &App, token_id: Uuid) -> Result<Caller, AppError> {
+    find_caller(system, TokenKey::Id(token_id)).await
+}
+
+/// An administrator who has proved access to the database instead of presenting a token.
+pub(crate) fn operator(system: &App, name: &str) -> Caller {
+    let actor = Actor { name: name.to_owned(), token_id: None, is_admin: true, channel: Channel::Dashboard };
+    Caller { app: App { actor, ..system.clone() } }
+}
+
+impl Caller {
+    /// Access to every use case. Fails for a repository token.
+    pub(crate) fn admin(&self) -> Result<&App, AppError> {
+        if self.actor().is_admin {
+            return Ok(&self.app);
+        }
+        Err(AppError::forbidden("This requires an admin token.")
+            .hint("A repository token can only read the events and delivery states of its repositories."))
+    }
+
+    pub(crate) fn actor(&self) -> &Actor {
+        self.app.actor()
+    }
+
+    /// The names of the repositories that the caller can read, or `None` for an administrator.
+    pub(crate) fn repositories(&self) -> Option<&[String]> {
+        self.app.readable.as_ref().map(|readable| readable.names.as_slice())
+    }
+
+    pub(crate) fn via(self, channel: Channel) -> Self {
+        Self { app: self.app.via(channel) }
+    }
+}
+
+impl App {
+    pub(crate) fn actor(&self) -> &Actor {
+        &self.actor
+    }
+
+    /// Sets the channel that the audit log records.
+    pub(crate) fn via(mut self, channel: Channel) -> Self {
+        self.actor.channel = channel;
+        self
+    }
+
+    /// The aggregate ids to which lists are restricted, or `None` if they are not.
+    pub(super) fn visible_aggregates(&self) -> Option<&[String]> {
+        self.readable.as_ref().map(|readable| readable.ids.as_slice())
+    }
+}
+
+impl Actor {
+    /// The account of this process. Its access to the database makes it an administrator.
+    pub(super) fn local() -> Self {
+        let name = format!("{}@{}", Owner::of_process().name(), crate::config::node_name());
+        Self { name, token_id: None, is_admin: true, channel: Channel::Cli }
+    }
+}
+
+async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError> {
+    let found = access::find(&system.database, key).await.map_err(|error| {
+        // The cause can name hosts and roles, and this client is not authenticated.
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot check a token");
+        AppError::unavailable("Cannot check the token: the database is unavailable or busy.").hint("Try again.")
+    })?;
+    let TokenAccess { token_id, note, readable } = found.ok_or_else(|| {
+        AppError::unauthenticated("The token is unknown or has been revoked.")
+            .hint("Check that it was copied completely, or create a new one on the server.")
+    })?;
+    let name = note.unwrap_or_else(|| format!("token {token_id}"));
+    let actor = Actor { name, token_id: Some(token_id), is_admin: readable.is_none(), channel: Channel::Api };
+    Ok(Caller { app: App { actor, readable: readable.map(Arc::new), ..system.clone() } })
+}

@@ -1,0 +1,87 @@
+//! The use cases that are open to repository tokens: reading their repositories' events and delivery states.
+//!
+//! Records of other repositories appear not to exist. URLs, errors and response bodies describe the receivers, so only
+//! administrators see them.
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::Caller;
+use crate::app::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
+use crate::app::events::{self, EventDetail, EventQuery, EventView};
+use crate::app::mask::HIDDEN;
+use crate::app::{AppError, Page, PageRequest, ids, time};
+
+impl Caller {
+    pub(crate) async fn now(&self) -> Result<Timestamp, AppError> {
+        time::now(&self.app).await
+    }
+
+    /// Only administrators may abbreviate ids, because a prefix is matched against all repositories.
+    pub(crate) async fn resolve_id(&self, kind: ids::Kind, text: &str) -> Result<Uuid, AppError> {
+        match self.admin() {
+            Ok(app) => ids::resolve(app, kind, text).await,
+            Err(error) => text.trim().parse().map_err(|_| error.hint("Give the complete id instead of a prefix.")),
+        }
+    }
+
+    pub(crate) async fn events(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        let mut page = events::list(&self.app, query, page).await?;
+        page.items.retain(|event| self.can_read(&event.aggregate_id));
+        Ok(page)
+    }
+
+    pub(crate) async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {
+        let mut detail = events::show(&self.app, id).await?;
+        if !self.can_read(&detail.event.aggregate_id) {
+            return Err(events::not_found(id));
+        }
+        detail.endpoints.retain(|outcome| self.actor().is_admin || !outcome.deliveries.is_empty());
+        Ok(detail)
+    }
+
+    pub(crate) async fn deliveries(
+        &self,
+        query: DeliveryQuery,
+        page: PageRequest,
+    ) -> Result<Page<DeliveryView>, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        let mut page = deliveries::list(&self.app, query, page).await?;
+        page.items.retain(|delivery| self.can_read(&delivery.aggregate_id));
+        Ok(page.map(|delivery| self.redact(delivery)))
+    }
+
+    pub(crate) async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
+        let DeliveryDetail { delivery, mut attempt_list } = deliveries::show(&self.app, id).await?;
+        if !self.can_read(&delivery.aggregate_id) {
+            return Err(deliveries::not_found(id));
+        }
+        if !self.actor().is_admin {
+            for attempt in &mut attempt_list {
+                (attempt.error, attempt.response_body) = (None, None);
+            }
+        }
+        Ok(DeliveryDetail { delivery: self.redact(delivery), attempt_list })
+    }
+
+    fn can_read(&self, aggregate_id: &str) -> bool {
+        self.app.visible_aggregates().is_none_or(|ids| ids.iter().any(|id| id == aggregate_id))
+    }
+
+    fn check_repository(&self, name: Option<&str>) -> Result<(), AppError> {
+        let (Some(name), Some(readable)) = (name, self.repositories()) else { return Ok(()) };
+        let name = name.strip_suffix(".git").unwrap_or(name);
+        if readable.iter().any(|known| known == name) {
+            return Ok(());
+        }
+        Err(AppError::not_found(format!("Repository {name} does not exist, or this token cannot read it.")))
+    }
+
+    fn redact(&self, delivery: DeliveryView) -> DeliveryView {
+        if self.actor().is_admin {
+            return delivery;
+        }
+        DeliveryView { webhook_url: HIDDEN.to_owned(), last_error: None, ..delivery }
+    }
+}

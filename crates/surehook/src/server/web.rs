@@ -1,0 +1,28 @@
+//! Assembles the API and the dashboard.
+
+use axum::Router;
+use surehook_outbox::Database;
+
+use super::loops::Supervisor;
+use crate::app::App;
+use crate::config::file::Config;
+use crate::repository::hosted::Storage;
+use crate::web::{self, WebState};
+
+/// Their requests may use one in this many of the process's connections. The rest are left for pushes and workers.
+const CONNECTION_SHARE: usize = 4;
+
+/// A worker has no `storage`.
+pub(super) fn router(
+    database: &Database,
+    storage: Option<&Storage>,
+    config: &Config,
+    supervisor: &Supervisor,
+) -> Router {
+    let database = database.with_quota(config.database.sessions_max / CONNECTION_SHARE);
+    let mut app = App::new(database.clone());
+    if let Some(storage) = storage {
+        app = app.with_storage(storage.clone().with_database(database));
+    }
+    web::router(WebState::new(app, config.public_url.clone(), supervisor.tasks.clone(), supervisor.stop.clone()))
+}

@@ -1,0 +1,54 @@
+//! Finds a valid token and the repositories that it can read.
+
+use surehook_outbox::store::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::tokens::{GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, RECORD_USE, hash, is_well_formed};
+
+/// Identifies a token.
+#[derive(Clone, Copy)]
+pub(crate) enum TokenKey<'a> {
+    Value(&'a str),
+    Id(Uuid),
+}
+
+pub(crate) struct TokenAccess {
+    pub(crate) token_id: Uuid,
+    pub(crate) note: Option<String>,
+    /// `None` for an admin token.
+    pub(crate) readable: Option<Readable>,
+}
+
+/// Repositories, sorted by name. Deleted ones are excluded, because their names may have new owners.
+pub(crate) struct Readable {
+    pub(crate) ids: Vec<String>,
+    pub(crate) names: Vec<String>,
+}
+
+/// Returns `None` for an unknown or revoked token. Updates `last_used_at` at most once a minute.
+pub(crate) async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<TokenAccess>, DatabaseError> {
+    let (token_hash, token_id) = match key {
+        TokenKey::Value(text) if !is_well_formed(text) => return Ok(None),
+        TokenKey::Value(text) => (Some(hash(text)), None),
+        TokenKey::Id(id) => (None, Some(id)),
+    };
+    let sql = format!(
+        "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS is_use_outdated, readable.ids, readable.names
+           FROM tokens AS t, LATERAL (
+                SELECT coalesce(array_agg(r.repository_id::text ORDER BY r.name), '{{}}') AS ids,
+                       coalesce(array_agg(r.name ORDER BY r.name), '{{}}') AS names
+                  FROM repositories AS r
+                 WHERE NOT t.is_admin AND r.state NOT IN ('deleted', 'detached')
+                   AND EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id AND {GRANT_COVERS_REPOSITORY})
+                ) AS readable
+          WHERE (t.token_hash = $1 OR t.token_id = $2) AND t.revoked_at IS NULL"
+    );
+    let session = database.session().await?;
+    let Some(row) = session.query_opt(&sql, &[&token_hash, &token_id]).await? else { return Ok(None) };
+    let (token_id, is_admin): (Uuid, bool) = (row.try_get("token_id")?, row.try_get("is_admin")?);
+    if row.try_get("is_use_outdated")? {
+        session.execute(RECORD_USE, &[&token_id]).await?;
+    }
+    let readable = Readable { ids: row.try_get("ids")?, names: row.try_get("names")? };
+    Ok(Some(TokenAccess { token_id, note: row.try_get("note")?, readable: (!is_admin).then_some(readable) }))
+}

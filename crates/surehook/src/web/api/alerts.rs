@@ -1,0 +1,38 @@
+//! `/alerts`: open and resolved alerts.
+
+use serde::Deserialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::{Admin, Paged, Path};
+use super::{Reply, ok};
+use crate::app::Page;
+use crate::app::alerts::{self, AlertView};
+use crate::web::WebState;
+
+pub(super) fn routes() -> OpenApiRouter<WebState> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct AlertFilter {
+    /// Include resolved alerts, and list the newest first.
+    #[serde(default)]
+    all: bool,
+}
+
+/// List open alerts, oldest first
+#[utoipa::path(get, path = "/alerts", params(Paged<AlertFilter>), responses((status = 200, body = Page<AlertView>)))]
+async fn list(Admin(app): Admin, Paged(query, page): Paged<AlertFilter>) -> Reply<Page<AlertView>> {
+    ok(alerts::list(&app, query.all, page).await?)
+}
+
+/// Show an alert
+#[utoipa::path(get, path = "/alerts/{id}",
+    params(("id" = String, Path, description = "An alert id, or a kind for its oldest open alert.")),
+    responses((status = 200, body = AlertView)))]
+async fn show(Admin(app): Admin, Path(id): Path<String>) -> Reply<AlertView> {
+    ok(alerts::show(&app, &id).await?)
+}

@@ -1,0 +1,104 @@
+//! Completes the OpenAPI document with the parts that all operations share.
+
+use serde_json::{Value, json};
+use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
+use utoipa::openapi::{RefOr, Required, Schema};
+use utoipa::{IntoParams, OpenApi, PartialSchema};
+
+use super::extract::{PageParameters, Paged, Query};
+use super::{PREFIX, Problem, problem};
+
+const ERRORS: [(&str, &str); 3] = [
+    ("401", "The token is missing, unknown or revoked."),
+    ("4XX", "The request is invalid, forbidden, about an unknown record, or in conflict with the current state."),
+    ("503", "The server is busy or stopping, or its database or storage is unavailable."),
+];
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "surehook",
+        description = "Manages repositories, webhook endpoints and deliveries.\n\n\
+            An admin token can use every operation. A repository token can read the events and delivery states of its \
+            repositories. A request body is a JSON object of at most 2 MiB. Write a slash in a repository name as `%2F`.\n\n\
+            Header values and credentials in URLs appear as `***`, unless an administrator sends `Surehook-Reveal: true`."
+    ),
+    components(schemas(Problem))
+)]
+struct Base;
+
+pub(super) fn base() -> utoipa::openapi::OpenApi {
+    Base::openapi()
+}
+
+pub(super) fn complete(generated: &utoipa::openapi::OpenApi) -> Value {
+    let mut document = json!(generated);
+    document["security"] = json!([{ "token": [] }]);
+    document["components"]["securitySchemes"] = json!({ "token": { "type": "http", "scheme": "bearer" } });
+    for (path, operations) in document["paths"].as_object_mut().into_iter().flatten() {
+        let noun = path.trim_start_matches(PREFIX).split('/').nth(1).unwrap_or_default();
+        for (_, operation) in operations.as_object_mut().into_iter().flatten() {
+            complete_operation(noun, operation);
+        }
+    }
+    document
+}
+
+fn complete_operation(noun: &str, operation: &mut Value) {
+    let handler = operation["operationId"].as_str().unwrap_or_default();
+    operation["operationId"] = format!("{}_{handler}", noun.replace('-', "_")).into();
+    operation["tags"] = json!([noun]);
+    for (_, response) in operation["responses"].as_object_mut().into_iter().flatten() {
+        response["description"] = "Success.".into();
+    }
+    let content = json!({ problem::MEDIA_TYPE: { "schema": { "$ref": "#/components/schemas/Problem" } } });
+    for (status, description) in ERRORS {
+        operation["responses"][status] = json!({ "description": description, "content": content });
+    }
+    for parameter in operation.get_mut("parameters").and_then(Value::as_array_mut).into_iter().flatten() {
+        remove_null(&mut parameter["schema"]);
+        if let Some(description) = parameter["schema"].as_object_mut().and_then(|schema| schema.remove("description")) {
+            parameter["description"] = description;
+        }
+    }
+}
+
+/// An optional parameter is omitted. It is never null.
+fn remove_null(schema: &mut Value) {
+    if let Some(value) = schema["oneOf"].as_array().and_then(|choices| choices.iter().find(|it| it["type"] != "null")) {
+        *schema = value.clone();
+    }
+    if let Some(name) = schema["type"].as_array().and_then(|names| names.iter().find(|name| *name != "null")) {
+        schema["type"] = name.clone();
+    }
+    if let Some(keywords) = schema.as_object_mut() {
+        keywords.retain(|_, value| !value.is_null());
+    }
+}
+
+impl<T: PartialSchema> IntoParams for Query<T> {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        query_parameters(T::schema())
+    }
+}
+
+impl<T: PartialSchema> IntoParams for Paged<T> {
+    fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
+        [T::schema(), PageParameters::schema()].into_iter().flat_map(query_parameters).collect()
+    }
+}
+
+/// One parameter for each field of a struct.
+fn query_parameters(schema: RefOr<Schema>) -> Vec<Parameter> {
+    let RefOr::T(Schema::Object(object)) = schema else { return Vec::new() };
+    let parameter = |(name, schema): (String, RefOr<Schema>)| {
+        let required = if object.required.contains(&name) { Required::True } else { Required::False };
+        ParameterBuilder::new()
+            .name(name)
+            .parameter_in(ParameterIn::Query)
+            .required(required)
+            .schema(Some(schema))
+            .build()
+    };
+    object.properties.into_iter().map(parameter).collect()
+}

@@ -1,0 +1,163 @@
+//! `/endpoints`: webhook endpoints. `{name}` is an endpoint's name or id.
+
+use serde::Deserialize;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::{Admin, Body, Paged, Path};
+use super::reply::mask;
+use super::{Created, Reply, created, ok};
+use crate::app::Page;
+use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
+use crate::app::endpoints::probe::{self, TestReport, TestSubject};
+use crate::app::endpoints::{
+    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointRecord, EndpointSettings, EndpointView,
+    RemovedEndpoint, SavedEndpoint,
+};
+use crate::web::WebState;
+
+pub(super) fn routes() -> OpenApiRouter<WebState> {
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(create))
+        .routes(routes!(show))
+        .routes(routes!(update))
+        .routes(routes!(remove))
+        .routes(routes!(pause))
+        .routes(routes!(resume))
+        .routes(routes!(rotate_secret))
+        .routes(routes!(send_test))
+        .routes(routes!(start_backfill))
+        .routes(routes!(preview_backfill))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct EndpointFilter {
+    /// Include removed endpoints.
+    #[serde(default)]
+    removed: bool,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct PauseEndpoint {
+    /// A note for other operators.
+    reason: Option<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct TestEndpoint {
+    /// Defaults to a ping.
+    subject: Option<TestSubject>,
+}
+
+/// List endpoints with their health
+#[utoipa::path(get, path = "/endpoints", params(Paged<EndpointFilter>),
+    responses((status = 200, body = Page<EndpointView>)))]
+async fn list(Admin(app): Admin, Paged(query, page): Paged<EndpointFilter>) -> Reply<Page<EndpointView>> {
+    let key = |EndpointView { record, .. }: &EndpointView| {
+        (record.state == "removed", record.name.clone(), record.endpoint_id)
+    };
+    ok(page.slice(endpoints::list(&app, query.removed).await?, key)?)
+}
+
+/// Add an endpoint
+///
+/// Only this response contains a generated secret.
+#[utoipa::path(post, path = "/endpoints", request_body = CreateEndpoint,
+    responses((status = 201, body = SavedEndpoint)))]
+async fn create(Admin(app): Admin, Body(request): Body<CreateEndpoint>) -> Created<SavedEndpoint> {
+    created(endpoints::create(&app, request).await?)
+}
+
+/// Show an endpoint
+#[utoipa::path(get, path = "/endpoints/{name}", params(("name" = String, Path)),
+    responses((status = 200, body = EndpointDetail)))]
+async fn show(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointDetail> {
+    ok(endpoints::show(&app, &name).await?)
+}
+
+/// Change an endpoint's settings
+///
+/// A URL or header value that is sent back as it was displayed keeps its real value.
+#[utoipa::path(patch, path = "/endpoints/{name}", params(("name" = String, Path)), request_body = EndpointSettings,
+    responses((status = 200, body = SavedEndpoint)))]
+async fn update(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<EndpointSettings>,
+) -> Reply<SavedEndpoint> {
+    ok(endpoints::update(&app, &name, request).await?)
+}
+
+/// Remove an endpoint and cancel its pending deliveries
+#[utoipa::path(delete, path = "/endpoints/{name}", params(("name" = String, Path)),
+    responses((status = 200, body = RemovedEndpoint)))]
+async fn remove(Admin(app): Admin, Path(name): Path<String>) -> Reply<RemovedEndpoint> {
+    ok(endpoints::remove(&app, &name).await?)
+}
+
+/// Pause delivery to an endpoint
+#[utoipa::path(post, path = "/endpoints/{name}/pause", params(("name" = String, Path)), request_body = PauseEndpoint,
+    responses((status = 200, body = EndpointRecord)))]
+async fn pause(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<PauseEndpoint>,
+) -> Reply<EndpointRecord> {
+    ok(endpoints::pause(&app, &name, request.reason.as_deref().unwrap_or(DEFAULT_PAUSE_REASON)).await?)
+}
+
+/// Resume delivery to an endpoint
+#[utoipa::path(post, path = "/endpoints/{name}/resume", params(("name" = String, Path)),
+    responses((status = 200, body = EndpointRecord)))]
+async fn resume(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointRecord> {
+    ok(endpoints::resume(&app, &name).await?)
+}
+
+/// Generate a second signing secret
+///
+/// Only this response contains it. To drop the old one, update the endpoint with `end_rotation`.
+#[utoipa::path(post, path = "/endpoints/{name}/rotate-secret", params(("name" = String, Path)),
+    responses((status = 200, body = SavedEndpoint)))]
+async fn rotate_secret(Admin(app): Admin, Path(name): Path<String>) -> Reply<SavedEndpoint> {
+    ok(endpoints::rotate_secret(&app, &name).await?)
+}
+
+/// Send a test webhook from the server
+///
+/// If the receiver rejects it, the status is still 200 and `accepted` is false.
+#[utoipa::path(post, path = "/endpoints/{name}/test", params(("name" = String, Path)), request_body = TestEndpoint,
+    responses((status = 200, body = TestReport)))]
+async fn send_test(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<TestEndpoint>,
+) -> Reply<TestReport> {
+    ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping)).await?.masked(mask()))
+}
+
+/// Start a job that delivers the past events that an endpoint has not received
+#[utoipa::path(post, path = "/endpoints/{name}/backfill", params(("name" = String, Path)),
+    request_body = BackfillRequest, responses((status = 201, body = StartedBackfill)))]
+async fn start_backfill(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<BackfillRequest>,
+) -> Created<StartedBackfill> {
+    created(backfill::start(&app, &name, request).await?)
+}
+
+/// Count the deliveries that a backfill would create
+#[utoipa::path(post, path = "/endpoints/{name}/backfill-preview", params(("name" = String, Path)),
+    request_body = BackfillRequest, responses((status = 200, body = BackfillPreview)))]
+async fn preview_backfill(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<BackfillRequest>,
+) -> Reply<BackfillPreview> {
+    ok(backfill::preview(&app, &name, request.since).await?)
+}

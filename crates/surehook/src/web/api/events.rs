@@ -1,0 +1,46 @@
+//! `/events`: reads and publishes events.
+
+use axum::http::{HeaderMap, HeaderValue};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use uuid::Uuid;
+
+use super::extract::{Admin, Body, Paged, Path};
+use super::{Created, Problem, Reply, created, ok};
+use crate::app::events::{EventDetail, EventQuery, EventView};
+use crate::app::publish::{PublishEvent, PublishedEvent};
+use crate::app::{Caller, Page};
+use crate::web::WebState;
+
+pub(super) fn routes() -> OpenApiRouter<WebState> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show)).routes(routes!(publish))
+}
+
+/// List events, newest first
+///
+/// Open to repository tokens.
+#[utoipa::path(get, path = "/events", params(Paged<EventQuery>), responses((status = 200, body = Page<EventView>)))]
+async fn list(caller: Caller, Paged(query, page): Paged<EventQuery>) -> Reply<Page<EventView>> {
+    ok(caller.events(query, page).await?)
+}
+
+/// Show an event with its payload and its outcome at each endpoint
+///
+/// Open to repository tokens.
+#[utoipa::path(get, path = "/events/{id}", params(("id" = Uuid, Path)), responses((status = 200, body = EventDetail)))]
+async fn show(caller: Caller, Path(id): Path<Uuid>) -> Reply<EventDetail> {
+    ok(caller.event(id).await?)
+}
+
+/// Publish an event
+///
+/// The event is committed before the response is sent. A request that repeats an idempotency key publishes nothing: it
+/// gets the first response again, or 409 if its event differs.
+#[utoipa::path(post, path = "/events", request_body = PublishEvent,
+    params(("Idempotency-Key" = Option<String>, Header, description = "1 to 500 ASCII characters.")),
+    responses((status = 201, body = PublishedEvent)))]
+async fn publish(Admin(app): Admin, headers: HeaderMap, Body(request): Body<PublishEvent>) -> Created<PublishedEvent> {
+    let key = headers.get("idempotency-key").map(HeaderValue::to_str).transpose();
+    let key = key.map_err(|_| Problem::malformed("The Idempotency-Key header must be ASCII."))?;
+    created(crate::app::publish::publish(&app, request, key).await?)
+}

@@ -1,0 +1,43 @@
+//! `/jobs`: bulk replays and backfills.
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use uuid::Uuid;
+
+use super::extract::{Admin, Paged, Path};
+use super::{Reply, ok};
+use crate::app::Page;
+use crate::app::jobs::{self, JobQuery, JobView};
+use crate::web::WebState;
+
+pub(super) fn routes() -> OpenApiRouter<WebState> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show)).routes(routes!(cancel)).routes(routes!(resume))
+}
+
+/// List jobs, newest first
+#[utoipa::path(get, path = "/jobs", params(Paged<JobQuery>), responses((status = 200, body = Page<JobView>)))]
+async fn list(Admin(app): Admin, Paged(query, page): Paged<JobQuery>) -> Reply<Page<JobView>> {
+    ok(jobs::list(&app, query, page).await?)
+}
+
+/// Show a job's progress
+#[utoipa::path(get, path = "/jobs/{id}", params(("id" = Uuid, Path)), responses((status = 200, body = JobView)))]
+async fn show(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<JobView> {
+    ok(jobs::show(&app, id).await?)
+}
+
+/// Cancel a running job
+///
+/// Deliveries that it has queued are still sent.
+#[utoipa::path(post, path = "/jobs/{id}/cancel", params(("id" = Uuid, Path)),
+    responses((status = 200, body = JobView)))]
+async fn cancel(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<JobView> {
+    ok(jobs::cancel(&app, id).await?)
+}
+
+/// Resume a cancelled or failed job
+#[utoipa::path(post, path = "/jobs/{id}/resume", params(("id" = Uuid, Path)),
+    responses((status = 200, body = JobView)))]
+async fn resume(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<JobView> {
+    ok(jobs::resume(&app, id).await?)
+}
