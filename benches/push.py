@@ -45,12 +45,12 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return result.stdout.strip()
 
 
-def wait_for(description: str, condition: Callable[[], bool]) -> None:
+def wait_for(description: str, condition: Callable[[], bool], interval_s: float = 0.2) -> None:
     deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         if time.monotonic() > deadline:
             sys.exit(f"timed out waiting for {description}")
-        time.sleep(0.2)
+        time.sleep(interval_s)
 
 
 def free_port() -> int:
