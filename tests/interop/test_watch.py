@@ -1,5 +1,6 @@
 """`repo watch` on plain bare repositories. The tests share a server, and each watches its own directory."""
 
+import itertools
 import os
 import shutil
 import subprocess
@@ -10,8 +11,11 @@ import pytest
 from harness import watch
 from harness.history import ZERO, Clone, Push
 from harness.processes import environment, run, wait_for
+from harness.web import call
 
 pytestmark = pytest.mark.watch
+
+NUMBERS = itertools.count()
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +41,7 @@ def create(root, name):
     """Creates a bare repository, and a clone that pushes to it as gitolite's user `ada`."""
     bare = root / f"{name}.git"
     git(root, "init", "--bare", "--initial-branch=main", bare)
-    clone = Clone(root.parent / f"clone-{len(list(root.parent.iterdir()))}", "origin")
+    clone = Clone(root.parent / f"clone-{next(NUMBERS)}", "origin")
     clone.git("remote", "add", "origin", bare)
     receive = "env -u GIT_COMMITTER_DATE GL_USER=ada git -c receive.advertisePushOptions receive-pack"
     clone.git("config", "remote.origin.receivepack", receive)
@@ -56,9 +60,9 @@ def move(source, target):
     return source.rename(target)
 
 
-def error_of(watcher, *args):
+def stderr_of(watcher, *args, status=1):
     done = subprocess.run([*watcher.surehook.command, *args], capture_output=True, text=True, env=environment())
-    assert done.returncode != 0, done.stdout
+    assert done.returncode == status, done
     return done.stderr
 
 
@@ -145,7 +149,7 @@ def test_an_unmounted_volume_is_not_a_deletion(watcher, root):
     assert (alert["kind"], watcher.gauge("surehook_watches_unavailable")) == ("storage_unavailable", 1)
     assert [repository["state"] for repository in watcher.repositories().values()] == ["unavailable"] * 2
     assert "2 repositories watched" in watcher.problems(status=1)
-    assert "--force" in error_of(watcher, "repo", "unwatch", root)
+    assert "--force" in stderr_of(watcher, "repo", "unwatch", root)
     pushes = {name: push(clone, volume / f"{name}.git") for name, clone in clones.items()}
     move(volume, root)
     for name, update in pushes.items():
@@ -186,7 +190,7 @@ def test_unwatch_restores_the_repositories_and_a_new_watch_resumes_them(watcher,
     original = watcher.surehook("repo", "import", bare)["repository_id"]
     watcher.surehook("repo", "watch", root)
     assert git(bare, "config", "--get-all", "core.logAllRefUpdates") == "true"
-    assert "--exclude" in error_of(watcher, "repo", "detach", "undo")
+    assert "--exclude" in stderr_of(watcher, "repo", "detach", "undo")
     last = push(clone)
     assert watcher.surehook("repo", "unwatch", root)["repositories"] == 1
     watcher.expect("undo", last)
@@ -222,6 +226,21 @@ def test_hooks_never_fail_a_push_or_replace_another_hook(watcher, root):
         done = subprocess.run(hook, cwd=bare, env={"PATH": str(root)}, input=b"", capture_output=True)
         assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
 
+    edited = bare / "hooks/reference-transaction"
+    edited.write_text(edited.read_text().replace("exit 0", "check-policy"))
+    watcher.surehook("repo", "unwatch", root)
+    assert "check-policy" in edited.read_text()
+
+
+def test_the_api_lists_and_ends_watches(watcher, root):
+    create(root, "listed")
+    watched = watcher.surehook("repo", "watch", root)
+    url = f"http://127.0.0.1:{watcher.surehook.port}/api/v1/watches"
+    admin = {"Authorization": f"Bearer {watcher.surehook('token', 'create', '--admin')['token']}"}
+    assert call(url, **admin)["items"] == [watched]
+    assert call(f"{url}/{watched['watch_id']}", method="DELETE", **admin)["repositories"] == 1
+    assert call(url, **admin)["items"] == []
+
 
 def test_problems_are_reported(watcher, root):
     for name in ("group/good", "group/good.wiki", ".snapshots/good", "taken", "broken"):
@@ -245,8 +264,8 @@ def test_problems_are_reported(watcher, root):
         ([root, "--exclude=["], "Invalid exclusion"),
         ([root, "--url=example.com"], "Invalid URL"),
     ):
-        assert message in error_of(watcher, "repo", "watch", *arguments)
-    assert "not watched" in error_of(watcher, "repo", "unwatch", root / "group")
+        assert message in stderr_of(watcher, "repo", "watch", *arguments)
+    assert "not watched" in stderr_of(watcher, "repo", "unwatch", root / "group")
     watcher.surehook("repo", "delete", "taken", "--purge")
     assert watcher.surehook("repo", "watch", root, "--exclude=broken.git", "--exclude=link")["skipped"] == []
     assert watcher.repositories().keys() == {"group/good", "taken"}
@@ -258,7 +277,7 @@ def test_a_restored_backup_resumes_with_the_same_ids(tmp_path):
     clones = {"earlier": create(root, "earlier")}
     with watch.start(tmp_path / "log") as watcher:
         watcher.surehook("repo", "watch", root)
-        assert str(root) in "".join(watcher.surehook("backup", backup)["warnings"])
+        assert str(root) in stderr_of(watcher, "backup", backup, status=0)
         clones["later"] = create(root, "later")
         pushes = {name: push(clone) for name, clone in clones.items()}
         sent = [watcher.expect(name, update)[0]["event_id"] for name, update in pushes.items()]

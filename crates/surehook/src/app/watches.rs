@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -107,6 +108,13 @@ pub(crate) async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarn
             None => (new_watch(path, storage), Pass::Initial),
         };
     let watch = &configure(watch, request, pass)?;
+    let details = json!({ "prefix": watch.prefix, "exclude": watch.exclude, "all_refs": watch.all_refs });
+    app.audited("repository.watch", watch.path.display(), details, apply(app, storage, watch, pass)).await
+}
+
+/// Saves a watch, detaches the repositories that it now excludes, and discovers the others.
+async fn apply(app: &App, storage: &Storage, watch: &Watch, pass: Pass) -> Result<WithWarnings<WatchView>, AppError> {
+    let database = &app.database;
     watches::save(database, watch).await?;
     let (tree, mut warnings) = (Tree::new(watch, &storage.root), Vec::new());
     for member in watches::members(database, storage.storage_id, Some(watch.watch_id)).await? {
@@ -138,14 +146,24 @@ pub(crate) async fn unwatch(
     path_or_id: &str,
     request: UnwatchDirectory,
 ) -> Result<WithWarnings<UnwatchedDirectory>, AppError> {
-    let (storage, database) = (&app.open_storage().await?, &app.database);
+    let storage = &app.open_storage().await?;
     let _lock = lock(&find(app, storage, path_or_id).await?.path).await?;
     let watch = &find(app, storage, path_or_id).await?;
-    let mut warnings = Vec::new();
+    app.audited("repository.unwatch", watch.path.display(), json!(request), remove(app, storage, watch, request.force))
+        .await
+}
+
+async fn remove(
+    app: &App,
+    storage: &Storage,
+    watch: &Watch,
+    force: bool,
+) -> Result<WithWarnings<UnwatchedDirectory>, AppError> {
+    let (database, mut warnings) = (&app.database, Vec::new());
     // Repositories may have been created or moved since the server's last pass.
     let discovered = Discovery { storage, database, watch, pass: Pass::Command }.run().await?;
     if let Some(reason) = discovered.status.unavailable_reason {
-        if !request.force {
+        if !force {
             return Err(AppError::conflict(format!("The directory is unavailable: {reason}")).hint(
                 "Mount its volume, or pass --force to leave surehook's hooks and settings in its repositories.",
             ));
@@ -154,7 +172,7 @@ pub(crate) async fn unwatch(
     }
     let members = watches::members(database, storage.storage_id, Some(watch.watch_id)).await?;
     for member in &members {
-        release_member(app, storage, member.repository_id, request.force, &mut warnings).await?;
+        release_member(app, storage, member.repository_id, force, &mut warnings).await?;
     }
     watches::delete(database, watch.watch_id).await?;
     app.wake_workers().await;

@@ -59,12 +59,12 @@ pub(crate) fn install_recording(git_dir: &Path) -> io::Result<()> {
         .try_for_each(|path| write(&path, RECORDING_SCRIPT))
 }
 
-/// The names of the recording hooks that are missing or outdated.
+/// The names of the recording hooks that are missing or disabled.
 pub(crate) fn missing_recording(git_dir: &Path) -> impl Iterator<Item = &'static str> {
     let has_directory = records::directory(git_dir).is_dir();
     RECORDING_HOOKS.into_iter().filter(move |name| {
-        let script = location(git_dir, name).and_then(|path| read_executable(&path));
-        !has_directory || script.as_deref() != Some(RECORDING_SCRIPT)
+        let mut scripts = candidates(git_dir, name).into_iter().filter_map(|path| read_executable(&path));
+        !(has_directory && scripts.any(|script| script.contains(RECORDING_MARK)))
     })
 }
 
@@ -82,8 +82,9 @@ fn candidates(git_dir: &Path, name: &str) -> [PathBuf; 2] {
     [git_dir.join(format!("hooks/{name}")), git_dir.join(format!("hooks/{name}.d/surehook"))]
 }
 
+/// An edited recording hook is not ours: an administrator may have added an access check to it.
 fn is_ours(path: &Path) -> bool {
-    read(path).is_some_and(|text| text.contains(IMPORT_MARK) || text.contains(RECORDING_MARK))
+    read(path).is_some_and(|text| text.contains(IMPORT_MARK) || text == RECORDING_SCRIPT)
 }
 
 fn read(path: &Path) -> Option<String> {

@@ -16,6 +16,7 @@ mod problem;
 mod reply;
 mod repositories;
 mod tokens;
+mod watches;
 
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::routing::{any, get};
@@ -43,7 +44,8 @@ pub(super) fn router() -> Router<WebState> {
         .merge(identity::routes())
         .merge(jobs::routes())
         .merge(repositories::routes())
-        .merge(tokens::routes());
+        .merge(tokens::routes())
+        .merge(watches::routes());
     let (router, generated) = OpenApiRouter::with_openapi(document::base()).nest(PREFIX, nouns).split_for_parts();
     let document = Bytes::from(document::complete(&generated).to_string());
     router
