@@ -176,7 +176,7 @@ impl HeadParser {
             }
             Packet::Delimiter | Packet::ResponseEnd => return Err(HeadError::NotAPush),
         };
-        // The length of a packet stands before it.
+        // Count the four-byte length header too.
         self.bytes += 4 + line.len();
         if self.bytes > self.limits.bytes_max {
             return Err(HeadError::TooLong);

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use proptest::prelude::*;
 use surehook::capture::folder;
-use surehook::payload::{objects::Objects, range::range};
+use surehook::payload::{facts, objects::Objects, range::range};
 
 use super::support::{Event, World, ZEROS, feed, step};
 
@@ -336,6 +336,12 @@ async fn ranges_are_those_of_git_on_any_history() {
         let listed: Vec<String> = found.newest.iter().map(ToString::to_string).collect();
         assert_eq!(listed.iter().map(String::as_str).collect::<BTreeSet<_>>(), expected, "{graph:?}");
         assert_eq!(found.total, expected.len() as u64);
+        // A new branch is compared with the other refs by a walk of its own.
+        let known: BTreeSet<_> = hidden.iter().copied().collect();
+        let step =
+            facts::Step { name: b"refs/heads/new", before: id(tip).kind().null(), after: id(tip), known: &known };
+        let created = facts::read(&mut objects, step, &facts::Limits { commits_max: 1000, ..facts::Limits::default() });
+        assert_eq!(created.commits.iter().rev().map(|commit| commit.id).collect::<Vec<_>>(), found.newest, "{graph:?}");
         for (at, commit) in listed.iter().enumerate() {
             let number = ids.iter().position(|id| id == commit).unwrap();
             assert!(graph.commits[number].0.iter().all(|parent| !listed[..at].contains(&ids[*parent])));
