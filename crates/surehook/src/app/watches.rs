@@ -230,8 +230,9 @@ fn check_directory(given: &Path, storage: &Storage) -> Result<PathBuf, AppError>
 }
 
 fn new_watch(path: PathBuf, storage: &Storage) -> Watch {
-    // This time is compared with file times, so it comes from this machine's clock.
-    let created_at = Timestamp::UNIX_EPOCH + UNIX_EPOCH.elapsed().unwrap_or_default();
+    // This time is compared with file times, so it comes from this machine's clock. PostgreSQL stores microseconds.
+    let micros = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+    let created_at = Timestamp::UNIX_EPOCH + Duration::from_micros(micros);
     Watch { watch_id: Uuid::new_v4(), storage_id: storage.storage_id, path, created_at, ..Watch::default() }
 }
 
