@@ -44,7 +44,7 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorkerConfig {
-    /// Workers in this process.
+    /// Workers in this process. With 0, other processes must deliver.
     pub count: u16,
     /// The longest interval between polls for work, in milliseconds.
     pub poll_ms: u64,
@@ -307,7 +307,6 @@ pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
 fn check(config: &Config) -> Result<(), &'static str> {
     let worker = &config.worker;
     let least = [
-        (worker.count as usize, "worker.count must be at least 1"),
         (worker.lanes_per_claim, "worker.lanes_per_claim must be at least 1"),
         (worker.deliveries_per_read, "worker.deliveries_per_read must be at least 1"),
         (worker.lanes_in_flight_max, "worker.lanes_in_flight_max must be at least 1"),
@@ -385,7 +384,7 @@ mod tests {
             assert!(toml::from_str::<Config>(text).is_err(), "{text}");
         }
         for text in [
-            "[worker]\ncount = 0",
+            "[worker]\ncount = -1",
             "[retention]\npublished_days = 0",
             "[scan]\nevery_s = 0",
             "[database]\nsessions_max = 1",
