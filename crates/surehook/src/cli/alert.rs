@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use super::connect::with_app;
+use super::client::with_client;
 use super::output::{Out, cell, properties, table, when, when_or};
 use super::{CliError, Globals};
-use crate::app::alerts::{self, AlertView};
+use crate::app::alerts::AlertView;
 use crate::app::{Page, PageRequest};
 
 /// Alerts.
@@ -37,12 +37,12 @@ pub enum AlertCommand {
 }
 
 pub(super) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_app(globals, async |app| match command {
+    with_client(globals, async |client| match command {
         AlertCommand::List { all, limit, cursor } => {
-            print_list(&alerts::list(app, all, PageRequest { limit, cursor }).await?, all, out)
+            print_list(&client.list_alerts(all, PageRequest { limit, cursor }).await?, all, out)
         }
         AlertCommand::Show { alert } => {
-            let alert = alerts::show(app, &alert).await?;
+            let alert = client.show_alert(&alert).await?;
             out.one(&alert, || describe(&alert))
         }
     })

@@ -4,12 +4,13 @@ use clap::Args;
 use surehook_outbox::store::jobs::BackfillError;
 
 use super::CliError;
+use super::client::Client;
 use super::job::{detached_text, follow};
 use super::output::{Out, count, table, trimmed, warn, when};
 use super::values::{Since, parse_since};
-use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest};
+use crate::app::AppError;
+use crate::app::endpoints::backfill::{BackfillPreview, BackfillRequest};
 use crate::app::jobs::DEFAULT_RATE;
-use crate::app::{App, AppError};
 
 /// Options of `endpoint backfill`.
 #[derive(Debug, Args)]
@@ -30,20 +31,20 @@ pub struct BackfillArgs {
     detach: bool,
 }
 
-pub(super) async fn run(app: &App, args: BackfillArgs, out: Out) -> Result<(), CliError> {
+pub(super) async fn run(client: Client<'_>, args: BackfillArgs, out: Out) -> Result<(), CliError> {
     let (name, since) = (&args.name, args.since.into());
     if args.dry_run {
-        let preview = backfill::preview(app, name, since).await?;
+        let preview = client.preview_backfill(name, since).await?;
         preview.warning.as_deref().into_iter().for_each(warn);
         return out.one(&preview, || describe_preview(name, &preview));
     }
-    let backfill = backfill::start(app, name, BackfillRequest { since, rate: Some(args.rate) }).await?;
+    let backfill = client.start_backfill(name, BackfillRequest { since, rate: Some(args.rate) }).await?;
     backfill.warning.as_deref().into_iter().for_each(warn);
     let notice = backfill.paused_notice.as_ref().map(|notice| format!("\n{notice}")).unwrap_or_default();
     if args.detach {
         return out.one(&backfill, || detached_text(&backfill.started) + &notice);
     }
-    let job = follow(app, &backfill.started.job, out).await?;
+    let job = follow(client, &backfill.started.job, out).await?;
     out.one(&job, || {
         let mut text = format!("{} enqueued for {name}.", count(job.items_done, "delivery was", "deliveries were"));
         if job.items_skipped() > 0 {

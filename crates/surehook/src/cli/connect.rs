@@ -79,6 +79,7 @@ async fn open(
     sessions: Sessions,
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
+    super::client::require_local(globals)?;
     let data = data_dir(globals);
     let data = std::path::absolute(&data).unwrap_or(data);
     let is_embedded = globals.database_url.is_none();

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use surehook_outbox::store::operate::DeliveryStatus;
 use uuid::Uuid;
 
-use super::connect::with_app;
+use super::client::with_client;
 use super::event::{OfArgs, no_matches};
 use super::explain::{
     LINE_CHARS_MAX, attempts_text, commit_cell, error_cell, last_response, ref_cell, report, source_text,
@@ -17,11 +17,10 @@ use super::output::{Out, cell, page_request, properties, table, when, when_or};
 use super::replay::queued_text;
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
-use crate::app::deliveries::{self, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
+use crate::app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use crate::app::mask::Mask;
 use crate::app::pushes::parse_commit;
-use crate::app::replay::{self, ReplayOptions};
-use crate::app::time;
+use crate::app::replay::ReplayOptions;
 
 /// Deliveries.
 #[derive(Debug, Subcommand)]
@@ -109,7 +108,7 @@ pub enum DeliveryCommand {
 
 pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -> Result<ExitCode, CliError> {
     let mask = globals.mask();
-    with_app(globals, async |app| match command {
+    with_client(globals, async |client| match command {
         DeliveryCommand::List { state, endpoint, of, event, commit, since, limit, cursor } => {
             let if_empty = no_matches("deliveries", commit.is_some());
             let query = DeliveryQuery {
@@ -121,25 +120,25 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
                 commit,
                 since: since.map(Into::into),
             };
-            let page = deliveries::list(app, query, page_request(limit, cursor)).await?;
-            let now = time::now(app).await?;
+            let page = client.list_deliveries(query, page_request(limit, cursor)).await?;
+            let now = client.now().await?;
             out.page(&page, &if_empty, |deliveries| list_table(deliveries, now, mask))
         }
         DeliveryCommand::Show { delivery_id } => {
-            let (detail, now) = (deliveries::show(app, delivery_id).await?, time::now(app).await?);
+            let (detail, now) = (client.show_delivery(delivery_id).await?, client.now().await?);
             out.verbatim(&detail, || detail_text(&detail, now, mask))
         }
         DeliveryCommand::Explain { delivery_id } => {
-            print_explanation(deliveries::explain(app, delivery_id).await?, mask, out)
+            print_explanation(client.explain_delivery(delivery_id).await?, mask, out)
         }
-        DeliveryCommand::Retry { delivery_id: id } => out.one(&deliveries::retry(app, id).await?, || {
+        DeliveryCommand::Retry { delivery_id: id } => out.one(&client.retry_delivery(id).await?, || {
             format!("Delivery {id} is due now.\nFollow it with: surehook delivery explain {id}")
         }),
         DeliveryCommand::Skip { delivery_id, force } => {
-            out.one(&deliveries::skip(app, delivery_id, force).await?, || format!("Skipped delivery {delivery_id}."))
+            out.one(&client.skip_delivery(delivery_id, force).await?, || format!("Skipped delivery {delivery_id}."))
         }
         DeliveryCommand::Redeliver { delivery_id, new_id, anyway } => {
-            let queued = replay::redeliver(app, delivery_id, ReplayOptions { force: anyway, new_id }).await?;
+            let queued = client.redeliver(delivery_id, ReplayOptions { force: anyway, new_id }).await?;
             out.one(&queued, || queued_text(delivery_id, queued.delivery_id, queued.ahead))
         }
     })

@@ -8,16 +8,15 @@ use jiff::Timestamp;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState};
 use uuid::Uuid;
 
-use super::connect::with_app;
+use super::client::with_client;
 use super::event::OfArgs;
 use super::explain::{commit_cell, error_cell, ref_cell, report, source_text};
 use super::output::{Out, cell, count, page_request, table, when};
 use super::replay::{self, ReplayArgs};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
-use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use crate::app::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
 use crate::app::mask::Mask;
-use crate::app::time;
 
 /// Dead letters.
 #[derive(Debug, Subcommand)]
@@ -124,23 +123,24 @@ impl WhichArgs {
 
 pub(super) async fn run(globals: &Globals, command: DlqCommand, out: Out) -> Result<ExitCode, CliError> {
     let mask = globals.mask();
-    with_app(globals, async |app| match command {
+    with_client(globals, async |client| match command {
         DlqCommand::List { which, state, limit, cursor } => {
-            let page = dead_letters::list(app, which.into_query(state.as_deref()), page_request(limit, cursor)).await?;
-            let now = time::now(app).await?;
+            let page =
+                client.list_dead_letters(which.into_query(state.as_deref()), page_request(limit, cursor)).await?;
+            let now = client.now().await?;
             out.page(&page, "No dead letters found.", |letters| list_table(letters, now, mask))?;
             Ok(ExitCode::SUCCESS)
         }
         DlqCommand::Show { delivery_id } => {
-            let (detail, now) = (dead_letters::show(app, delivery_id).await?, time::now(app).await?);
+            let (detail, now) = (client.show_dead_letter(delivery_id).await?, client.now().await?);
             out.verbatim(&detail, || detail_text(&detail, now, mask))?;
             Ok(ExitCode::SUCCESS)
         }
-        DlqCommand::Replay(args) => replay::run(app, *args, out).await,
+        DlqCommand::Replay(args) => replay::run(client, *args, out).await,
         DlqCommand::Dismiss(args) => {
             let dismissal = match args.delivery_id {
-                Some(delivery_id) => dead_letters::dismiss(app, delivery_id).await?,
-                None => dead_letters::dismiss_many(app, args.into_query()).await?,
+                Some(delivery_id) => client.dismiss(delivery_id).await?,
+                None => client.dismiss_many(args.into_query()).await?,
             };
             out.one(&dismissal, || dismissal_text(&dismissal))?;
             Ok(if dismissal.stop_their_lanes == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -8,14 +8,13 @@ use jiff::Timestamp;
 use surehook_outbox::store::operate::SCANNED_MAX;
 use uuid::Uuid;
 
-use super::connect::with_app;
+use super::client::with_client;
 use super::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
 use super::output::{Out, cell, page_request, properties, table, trimmed, when};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
-use crate::app::events::{self, EventDetail, EventOutcome, EventQuery, EventView};
+use crate::app::events::{EventDetail, EventOutcome, EventQuery, EventView};
 use crate::app::pushes::parse_commit;
-use crate::app::time;
 
 /// Events.
 #[derive(Debug, Subcommand)]
@@ -76,13 +75,14 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             let query = EventQuery { repository: of.repo, aggregate_id: of.aggregate, commit, ref_name, since };
             let page = page_request(limit, cursor);
             let (page, now) =
-                with_app(globals, async |app| Ok((events::list(app, query, page).await?, time::now(app).await?)))
+                with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))
                     .await?;
             out.page(&page, &if_empty, |events| list_table(events, now))?;
         }
         EventCommand::Show { event_id } => {
             let (detail, now) =
-                with_app(globals, async |app| Ok((events::show(app, event_id).await?, time::now(app).await?))).await?;
+                with_client(globals, async |client| Ok((client.show_event(event_id).await?, client.now().await?)))
+                    .await?;
             out.verbatim(&detail, || detail_text(&detail, now))?;
         }
         EventCommand::Schema => {

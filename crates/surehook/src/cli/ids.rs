@@ -6,10 +6,10 @@
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use uuid::Uuid;
 
-use super::connect::with_app;
+use super::client::{select_installation, with_client};
 use super::values::parse_id;
 use super::{Cli, CliError, Globals};
-use crate::app::ids::{self, DIGITS_MIN, Kind, Prefix};
+use crate::app::ids::{DIGITS_MIN, Kind, Prefix};
 
 /// The arguments that hold an id, by field name. No command has more than one.
 const ARGUMENTS: [(&str, Kind); 5] = [
@@ -43,7 +43,7 @@ impl Abbreviated {
 
     /// Parses the command line again with the whole id.
     pub(super) async fn expand(&self, globals: &Globals) -> Result<Cli, CliError> {
-        let id = with_app(globals, async |app| Ok(ids::resolve(app, self.kind, &self.text).await?)).await?;
+        let id = with_client(globals, async |client| Ok(client.resolve_id(self.kind, &self.text).await?)).await?;
         Ok(parse_with(id).0)
     }
 
@@ -62,7 +62,11 @@ impl Abbreviated {
 
 fn parse_with(resolved: Uuid) -> (Cli, ArgMatches) {
     let matches = accepting_prefixes(Cli::command(), resolved).get_matches();
-    (Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()), matches)
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if let Err(message) = select_installation(&mut cli, &matches) {
+        Cli::command().error(clap::error::ErrorKind::ArgumentConflict, message).exit();
+    }
+    (cli, matches)
 }
 
 fn accepting_prefixes(command: Command, resolved: Uuid) -> Command {

@@ -7,6 +7,7 @@ use clap::Args;
 use uuid::Uuid;
 
 use super::CliError;
+use super::client::Client;
 use super::output::Out;
 use crate::app::repositories::import::{self, DetachRepository, HookStatus, ImportReport, ImportRepository};
 use crate::app::wording::count;
@@ -41,8 +42,8 @@ pub(super) async fn import(app: &App, args: ImportArgs, out: Out) -> Result<(), 
     out.with_warnings(&import::import(app, request).await?, report_text)
 }
 
-pub(super) async fn detach(app: &App, name: &str, force: bool, out: Out) -> Result<(), CliError> {
-    out.with_warnings(&import::detach(app, name, DetachRepository { force }).await?, |detached| {
+pub(super) async fn detach(client: Client<'_>, name: &str, force: bool, out: Out) -> Result<(), CliError> {
+    out.with_warnings(&client.detach_repository(name, DetachRepository { force }).await?, |detached| {
         format!("Detached repository {}. Its files and recorded events are kept.", detached.name)
     })
 }

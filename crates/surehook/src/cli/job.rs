@@ -10,12 +10,11 @@ use jiff::Timestamp;
 use surehook_outbox::store::jobs::{JobKind, JobState};
 use uuid::Uuid;
 
-use super::connect::with_app;
+use super::client::{Client, with_client};
 use super::output::{Out, cell, count, page_request, properties, table, warn, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals, suggestions};
-use crate::app::jobs::{self, JobQuery, JobView, StartedJob};
-use crate::app::{App, time};
+use crate::app::jobs::{JobQuery, JobView, StartedJob};
 
 /// Jobs.
 #[derive(Debug, Subcommand)]
@@ -57,18 +56,18 @@ pub enum JobCommand {
 }
 
 pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_app(globals, async |app| {
+    with_client(globals, async |client| {
         let job = match command {
             JobCommand::List { state, limit, cursor } => {
                 let query = JobQuery { state: state.as_deref().and_then(JobState::from_word) };
-                let (page, now) = (jobs::list(app, query, page_request(limit, cursor)).await?, time::now(app).await?);
+                let (page, now) = (client.list_jobs(query, page_request(limit, cursor)).await?, client.now().await?);
                 return out.page(&page, "No jobs found.", |jobs| list_table(jobs, now));
             }
-            JobCommand::Show { job_id } => jobs::show(app, job_id).await?,
-            JobCommand::Cancel { job_id } => jobs::cancel(app, job_id).await?,
-            JobCommand::Resume { job_id } => jobs::resume(app, job_id).await?,
+            JobCommand::Show { job_id } => client.show_job(job_id).await?,
+            JobCommand::Cancel { job_id } => client.cancel_job(job_id).await?,
+            JobCommand::Resume { job_id } => client.resume_job(job_id).await?,
         };
-        let now = time::now(app).await?;
+        let now = client.now().await?;
         out.one(&job, || detail_text(&job, now))
     })
     .await?;
@@ -88,15 +87,14 @@ pub(super) fn detached_text(StartedJob { job, workers }: &StartedJob) -> String 
     )
 }
 
-/// Shows a job's progress until it is done, and fails if it is cancelled or fails. This process runs steps too, so the
-/// job completes even without a worker.
-pub(super) async fn follow(app: &App, job: &JobView, out: Out) -> Result<JobView, CliError> {
+/// Shows a job's progress until it is done, and fails if it is cancelled or fails.
+pub(super) async fn follow(client: Client<'_>, job: &JobView, out: Out) -> Result<JobView, CliError> {
     let bar = progress_bar(job, out);
     let (id, mut job) = (job.job_id, job.clone());
     let last_error = |job: &JobView| cell(job.last_error.as_deref().unwrap_or_default(), 300);
     while job.state == JobState::Running {
         let failures = job.failures;
-        job = jobs::advance(app, id).await?;
+        job = client.advance_job(id).await?;
         if job.failures > failures && job.state == JobState::Running {
             bar.suspend(|| warn(&format!("a step failed and will be retried: {}", last_error(&job))));
         }

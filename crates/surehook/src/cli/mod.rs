@@ -2,8 +2,10 @@
 //! codes: 0 success, 1 failure, 2 usage error, 130 interrupted. Command and option names are stable.
 
 pub mod alert;
+mod audit;
 pub mod backfill;
 mod backup;
+mod client;
 mod connect;
 pub mod delivery;
 mod demo;
@@ -101,6 +103,12 @@ pub struct Globals {
     /// PostgreSQL schema for surehook's tables and functions, created if missing [default: the search path]
     #[arg(long, global = true, value_name = "NAME", env = "SUREHOOK_SCHEMA")]
     pub schema: Option<Schema>,
+    /// Run the command through this server's API, with the token in SUREHOOK_TOKEN or --server-token-file
+    #[arg(long, global = true, value_name = "URL", env = "SUREHOOK_SERVER", hide_env_values = true)]
+    pub server: Option<String>,
+    /// Read the token for --server from a file, or - for standard input
+    #[arg(long, global = true, value_name = "FILE", env = "SUREHOOK_TOKEN_FILE")]
+    pub server_token_file: Option<PathBuf>,
     /// Print JSON: an array for a list, otherwise one object
     #[arg(long, global = true)]
     pub json: bool,
@@ -179,6 +187,9 @@ pub enum Command {
     /// Manage background jobs: replays and backfills
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// Inspect the log of administrative actions
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
     /// Run one build (started by the receiver)
     #[command(hide = true)]
     ReceiveRunner(RunnerArgs),
@@ -247,6 +258,7 @@ const INTERRUPTED: u8 = 130;
 /// A signal drops the running command, which stops whatever it started, such as the embedded PostgreSQL server. A
 /// second signal exits immediately.
 async fn dispatch(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<ExitCode, CliError> {
+    client::check_supported(&cli)?;
     match &cli.command {
         // These handle signals themselves.
         Command::Serve(_) | Command::Worker(_) | Command::Demo(_) | Command::Drill(_) => return execute(cli).await,
@@ -294,6 +306,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Delivery(command) => delivery::run(&globals, command, out).await,
         Command::Dlq(command) => dlq::run(&globals, command, out).await,
         Command::Job(command) => job::run(&globals, command, out).await,
+        Command::Audit(command) => audit::run(&globals, command, out).await,
         Command::ReceiveRunner(args) => Ok(runner::main(args)),
         Command::Ring(args) => Ok(import::ring(&args)),
     }

@@ -8,12 +8,12 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::CliError;
+use super::client::Client;
 use super::dlq::ChosenArgs;
 use super::job::{detached_text, follow};
 use super::output::{Out, count, table, trimmed};
-use crate::app::App;
 use crate::app::jobs::{DEFAULT_RATE, JobView};
-use crate::app::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
+use crate::app::replay::{BulkReplay, ReplayOptions, ReplayPreview};
 
 /// Options of `dlq replay`.
 #[derive(Debug, Args)]
@@ -46,25 +46,25 @@ struct Finished<'a> {
     replayed: i64,
 }
 
-pub(super) async fn run(app: &App, args: ReplayArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(client: Client<'_>, args: ReplayArgs, out: Out) -> Result<ExitCode, CliError> {
     let options = ReplayOptions { force: args.force, new_id: args.new_id };
     if let Some(id) = args.chosen.delivery_id {
-        let queued = replay::one(app, id, options).await?;
+        let queued = client.replay(id, options).await?;
         out.one(&queued, || queued_text(id, queued.delivery_id, queued.ahead))?;
         return Ok(ExitCode::SUCCESS);
     }
     let request = BulkReplay { filter: args.chosen.into_query(), options, rate: Some(args.rate) };
     if args.dry_run {
-        let preview = replay::preview(app, request).await?;
+        let preview = client.preview_replay(request).await?;
         out.one(&preview, || preview_text(&preview))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let started = replay::start(app, request).await?;
+    let started = client.start_replay(request).await?;
     if args.detach {
         out.one(&started, || detached_text(&started))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let job = follow(app, &started.job, out).await?;
+    let job = follow(client, &started.job, out).await?;
     out.one(&Finished { job: &job, replayed: job.items_done }, || finished_text(&job))?;
     Ok(if job.items_skipped() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -7,19 +7,17 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::connect::with_app;
+use super::client::{Client, all_pages, with_client};
 use super::import::{self, ImportArgs};
 use super::output::Out;
 use super::values::ask;
 use super::watch::{self, UnwatchArgs, WatchArgs};
 use super::{CliError, Globals};
-use crate::app::repositories::lifecycle::{self, DeleteRepository};
-use crate::app::repositories::{self, CreateRepository, UpdateRepository};
-use crate::app::{App, AppError, PageRequest, time};
+use crate::app::AppError;
+use crate::app::repositories::lifecycle::DeleteRepository;
+use crate::app::repositories::{CreateRepository, UpdateRepository};
 use crate::config::urls;
 use crate::repository::hosted::{HostingError, TRASH_DAYS};
-
-const PAGE_SIZE: u32 = 1_000;
 
 /// The subcommands of `repo`.
 #[derive(Debug, Subcommand)]
@@ -160,67 +158,60 @@ fn parse_forge_id(text: &str) -> Result<i64, &'static str> {
 }
 
 pub(super) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_app(globals, async |app| execute(app, command, out).await).await?;
+    with_client(globals, async |client| execute(client, command, out).await).await?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn execute(app: &App, command: RepoCommand, out: Out) -> Result<(), CliError> {
+async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(), CliError> {
     match command {
         RepoCommand::Create { name, object_format } => {
             let request = CreateRepository { name, object_format: Some(object_format) };
-            out.with_warnings(&repositories::create(app, request).await?, text::created)
+            out.with_warnings(&client.create_repository(request).await?, text::created)
         }
-        RepoCommand::Import(args) => import::import(app, args, out).await,
-        RepoCommand::Detach { name, force } => import::detach(app, &name, force, out).await,
-        RepoCommand::Watch(args) => watch::watch(app, args, out).await,
-        RepoCommand::Watches => watch::list(app, out).await,
-        RepoCommand::Unwatch(args) => watch::unwatch(app, args, out).await,
-        RepoCommand::List => list(app, out).await,
+        RepoCommand::Import(args) => import::import(client.local()?, args, out).await,
+        RepoCommand::Detach { name, force } => import::detach(client, &name, force, out).await,
+        RepoCommand::Watch(args) => watch::watch(client.local()?, args, out).await,
+        RepoCommand::Watches => watch::list(client.local()?, out).await,
+        RepoCommand::Unwatch(args) => watch::unwatch(client.local()?, args, out).await,
+        RepoCommand::List => list(client, out).await,
         RepoCommand::Trash => {
-            let (trash, now) = (lifecycle::list_trash(app).await?, time::now(app).await?);
+            let (trash, now) = (client.list_trash().await?, client.now().await?);
             out.list(&trash, "There are no deleted repositories to restore.", || text::trash(&trash, now))
         }
         RepoCommand::Show { name } => {
-            let (details, now) = (repositories::show(app, &name).await?, time::now(app).await?);
+            let (details, now) = (client.show_repository(&name).await?, client.now().await?);
             out.one(&details, || text::details(&details, now))
         }
         RepoCommand::Set(SetArgs { name, default_branch, web_url, clone_url, ssh_url, forge_id }) => {
             let request = UpdateRepository { default_branch, web_url, clone_url, ssh_url, forge_id };
-            let (details, now) = (repositories::update(app, &name, request).await?, time::now(app).await?);
+            let (details, now) = (client.update_repository(&name, request).await?, client.now().await?);
             out.one(&details, || text::details(&details, now))
         }
         RepoCommand::Confirm { name } => {
-            let confirmed = lifecycle::confirm(app, &name).await?;
+            let confirmed = client.confirm_repository(&name).await?;
             out.one(&confirmed, || text::confirmed(&confirmed))
         }
-        RepoCommand::Rename { name, new_name } => {
-            out.with_warnings(&lifecycle::rename(app, &name, &new_name).await?, |renamed| text::renamed(&name, renamed))
-        }
+        RepoCommand::Rename { name, new_name } => out
+            .with_warnings(&client.rename_repository(&name, &new_name).await?, |renamed| text::renamed(&name, renamed)),
         RepoCommand::Delete { name, yes, purge, force } => {
             let mut request = DeleteRepository { purge, force, expected_id: None };
             if !yes && std::io::stdin().is_terminal() {
-                let target = lifecycle::preview_deletion(app, &name, purge).await?;
+                let target = client.preview_deletion(&name, purge).await?;
                 confirm_deletion(&target.name, purge).await?;
                 request.expected_id = Some(target.repository_id);
             }
-            out.with_warnings(&lifecycle::delete(app, &name, request).await?, text::deleted)
+            out.with_warnings(&client.delete_repository(&name, request).await?, text::deleted)
         }
         RepoCommand::Undelete { repository, name } => {
-            let restored = lifecycle::undelete(app, &repository, name.as_deref()).await?;
+            let restored = client.undelete_repository(&repository, name.as_deref()).await?;
             out.with_warnings(&restored, |details| format!("Restored repository {}.", details.summary.name))
         }
     }
 }
 
-async fn list(app: &App, out: Out) -> Result<(), CliError> {
-    let mut all = Vec::new();
-    let mut next = Some(PageRequest::first(PAGE_SIZE));
-    while let Some(request) = next {
-        let page = repositories::list(app, request).await?;
-        all.extend(page.items);
-        next = page.next_cursor.map(|cursor| PageRequest { limit: PAGE_SIZE, cursor: Some(cursor) });
-    }
-    let now = time::now(app).await?;
+async fn list(client: Client<'_>, out: Out) -> Result<(), CliError> {
+    let all = all_pages(async |page| client.list_repositories(page).await).await?;
+    let now = client.now().await?;
     out.list(&all, "There are no repositories. Create one with: surehook repo create my-app", || text::list(&all, now))
 }
 

@@ -21,7 +21,7 @@ use surehook_outbox::error_chain;
     surehook serve                                         on 127.0.0.1:8080, with embedded PostgreSQL\n  \
     surehook serve --listen 0.0.0.0:8080 --data /srv/surehook\n  \
     surehook serve --database-url postgres://surehook@db/surehook\n\n\
-    Serves /NAME.git (Git over HTTP), /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
+    Serves /NAME.git (Git over HTTP), /api/v1, /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
     SIGTERM or Ctrl-C finishes in-flight work and exits; a second signal exits immediately.")]
 pub struct ServeArgs {
     /// Address to listen on; port 0 picks a free port
@@ -45,7 +45,7 @@ pub struct ServeArgs {
     SUREHOOK_DATABASE_URL=… surehook worker --listen 127.0.0.1:9090     with /healthz and /metrics\n\n\
     Requires --database-url. Any number of workers can share one database.")]
 pub struct WorkerArgs {
-    /// Serve /healthz, /readyz and /metrics on this address
+    /// Serve /api/v1, /healthz, /readyz and /metrics on this address
     #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address)]
     pub listen: Option<SocketAddr>,
     /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use uuid::Uuid;
 
-use super::connect::with_app;
+use super::client::with_client;
 use super::output::{Out, cell, properties, table, warn, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
-use crate::app::tokens::{self, CreateToken, CreatedToken, TokenView};
+use crate::app::tokens::{CreateToken, CreatedToken, TokenView};
 
 /// Access tokens.
 #[derive(Debug, Subcommand)]
@@ -51,13 +51,13 @@ pub enum TokenCommand {
 }
 
 pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_app(globals, async |app| match command {
+    with_client(globals, async |client| match command {
         TokenCommand::Create { push, read, admin, note } => {
-            print_created(&tokens::create(app, CreateToken { note, is_admin: admin, push, read }).await?, out)
+            print_created(&client.create_token(CreateToken { note, is_admin: admin, push, read }).await?, out)
         }
-        TokenCommand::List { revoked } => print_list(&tokens::list(app, revoked).await?, out),
+        TokenCommand::List { revoked } => print_list(&client.list_tokens(revoked).await?, out),
         TokenCommand::Revoke { token_id } => {
-            out.one(&tokens::revoke(app, token_id).await?, || format!("Revoked token {token_id}."))
+            out.one(&client.revoke_token(token_id).await?, || format!("Revoked token {token_id}."))
         }
     })
     .await?;

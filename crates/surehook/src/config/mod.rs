@@ -35,6 +35,11 @@ pub fn log_filter() -> Option<String> {
     std::env::var("SUREHOOK_LOG").ok().filter(|text| !text.is_empty())
 }
 
+/// The token for `--server` in `SUREHOOK_TOKEN`. It has no option, because other users can read the process list.
+pub(crate) fn server_token() -> Option<secrecy::SecretString> {
+    std::env::var("SUREHOOK_TOKEN").ok().filter(|text| !text.is_empty()).map(Into::into)
+}
+
 /// The directory in which tests arm crash points. The variable has no `SUREHOOK_` prefix, so build runners inherit it.
 #[cfg(feature = "crash-points")]
 pub fn crash_points() -> Option<PathBuf> {

@@ -123,7 +123,8 @@ pub(crate) async fn detach(
             .hint(format!("Leave it out with: surehook repo watch {} --exclude GLOB", shell_quote(&watched))));
     }
     let mut warnings = Vec::new();
-    release(app, &storage, &repository, request.force, &mut warnings).await?;
+    let change = release(app, &storage, &repository, request.force, &mut warnings);
+    app.audited("repository.detach", &repository.name, json!(request), change).await?;
     warnings.extend(orphaned_endpoints(app, &repository.name).await?);
     let state = RepositoryState::Detached.as_str().to_owned();
     Ok(WithWarnings { value: DetachedRepository { name: repository.name, state }, warnings })

@@ -18,12 +18,11 @@ pub use self::probe::TestArgs;
 pub(super) use self::routing::RoutingArgs;
 pub use self::set::SetArgs;
 use super::backfill::{self, BackfillArgs};
-use super::connect::with_app;
+use super::client::{Client, with_client};
 use super::endpoint_add::AddArgs;
 use super::output::{Out, count};
 use super::{CliError, Globals, SecretArgs};
-use crate::app::App;
-use crate::app::endpoints::{self, EndpointSettings};
+use crate::app::endpoints::{DEFAULT_PAUSE_REASON, EndpointSettings};
 use crate::app::mask::Mask;
 
 /// Endpoints.
@@ -81,7 +80,7 @@ pub enum EndpointCommand {
         /// The endpoint's name or id
         name: String,
         /// A note that `endpoint show` displays
-        #[arg(long, value_name = "TEXT", default_value = endpoints::DEFAULT_PAUSE_REASON)]
+        #[arg(long, value_name = "TEXT", default_value = DEFAULT_PAUSE_REASON)]
         reason: String,
     },
     /// Resume delivery to a paused endpoint
@@ -102,7 +101,7 @@ pub enum EndpointCommand {
     #[command(after_help = "Examples:\n  \
         surehook endpoint test ci\n  \
         surehook endpoint test ci --latest\n\n\
-        The request is sent from this machine, and is neither recorded nor retried. Exits with 1 if it is not accepted.\n\
+        The request is sent once, from this machine or from --server. Exits with 1 if it is not accepted.\n\
         Read the response body: some receivers return 2xx for a request that they ignore.")]
     Test(TestArgs),
     /// Generate a new signing secret, and keep the old one until --finish
@@ -121,40 +120,40 @@ pub enum EndpointCommand {
 }
 
 pub(super) async fn run(globals: &Globals, command: EndpointCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_app(globals, async |app| execute(app, command, globals.mask(), out).await).await?;
+    with_client(globals, async |client| execute(client, command, globals.mask(), out).await).await?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn execute(app: &App, command: EndpointCommand, mask: Mask, out: Out) -> Result<(), CliError> {
+async fn execute(client: Client<'_>, command: EndpointCommand, mask: Mask, out: Out) -> Result<(), CliError> {
     match command {
         EndpointCommand::Add(args) => {
-            show::saved(&endpoints::create(app, args.into_request().await?).await?, mask, out)
+            show::saved(&client.create_endpoint(args.into_request().await?).await?, mask, out)
         }
-        EndpointCommand::Backfill(args) => backfill::run(app, args, out).await,
-        EndpointCommand::List { removed } => show::list(&endpoints::list(app, removed).await?, mask, out),
-        EndpointCommand::Show { name } => show::detail(&endpoints::show(app, &name).await?, mask, out),
+        EndpointCommand::Backfill(args) => backfill::run(client, args, out).await,
+        EndpointCommand::List { removed } => show::list(&client.list_endpoints(removed).await?, mask, out),
+        EndpointCommand::Show { name } => show::detail(&client.show_endpoint(&name).await?, mask, out),
         EndpointCommand::Set(args) => {
             let name = args.name.clone();
-            show::saved(&endpoints::update(app, &name, args.into_settings().await?).await?, mask, out)
+            show::saved(&client.update_endpoint(&name, args.into_settings().await?).await?, mask, out)
         }
-        EndpointCommand::Pause { name, reason } => out.one(&endpoints::pause(app, &name, &reason).await?, || {
+        EndpointCommand::Pause { name, reason } => out.one(&client.pause_endpoint(&name, &reason).await?, || {
             format!("Paused endpoint {name}. Deliveries wait until you run: surehook endpoint resume {name}")
         }),
         EndpointCommand::Resume { name } => {
-            out.one(&endpoints::resume(app, &name).await?, || format!("Resumed endpoint {name}."))
+            out.one(&client.resume_endpoint(&name).await?, || format!("Resumed endpoint {name}."))
         }
         EndpointCommand::Remove { name } => {
-            let removed = endpoints::remove(app, &name).await?;
+            let removed = client.remove_endpoint(&name).await?;
             let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
             out.one(&removed, || format!("Removed endpoint {name} and cancelled {cancelled}."))
         }
-        EndpointCommand::Test(args) => probe::run(app, args, mask, out).await,
+        EndpointCommand::Test(args) => probe::run(client, args, mask, out).await,
         EndpointCommand::RotateSecret { name, finish: false } => {
-            show::saved(&endpoints::rotate_secret(app, &name).await?, mask, out)
+            show::saved(&client.rotate_secret(&name).await?, mask, out)
         }
         EndpointCommand::RotateSecret { name, finish: true } => {
             let settings = EndpointSettings { end_rotation: true, ..EndpointSettings::default() };
-            out.one(&endpoints::update(app, &name, settings).await?, || {
+            out.one(&client.update_endpoint(&name, settings).await?, || {
                 format!("Endpoint {name} now signs with the new secret only.")
             })
         }

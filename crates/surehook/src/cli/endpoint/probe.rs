@@ -3,10 +3,10 @@
 use clap::Args;
 use uuid::Uuid;
 
-use crate::app::App;
-use crate::app::endpoints::probe::{self, TestAttempt, TestSubject};
+use crate::app::endpoints::probe::{TestAttempt, TestSubject};
 use crate::app::mask::Mask;
 use crate::cli::CliError;
+use crate::cli::client::Client;
 use crate::cli::output::{Out, warn};
 use crate::cli::values::parse_id;
 
@@ -26,10 +26,10 @@ pub struct TestArgs {
     event: Option<Uuid>,
 }
 
-pub(super) async fn run(app: &App, args: TestArgs, mask: Mask, out: Out) -> Result<(), CliError> {
+pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out) -> Result<(), CliError> {
     let subject =
         args.event.map_or(if args.latest { TestSubject::Latest } else { TestSubject::Ping }, TestSubject::Event);
-    let report = probe::send(app, &args.name, subject).await?;
+    let report = client.test_endpoint(&args.name, subject).await?;
     let masked = report.clone().masked(mask);
     out.verbatim(&report, || masked.attempts.iter().map(transcript).collect::<Vec<_>>().join("\n\n"))?;
     report.paused_notice.as_deref().into_iter().for_each(warn);

@@ -10,7 +10,7 @@ mod document;
 mod endpoints;
 mod events;
 mod extract;
-mod identity;
+pub(crate) mod identity;
 mod jobs;
 mod problem;
 mod reply;

@@ -1,0 +1,68 @@
+//! `surehook audit`: lists administrative actions.
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use comfy_table::Table;
+use jiff::Timestamp;
+
+use super::client::with_client;
+use super::output::{Out, cell, page_request, table, when};
+use super::values::{Since, parse_since};
+use super::{CliError, Globals};
+use crate::app::audit::{AuditEntry, AuditQuery};
+
+/// The audit log.
+#[derive(Debug, Subcommand)]
+pub enum AuditCommand {
+    /// List the changes made from the command line, the API and the dashboard, newest first
+    #[command(after_help = "Examples:\n  \
+        surehook audit list --since 7d\n  \
+        surehook audit list --action endpoint --target ci --json")]
+    List {
+        /// Only this action, such as endpoint.pause, or all actions of a noun, such as endpoint
+        #[arg(long)]
+        action: Option<String>,
+        /// Only actions on the record with this name or id
+        #[arg(long, value_name = "NAME")]
+        target: Option<String>,
+        /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
+        #[arg(long, value_name = "TIME", value_parser = parse_since)]
+        since: Option<Since>,
+        /// Maximum number of rows
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
+        limit: i64,
+        /// Continue a previous list from this cursor
+        #[arg(long)]
+        cursor: Option<String>,
+    },
+}
+
+pub(super) async fn run(globals: &Globals, command: AuditCommand, out: Out) -> Result<ExitCode, CliError> {
+    let AuditCommand::List { action, target, since, limit, cursor } = command;
+    let query = AuditQuery { action, target, since: since.map(Into::into) };
+    with_client(globals, async |client| {
+        let (page, now) = (client.list_audit(query, page_request(limit, cursor)).await?, client.now().await?);
+        out.page(&page, "No actions found.", |entries| list_table(entries, now))
+    })
+    .await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn list_table(entries: &[AuditEntry], now: Timestamp) -> Table {
+    let mut table = table(&["TIME", "ACTOR", "VIA", "ACTION", "TARGET", "OUTCOME", "DETAILS"]);
+    for entry in entries {
+        let details = entry.details.as_object().into_iter().flatten();
+        let details: Vec<String> = details.map(|(name, value)| format!("{name}={value}")).collect();
+        table.add_row([
+            when(entry.occurred_at, now),
+            cell(&entry.actor, 42),
+            entry.channel.clone(),
+            entry.action.clone(),
+            cell(&entry.target, 40),
+            entry.outcome.clone(),
+            cell(&details.join(" "), 80),
+        ]);
+    }
+    table
+}

@@ -1,0 +1,98 @@
+//! Runs use cases in this process or, with `--server`, through the API. Both return the same views, so a command prints
+//! the same either way.
+
+mod operations;
+mod remote;
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+
+use self::remote::Remote;
+use super::connect::with_app;
+use super::{Cli, CliError, Command, Globals};
+use crate::app::{App, AppError, Page, PageRequest};
+
+const PAGE_SIZE: u32 = 1_000;
+
+/// The installation that a command works on.
+#[derive(Clone, Copy)]
+pub(super) enum Client<'a> {
+    Local(&'a App),
+    Remote(&'a Remote),
+}
+
+/// Runs `work` against the server or database that the options select.
+pub(super) async fn with_client<T>(
+    globals: &Globals,
+    work: impl AsyncFnOnce(Client<'_>) -> Result<T, CliError>,
+) -> Result<T, CliError> {
+    match &globals.server {
+        Some(url) => work(Client::Remote(&Remote::new(url, globals.server_token_file.clone()).await?)).await,
+        None => with_app(globals, async |app| work(Client::Local(app)).await).await,
+    }
+}
+
+impl<'a> Client<'a> {
+    /// For a use case that the API does not have.
+    pub(super) fn local(self) -> Result<&'a App, CliError> {
+        match self {
+            Self::Local(app) => Ok(app),
+            Self::Remote(_) => Err(local_only()),
+        }
+    }
+}
+
+/// Reads a list to its end.
+pub(super) async fn all_pages<T>(
+    list: impl AsyncFn(PageRequest) -> Result<Page<T>, AppError>,
+) -> Result<Vec<T>, AppError> {
+    let (mut all, mut cursor) = (Vec::new(), None);
+    loop {
+        let page = list(PageRequest { limit: PAGE_SIZE, cursor }).await?;
+        all.extend(page.items);
+        cursor = page.next_cursor;
+        if cursor.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Refuses a local-only command before it has any effect.
+pub(super) fn check_supported(cli: &Cli) -> Result<(), CliError> {
+    use Command::{Alert, Audit, Delivery, Dlq, Endpoint, Event, Job, Repo, Token};
+    match cli.command {
+        Alert(_) | Audit(_) | Delivery(_) | Dlq(_) | Endpoint(_) | Event(_) | Job(_) | Repo(_) | Token(_) => Ok(()),
+        _ => require_local(&cli.globals),
+    }
+}
+
+pub(super) fn require_local(globals: &Globals) -> Result<(), CliError> {
+    if globals.server.is_some() { Err(local_only()) } else { Ok(()) }
+}
+
+/// Decides between a server and a local installation. A typed option overrides the environment, and services ignore
+/// `SUREHOOK_SERVER`.
+pub(super) fn select_installation(cli: &mut Cli, matches: &ArgMatches) -> Result<(), &'static str> {
+    use Command::{Demo, Drill, Receive, ReceiveRunner, Ring, Serve, Worker};
+    let is_service =
+        matches!(cli.command, Serve(_) | Worker(_) | Receive(_) | Demo(_) | Drill(_) | ReceiveRunner(_) | Ring(_));
+    let remote = matches.value_source("server").filter(|_| cli.globals.server.as_deref() != Some(""));
+    let remote = remote.filter(|source| !is_service || *source == ValueSource::CommandLine);
+    let local = ["data", "database_url", "schema"].into_iter().filter_map(|id| matches.value_source(id)).max();
+    if remote.is_none() || remote < local {
+        cli.globals.server = None;
+    } else if remote == local {
+        return Err(
+            "select either a server (--server, SUREHOOK_SERVER) or a local installation (--data, --database-url, \
+                    --schema or their variables), not both",
+        );
+    }
+    Ok(())
+}
+
+fn local_only() -> CliError {
+    CliError::new(
+        "This command needs direct access to the server's files or database, and cannot be used with --server.",
+        "Run it on the server, without --server and SUREHOOK_SERVER.",
+    )
+}

@@ -1,0 +1,195 @@
+//! Pairs each use case with its API route.
+
+use std::time::Duration;
+
+use http::Method;
+use jiff::Timestamp;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::Client;
+use super::remote::{Call, Remote};
+use crate::app::alerts::{self, AlertView};
+use crate::app::audit::{self, AuditEntry, AuditQuery};
+use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use crate::app::deliveries::{self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
+use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
+use crate::app::endpoints::probe::{self, TestReport, TestSubject};
+use crate::app::endpoints::{
+    self, CreateEndpoint, EndpointDetail, EndpointRecord, EndpointSettings, EndpointView, RemovedEndpoint,
+    SavedEndpoint,
+};
+use crate::app::events::{self, EventDetail, EventQuery, EventView};
+use crate::app::jobs::{self, JobQuery, JobView, StartedJob};
+use crate::app::replay::{self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview};
+use crate::app::repositories::import::{self, DetachRepository, DetachedRepository};
+use crate::app::repositories::lifecycle::{
+    self, ConfirmedRepository, DeleteRepository, DeletedRepository, DeletionPreview,
+};
+use crate::app::repositories::{
+    self, CreateRepository, RepositoryDetails, RepositorySummary, TrashedRepository, UpdateRepository,
+};
+use crate::app::time::{self, TimeSpec};
+use crate::app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
+use crate::app::{AppError, Page, PageRequest, WithWarnings, ids};
+use crate::web::api::identity::{Identity, ResolvedId};
+
+const JOB_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Defines methods of [`Client`]: `fn SIGNATURE = USE_CASE, METHOD[PATH SEGMENTS].query(..).body(..);`
+macro_rules! operations {
+    (sent with $send:path; $(
+        fn $name:ident($($argument:ident: $type:ty),*) -> $view:ty
+            = $use_case:path, $method:ident[$($segment:expr),+] $(.$part:ident($value:expr))*;
+    )*) => {
+        impl Client<'_> {$(
+            pub(in crate::cli) async fn $name(self, $($argument: $type),*) -> Result<$view, AppError> {
+                match self {
+                    Self::Local(app) => $use_case(app, $($argument),*).await,
+                    Self::Remote(remote) => {
+                        $send(remote, Call::new(Method::$method, &[$(&$segment),+])$(.$part($value))*).await
+                    }
+                }
+            }
+        )*}
+    };
+}
+
+operations! {
+    sent with Remote::call;
+
+    fn list_alerts(all: bool, page: PageRequest) -> Page<AlertView>
+        = alerts::list, GET["alerts"].query(json!({ "all": all })).query(page);
+    fn show_alert(id_or_kind: &str) -> AlertView
+        = alerts::show, GET["alerts", id_or_kind];
+    fn list_audit(query: AuditQuery, page: PageRequest) -> Page<AuditEntry>
+        = audit::list, GET["audit"].query(query).query(page);
+
+    fn list_dead_letters(query: DeadLetterQuery, page: PageRequest) -> Page<DeadLetterView>
+        = dead_letters::list, GET["dead-letters"].query(query).query(page);
+    fn show_dead_letter(id: Uuid) -> DeadLetterDetail
+        = dead_letters::show, GET["dead-letters", id];
+    fn dismiss(id: Uuid) -> Dismissal
+        = dead_letters::dismiss, POST["dead-letters", id, "dismiss"];
+    fn dismiss_many(query: DeadLetterQuery) -> Dismissal
+        = dead_letters::dismiss_many, POST["dead-letters", "dismiss"].body(query);
+    fn replay(id: Uuid, options: ReplayOptions) -> QueuedReplay
+        = replay::one, POST["dead-letters", id, "replay"].body(options);
+    fn start_replay(request: BulkReplay) -> StartedJob
+        = replay::start, POST["dead-letters", "replay"].body(request);
+    fn preview_replay(request: BulkReplay) -> ReplayPreview
+        = replay::preview, POST["dead-letters", "replay-preview"].body(request);
+
+    fn list_deliveries(query: DeliveryQuery, page: PageRequest) -> Page<DeliveryView>
+        = deliveries::list, GET["deliveries"].query(query).query(page);
+    fn show_delivery(id: Uuid) -> DeliveryDetail
+        = deliveries::show, GET["deliveries", id];
+    fn explain_delivery(id: Uuid) -> DeliveryExplanation
+        = deliveries::explain, GET["deliveries", id, "explanation"];
+    fn retry_delivery(id: Uuid) -> DeliveryChange
+        = deliveries::retry, POST["deliveries", id, "retry"];
+    fn skip_delivery(id: Uuid, force: bool) -> DeliveryChange
+        = deliveries::skip, POST["deliveries", id, "skip"].body(json!({ "force": force }));
+    fn redeliver(id: Uuid, options: ReplayOptions) -> QueuedRedelivery
+        = replay::redeliver, POST["deliveries", id, "redeliver"].body(options);
+
+    fn create_endpoint(request: CreateEndpoint) -> SavedEndpoint
+        = endpoints::create, POST["endpoints"].body(request);
+    fn show_endpoint(name: &str) -> EndpointDetail
+        = endpoints::show, GET["endpoints", name];
+    fn update_endpoint(name: &str, settings: EndpointSettings) -> SavedEndpoint
+        = endpoints::update, PATCH["endpoints", name].body(settings);
+    fn remove_endpoint(name: &str) -> RemovedEndpoint
+        = endpoints::remove, DELETE["endpoints", name];
+    fn pause_endpoint(name: &str, reason: &str) -> EndpointRecord
+        = endpoints::pause, POST["endpoints", name, "pause"].body(json!({ "reason": reason }));
+    fn resume_endpoint(name: &str) -> EndpointRecord
+        = endpoints::resume, POST["endpoints", name, "resume"];
+    fn rotate_secret(name: &str) -> SavedEndpoint
+        = endpoints::rotate_secret, POST["endpoints", name, "rotate-secret"];
+    fn test_endpoint(name: &str, subject: TestSubject) -> TestReport
+        = probe::send, POST["endpoints", name, "test"].body(json!({ "subject": subject }));
+    fn start_backfill(name: &str, request: BackfillRequest) -> StartedBackfill
+        = backfill::start, POST["endpoints", name, "backfill"].body(request);
+    fn preview_backfill(name: &str, since: TimeSpec) -> BackfillPreview
+        = backfill::preview, POST["endpoints", name, "backfill-preview"].body(json!({ "since": since }));
+
+    fn list_events(query: EventQuery, page: PageRequest) -> Page<EventView>
+        = events::list, GET["events"].query(query).query(page);
+    fn show_event(id: Uuid) -> EventDetail
+        = events::show, GET["events", id];
+
+    fn list_jobs(query: JobQuery, page: PageRequest) -> Page<JobView>
+        = jobs::list, GET["jobs"].query(query).query(page);
+    fn show_job(id: Uuid) -> JobView
+        = jobs::show, GET["jobs", id];
+    fn cancel_job(id: Uuid) -> JobView
+        = jobs::cancel, POST["jobs", id, "cancel"];
+    fn resume_job(id: Uuid) -> JobView
+        = jobs::resume, POST["jobs", id, "resume"];
+
+    fn list_repositories(page: PageRequest) -> Page<RepositorySummary>
+        = repositories::list, GET["repositories"].query(page);
+    fn create_repository(request: CreateRepository) -> WithWarnings<RepositoryDetails>
+        = repositories::create, POST["repositories"].body(request);
+    fn show_repository(name: &str) -> RepositoryDetails
+        = repositories::show, GET["repositories", name];
+    fn update_repository(name: &str, request: UpdateRepository) -> RepositoryDetails
+        = repositories::update, PATCH["repositories", name].body(request);
+    fn delete_repository(name: &str, request: DeleteRepository) -> WithWarnings<DeletedRepository>
+        = lifecycle::delete, DELETE["repositories", name].query(request);
+    fn preview_deletion(name: &str, purge: bool) -> DeletionPreview
+        = lifecycle::preview_deletion, GET["repositories", name, "deletion-preview"].query(json!({ "purge": purge }));
+    fn rename_repository(name: &str, new_name: &str) -> WithWarnings<RepositoryDetails>
+        = lifecycle::rename, POST["repositories", name, "rename"].body(json!({ "name": new_name }));
+    fn confirm_repository(name: &str) -> ConfirmedRepository
+        = lifecycle::confirm, POST["repositories", name, "confirm"];
+    fn detach_repository(name: &str, request: DetachRepository) -> WithWarnings<DetachedRepository>
+        = import::detach, POST["repositories", name, "detach"].body(request);
+    fn undelete_repository(name: &str, new_name: Option<&str>) -> WithWarnings<RepositoryDetails>
+        = lifecycle::undelete, POST["trash", name, "restore"].body(json!({ "name": new_name }));
+
+    fn create_token(request: CreateToken) -> CreatedToken
+        = tokens::create, POST["tokens"].body(request);
+    fn revoke_token(id: Uuid) -> RevokedToken
+        = tokens::revoke, DELETE["tokens", id];
+}
+
+operations! {
+    sent with Remote::all_pages;
+
+    fn list_endpoints(removed: bool) -> Vec<EndpointView>
+        = endpoints::list, GET["endpoints"].query(json!({ "removed": removed }));
+    fn list_trash() -> Vec<TrashedRepository>
+        = lifecycle::list_trash, GET["trash"];
+    fn list_tokens(revoked: bool) -> Vec<TokenView>
+        = tokens::list, GET["tokens"].query(json!({ "revoked": revoked }));
+}
+
+impl Client<'_> {
+    /// The database's time.
+    pub(in crate::cli) async fn now(self) -> Result<Timestamp, AppError> {
+        match self {
+            Self::Local(app) => time::now(app).await,
+            Self::Remote(remote) => Ok(remote.call::<Identity>(Call::new(Method::GET, &[&"me"])).await?.as_of),
+        }
+    }
+
+    pub(in crate::cli) async fn resolve_id(self, kind: ids::Kind, prefix: &str) -> Result<Uuid, AppError> {
+        match self {
+            Self::Local(app) => ids::resolve(app, kind, prefix).await,
+            Self::Remote(remote) => {
+                Ok(remote.call::<ResolvedId>(Call::new(Method::GET, &[&"ids", &kind, &prefix])).await?.id)
+            }
+        }
+    }
+
+    /// Lets a job make progress. A local command runs a step itself, because there may be no worker.
+    pub(in crate::cli) async fn advance_job(self, id: Uuid) -> Result<JobView, AppError> {
+        if let Self::Local(app) = self {
+            return jobs::advance(app, id).await;
+        }
+        tokio::time::sleep(JOB_POLL_INTERVAL).await;
+        self.show_job(id).await
+    }
+}

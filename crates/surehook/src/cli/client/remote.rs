@@ -1,0 +1,179 @@
+//! Sends requests to a server's API. Redirects are not followed, so the token goes nowhere else.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::{HeaderValue, Method, Request, StatusCode};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use secrecy::{ExposeSecret as _, SecretString};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use surehook_outbox::error_chain;
+use tokio::sync::OnceCell;
+use url::Url;
+
+use crate::app::AppError;
+use crate::cli::CliError;
+use crate::cli::values::read_secret_file;
+use crate::web::api::{PREFIX, Problem, REVEAL_HEADER};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Long, because the server may be waiting for running pushes or for the receiver of a test.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+
+/// The file may be a pipe, which can be read only once.
+static TOKEN: OnceCell<SecretString> = OnceCell::const_new();
+
+pub(in crate::cli) struct Remote {
+    base_url: String,
+    authorization: HeaderValue,
+    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+}
+
+/// A request, relative to the API's prefix.
+#[derive(Clone)]
+pub(super) struct Call {
+    method: Method,
+    path: String,
+    query: Vec<String>,
+    body: String,
+}
+
+impl Call {
+    pub(super) fn new(method: Method, segments: &[&dyn Display]) -> Self {
+        let segments: Vec<String> = segments.iter().map(escape).collect();
+        Self { method, path: segments.join("/"), query: Vec::new(), body: String::new() }
+    }
+
+    /// Adds the fields that are not null to the query string.
+    pub(super) fn query(mut self, fields: impl Serialize) -> Self {
+        for (name, value) in json!(fields).as_object().into_iter().flatten() {
+            match value {
+                Value::Null => {}
+                Value::String(text) => self.query.push(format!("{name}={}", escape(text))),
+                other => self.query.push(format!("{name}={}", escape(other))),
+            }
+        }
+        self
+    }
+
+    pub(super) fn body(self, body: impl Serialize) -> Self {
+        Self { body: json!(body).to_string(), ..self }
+    }
+}
+
+impl Remote {
+    pub(super) async fn new(url: &str, token_file: Option<PathBuf>) -> Result<Self, CliError> {
+        let base_url = parse_base_url(url)?;
+        let token = TOKEN.get_or_try_init(|| read_token(token_file)).await?;
+        let authorization = HeaderValue::try_from(format!("Bearer {}", token.expose_secret().trim()))
+            .map_err(|_| CliError::new("The token contains a control character.", "Copy it again."))?;
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let tls = HttpsConnectorBuilder::new().with_tls_config(surehook_outbox::http::tls_config());
+        #[expect(clippy::disallowed_methods, reason = "the user names this server, so no address needs to be checked")]
+        let http = Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().wrap_connector(tcp));
+        Ok(Self { base_url, authorization, http })
+    }
+
+    /// The error is `Unavailable` if the same request may succeed later.
+    pub(super) async fn call<T: DeserializeOwned>(&self, call: Call) -> Result<T, AppError> {
+        let server = &self.base_url;
+        let exchanged = tokio::time::timeout(RESPONSE_TIMEOUT, self.exchange(call)).await;
+        let (status, body) = exchanged.map_err(|error| self.no_response(&error))??;
+        if !status.is_success() {
+            return Err(self.rejection(status, &body));
+        }
+        serde_json::from_slice(&body).map_err(|error| {
+            AppError::invalid(format!("Cannot read the response from {server}: {error}."))
+                .hint("Check that it is a surehook server of this version.")
+        })
+    }
+
+    pub(super) async fn all_pages<T: DeserializeOwned>(&self, call: Call) -> Result<Vec<T>, AppError> {
+        super::all_pages(async |page| self.call(call.clone().query(page)).await).await
+    }
+
+    async fn exchange(&self, Call { method, path, query, body }: Call) -> Result<(StatusCode, Bytes), AppError> {
+        let server = &self.base_url;
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{server}{PREFIX}/{path}?{}", query.join("&")).trim_end_matches('?'))
+            .header(AUTHORIZATION, &self.authorization)
+            .header(CONTENT_TYPE, "application/json")
+            .header(USER_AGENT, concat!("surehook/", env!("CARGO_PKG_VERSION")))
+            // Commands mask their own output, according to --reveal and --json.
+            .header(REVEAL_HEADER, "true")
+            .body(Full::from(body))
+            .map_err(|error| AppError::invalid(format!("Cannot build the request: {error}.")))?;
+        let response = self.http.request(request).await.map_err(|error| match std::error::Error::source(&error) {
+            Some(cause) if error.is_connect() => {
+                AppError::unavailable(format!("Cannot connect to {server}: {}.", error_chain(cause)))
+                    .hint("Check the URL and that the server is running. To trust a private CA, set SSL_CERT_FILE.")
+            }
+            _ => self.no_response(&error),
+        })?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+        Ok((status, body.map_err(|error| self.no_response(&*error))?.to_bytes()))
+    }
+
+    fn rejection(&self, status: StatusCode, body: &[u8]) -> AppError {
+        let (message, hint) = match serde_json::from_slice(body) {
+            Ok(Problem { detail, hint, .. }) => (detail, hint),
+            Err(_) => (
+                format!("{} responded with HTTP {status}, but not from surehook's API.", self.base_url),
+                Some("Check the URL, any proxy, and the server's version. Redirects are not followed.".into()),
+            ),
+        };
+        let error = if status.is_server_error() { AppError::unavailable(message) } else { AppError::invalid(message) };
+        AppError { hint, ..error }
+    }
+
+    fn no_response(&self, cause: &dyn std::error::Error) -> AppError {
+        AppError::unavailable(format!("No complete response from {}: {}.", self.base_url, error_chain(cause)))
+            .hint("A change may have taken effect. Check with: surehook audit list")
+    }
+}
+
+fn parse_base_url(text: &str) -> Result<String, CliError> {
+    let is_base = |url: &Url| {
+        let has_extras = url.authority().contains('@') || url.query().is_some() || url.fragment().is_some();
+        matches!(url.scheme(), "http" | "https") && !has_extras
+    };
+    let url = Url::parse(text).ok().filter(is_base).ok_or_else(|| {
+        CliError::new(
+            "The server must be an http:// or https:// URL without credentials or a query.",
+            "For example: --server https://git.example.com",
+        )
+    })?;
+    Ok(url.as_str().trim_end_matches('/').trim_end_matches(PREFIX).to_owned())
+}
+
+async fn read_token(file: Option<PathBuf>) -> Result<SecretString, CliError> {
+    if let Some(file) = file {
+        return read_secret_file(file).await;
+    }
+    crate::config::server_token().ok_or_else(|| {
+        CliError::new(
+            "A token is required to use --server.",
+            "Set SUREHOOK_TOKEN or pass --server-token-file. To get one, run `token create --admin` on the server.",
+        )
+    })
+}
+
+fn escape(value: &impl Display) -> String {
+    utf8_percent_encode(&value.to_string(), ESCAPED).to_string()
+}
