@@ -41,6 +41,7 @@
 --  25. crates/surehook-outbox/migrations/20261225_publish.sql
 --  26. crates/surehook-outbox/migrations/20261226_comments.sql
 --  27. crates/surehook-outbox/migrations/20261226_decisions.sql
+--  28. crates/surehook-outbox/migrations/20261226_history.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -201,6 +202,7 @@ CREATE TABLE outbox_attempts (
     CONSTRAINT outbox_attempts_success CHECK ((outcome <> ALL (ARRAY['success'::text, 'conflict'::text]))
         OR NOT ends IS DISTINCT FROM 'published'::text)
 ) PARTITION BY RANGE (created_at);
+CREATE INDEX outbox_attempts_by_time ON outbox_attempts (created_at) WHERE duration_ms >= 0;
 CREATE INDEX outbox_attempts_skipped ON outbox_attempts (created_at) WHERE ends = 'skipped'::text;
 
 -- Immutable renderings of events in formats other than native.
@@ -248,8 +250,11 @@ CREATE TABLE outbox_deliveries (
     CONSTRAINT outbox_deliveries_pkey PRIMARY KEY (lane_id, seq, created_at),
     CONSTRAINT outbox_deliveries_seq_check CHECK (seq > 0)
 ) PARTITION BY RANGE (created_at);
+CREATE INDEX outbox_deliveries_by_aggregate ON outbox_deliveries (aggregate_id COLLATE "C", created_at)
+    WHERE aggregate_id IS NOT NULL;
 CREATE INDEX outbox_deliveries_by_event ON outbox_deliveries (event_id);
 CREATE INDEX outbox_deliveries_by_id ON outbox_deliveries (delivery_id);
+CREATE INDEX outbox_deliveries_by_time ON outbox_deliveries (created_at) WHERE aggregate_id <> ''::text;
 CREATE INDEX outbox_deliveries_of_older_events ON outbox_deliveries (event_created_at)
     WHERE event_created_at < created_at;
 
@@ -307,6 +312,10 @@ CREATE TABLE outbox_dlq (
     updated_at timestamp with time zone NOT NULL,
     -- The new delivery id, if it was replaced.
     replaced_by uuid,
+    -- The class of the last failure, such as http_500, timeout or dns. Set by a trigger.
+    cause text NOT NULL DEFAULT 'other'::text,
+    -- The created_at of the failed row of outbox_deliveries. Set by a trigger.
+    queued_at timestamp with time zone,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text),
@@ -318,11 +327,21 @@ CREATE TABLE outbox_dlq (
     CONSTRAINT outbox_dlq_state_check CHECK (state = ANY (ARRAY['dead'::text, 'replaying'::text, 'delivered'::text,
         'replaced'::text, 'dismissed'::text]))
 );
+CREATE INDEX outbox_dlq_by_aggregate ON outbox_dlq (aggregate_id, failed_at);
+CREATE INDEX outbox_dlq_by_cause ON outbox_dlq (cause, endpoint_id, failed_at);
+CREATE INDEX outbox_dlq_by_endpoint ON outbox_dlq (endpoint_id, failed_at);
+CREATE INDEX outbox_dlq_by_queue_time ON outbox_dlq (queued_at, endpoint_id) WHERE state = 'dead'::text;
+CREATE INDEX outbox_dlq_by_reason ON outbox_dlq (reason, failed_at);
+CREATE INDEX outbox_dlq_by_state ON outbox_dlq (state, failed_at) WHERE state <> 'dead'::text;
+CREATE INDEX outbox_dlq_by_time ON outbox_dlq (failed_at);
+CREATE INDEX outbox_dlq_counts ON outbox_dlq (endpoint_id, cause) WHERE state = 'dead'::text;
 CREATE INDEX outbox_dlq_dead ON outbox_dlq (failed_at) WHERE state = 'dead'::text;
 CREATE INDEX outbox_dlq_in_order ON outbox_dlq (event_created_at, lane_id, seq, delivery_id) WHERE state = 'dead'::text;
 CREATE INDEX outbox_dlq_of_endpoint ON outbox_dlq (endpoint_id, failed_at) INCLUDE (reason) WHERE state = 'dead'::text;
 CREATE INDEX outbox_dlq_replaying ON outbox_dlq (endpoint_id) WHERE state = 'replaying'::text;
 CREATE INDEX outbox_dlq_settled ON outbox_dlq (updated_at) WHERE state <> ALL (ARRAY['dead'::text, 'replaying'::text]);
+CREATE TRIGGER outbox_dlq_describe BEFORE INSERT OR UPDATE OF failed_at, reason, last_status_code,
+    last_error ON outbox_dlq FOR EACH ROW EXECUTE FUNCTION outbox_describe_dead_letter();
 
 -- Immutable events, each committed or staged together with the change that it describes. Partitioned by week for
 -- storage only.
@@ -354,6 +373,16 @@ CREATE TABLE outbox_events (
 ) PARTITION BY RANGE (created_at);
 CREATE INDEX outbox_events_by_aggregate ON outbox_events (aggregate_id, created_at) WHERE aggregate_id IS NOT NULL;
 CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
+CREATE INDEX outbox_events_by_time ON outbox_events (created_at) WHERE position_in_call >= 0;
+CREATE INDEX push_events_by_commit ON outbox_events USING gin (push_commits(payload,
+    7) COLLATE "C") WITH (fastupdate=off) WHERE event_type = 'RepositoryPushed'::text
+    OR POSITION(('\x22726566732f'::bytea) IN (payload)) > 0;
+CREATE INDEX push_events_by_ref ON outbox_events (push_field(payload, 'ref'::text) COLLATE "C", created_at)
+    WHERE event_type = 'RepositoryPushed'::text;
+CREATE INDEX push_events_by_repository_ref ON outbox_events (aggregate_id COLLATE "C", push_field(payload,
+    'ref'::text) COLLATE "C", created_at) WHERE event_type = 'RepositoryPushed'::text;
+CREATE INDEX push_events_by_sequence ON outbox_events (aggregate_id COLLATE "C", lpad(push_field(payload,
+    'sequence'::text), 19, '0'::text) COLLATE "C") WHERE event_type = 'RepositoryPushed'::text;
 
 -- Keys that make a repeated enqueue return the first event. A separate table, because a unique key cannot span time
 -- partitions.
@@ -448,8 +477,15 @@ CREATE TABLE outbox_jobs (
     after_position integer,
     -- Cursor of a backfill of a routed endpoint: id of the last event examined.
     after_event_id uuid,
+    -- Only dead letters with this cause; NULL: any.
+    cause text,
+    -- A copy of after_delivery_id. An older worker, which would ignore cause, does not set it, so its step is rolled
+    -- back.
+    cause_checked_id uuid,
     CONSTRAINT outbox_jobs_pkey PRIMARY KEY (job_id),
     CONSTRAINT outbox_jobs_backfill CHECK (kind <> 'backfill'::text OR num_nulls(endpoint_id, since, until) = 0),
+    CONSTRAINT outbox_jobs_cause_needs_newer_worker CHECK (cause IS NULL
+        OR NOT cause_checked_id IS DISTINCT FROM after_delivery_id),
     CONSTRAINT outbox_jobs_cursor CHECK (
 CASE kind
     WHEN 'replay'::text THEN num_nulls(after_event_at,
@@ -641,6 +677,35 @@ CREATE TABLE outbox_staged_events (
 ) WITH (vacuum_truncate=false, vacuum_index_cleanup=on, autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=5000, autovacuum_vacuum_cost_delay=0, toast.vacuum_truncate=false);
 
+-- Attempts and backlog per time bucket, rolled up in the background.
+CREATE TABLE outbox_statistics (
+    -- The length of the bucket, in seconds.
+    bucket_s integer NOT NULL,
+    -- The endpoint, or all zeros for the total.
+    endpoint_id uuid NOT NULL,
+    -- The start of the bucket.
+    starts_at timestamp with time zone NOT NULL,
+    -- Attempts by outcome (delivered, failed_attempts, dead) and by rounded duration in milliseconds.
+    counts jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The highest sampled number of pending deliveries. NULL: no sample.
+    backlog bigint,
+    CONSTRAINT outbox_statistics_pkey PRIMARY KEY (bucket_s, endpoint_id, starts_at),
+    CONSTRAINT outbox_statistics_backlog_check CHECK (backlog >= 0),
+    CONSTRAINT outbox_statistics_bucket_s_check CHECK (bucket_s > 0),
+    CONSTRAINT outbox_statistics_counts_check CHECK (jsonb_typeof(counts) = 'object'::text)
+) WITH (fillfactor=70);
+CREATE INDEX outbox_statistics_by_age ON outbox_statistics (bucket_s, starts_at);
+
+-- The cursor of the roll-up. Empty before its first run.
+CREATE TABLE outbox_statistics_progress (
+    -- Limits the table to one row.
+    singleton boolean NOT NULL DEFAULT true,
+    -- Attempts that were recorded before this time are in outbox_statistics.
+    counted_until timestamp with time zone NOT NULL,
+    CONSTRAINT outbox_statistics_progress_pkey PRIMARY KEY (singleton),
+    CONSTRAINT outbox_statistics_progress_singleton_check CHECK (singleton)
+);
+
 -- Concurrency and circuit state per endpoint and worker. For monitoring only: workers use their in-memory state.
 CREATE TABLE outbox_windows (
     -- The endpoint.
@@ -771,6 +836,29 @@ CREATE OR REPLACE FUNCTION outbox_delivery_id(endpoint_id uuid, event_id uuid, w
 AS $function$
     SELECT outbox_uuid_v8(h) FROM outbox_delivery_hash(endpoint_id, event_id, webhook_name) AS h
 $function$;
+
+-- Sets the derived columns of outbox_dlq, also in rows that older workers write.
+CREATE OR REPLACE FUNCTION outbox_describe_dead_letter()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+AS $function$
+BEGIN
+    -- The phrases include those that earlier releases recorded.
+    NEW.cause := CASE
+        WHEN NEW.reason IN ('row_missing', 'crashed_worker') THEN NEW.reason
+        WHEN NEW.last_status_code IS NOT NULL THEN 'http_' || NEW.last_status_code
+        WHEN NEW.headers ? ':error' THEN 'not_sent'
+        WHEN NEW.last_error ~ 'not a public address' THEN 'private_address'
+        WHEN NEW.last_error ~ 'no (response|answer) within' THEN 'timeout'
+        WHEN NEW.last_error ~ 'cannot resolve|looked up|has no address' THEN 'dns'
+        WHEN NEW.last_error ~ 'certificate' THEN 'certificate'
+        WHEN NEW.last_error ~ 'connect|os error|not read within' THEN 'unreachable'
+        ELSE 'other' END;
+    NEW.queued_at := (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = NEW.lane_id AND d.seq = NEW.seq LIMIT 1);
+    RETURN NEW;
+END $function$;
 
 -- Records one event in the caller's transaction and returns its id. Endpoints of the native format receive payload byte
 -- for byte.
@@ -1328,6 +1416,7 @@ END $function$;
 --   6. crates/surehook/migrations/20261226_repository_comments.sql
 --   7. crates/surehook/migrations/20261226_watches.sql
 --   8. crates/surehook/migrations/20261226_audit_log.sql
+--   9. crates/surehook/migrations/20261226_search.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1605,6 +1694,55 @@ CREATE TABLE watches (
     CONSTRAINT watches_ssh_url_check CHECK (ssh_url <> ''::text),
     CONSTRAINT watches_url_check CHECK (url <> ''::text)
 );
+
+-- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
+CREATE VIEW push_events AS
+SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_at, payload,
+       push_field(payload, 'ref') COLLATE "C" AS ref,
+       lpad(push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
+       push_commits(payload, 7) COLLATE "C" AS short_commits
+  FROM outbox_events
+ WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
+
+-- The leading digits of the commit ids in a push payload. NULL if the payload is not valid. Internal.
+CREATE OR REPLACE FUNCTION push_commits(payload bytea, digits integer)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT COST 2000
+AS $function$
+DECLARE
+    push jsonb;
+    ids text[];
+BEGIN
+    push := replace(convert_from(payload, getdatabaseencoding()), E'\\u0000', E'\\u0001')::jsonb;
+    ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
+    IF jsonb_typeof(push -> 'commits') = 'array' THEN
+        FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
+            ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
+        END LOOP;
+    END IF;
+    RETURN array_remove(ids, NULL);
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN NULL;
+END $function$;
+
+-- The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.
+CREATE OR REPLACE FUNCTION push_field(payload bytea, name text)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT COST 1000
+AS $function$
+DECLARE
+    header_end integer := position(',"before":' IN payload);
+BEGIN
+    -- In a captured push these fields precede the commits, which need not be parsed.
+    IF header_end > 0 AND substr(payload, 1, 44) = '{"event_type":"RepositoryPushed","event_id":' THEN
+        payload := substr(payload, 1, header_end - 1) || '}'::bytea;
+    END IF;
+    RETURN left(replace(convert_from(payload, getdatabaseencoding()), E'\\u0000', E'\\u0001')::json ->> name, 500);
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN NULL;
+END $function$;
 
 -- =====================================================================================================================
 -- Component: inbox

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{DatabaseError, Sql};
+use super::{Database, DatabaseError, Plan, Sql};
 
 /// A condition that needs an operator's attention.
 #[derive(Clone, Debug)]
@@ -67,6 +67,13 @@ pub struct Backlog {
     pub last_dead_at: Option<Timestamp>,
 }
 
+impl Backlog {
+    /// The latest error of a pending delivery or a dead letter, with its time.
+    pub fn latest_error(&self) -> Option<(Timestamp, &str)> {
+        self.last_error_at.zip(self.last_error.as_deref()).max(self.last_dead_at.zip(self.last_dead_error.as_deref()))
+    }
+}
+
 /// Lists current problems, including deliveries pending for longer than `pending_max` and workers lost for longer than
 /// `lost_max`. Endpoints that receive only alerts are ignored, so that an alert never causes another.
 pub async fn problems(
@@ -101,7 +108,15 @@ pub async fn progress(client: &impl Sql) -> Result<Progress, DatabaseError> {
 
 /// Reads the backlog of an endpoint in one statement.
 pub async fn endpoint_backlog(client: &impl Sql, endpoint_id: Uuid) -> Result<Backlog, DatabaseError> {
-    let row = client.query_one(BACKLOG, &[&endpoint_id]).await?;
+    backlog_from_row(&client.query_one(BACKLOGS, &[&vec![endpoint_id]]).await?)
+}
+
+/// Reads the backlogs of these endpoints in one statement, in the same order.
+pub async fn backlogs(database: &Database, endpoint_ids: &[Uuid]) -> Result<Vec<Backlog>, DatabaseError> {
+    Plan::Indexed.query(database, BACKLOGS, &[&endpoint_ids]).await?.iter().map(backlog_from_row).collect()
+}
+
+fn backlog_from_row(row: &tokio_postgres::Row) -> Result<Backlog, DatabaseError> {
     Ok(Backlog {
         pending: row.try_get("pending")?,
         oldest_pending_at: row.try_get("oldest_pending_at")?,
@@ -203,25 +218,34 @@ const PROGRESS: &str = "
              AND NOT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds') AS is_work_without_workers
       FROM staged";
 
-const BACKLOG: &str = "
-    WITH waiting AS (
-        SELECT * FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at IS NOT NULL
-    ), staged AS (
-        SELECT s.staged_at FROM (SELECT * FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
-          JOIN outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m ON m.endpoint_id = $1
-    ), dead AS (
-        SELECT coalesce(last_error, reason) AS error, failed_at FROM outbox_dlq
-         WHERE endpoint_id = $1 AND state = 'dead' ORDER BY failed_at DESC LIMIT 1
-    ), failing AS (
-        SELECT last_error, updated_at FROM waiting WHERE last_error IS NOT NULL ORDER BY updated_at DESC LIMIT 1
+const BACKLOGS: &str = "
+    WITH staged AS MATERIALIZED (
+        SELECT m.endpoint_id, sum(s.events) AS events, min(s.since) AS since
+          FROM (SELECT event_type, aggregate_id, aggregate_name, count(*) AS events, min(staged_at) AS since
+                  FROM outbox_staged_events WHERE staged_id > 0 GROUP BY 1, 2, 3) AS s,
+               outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m
+         GROUP BY 1
     )
-    SELECT coalesce(sum(last_seq - done_seq), 0)::bigint + (SELECT count(*) FROM staged) AS pending, count(*) AS lanes_with_work,
-           count(*) FILTER (WHERE ready_at = 'infinity') AS lanes_blocked, count(last_error) AS lanes_failing,
-           min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at,
-           (SELECT least(min(d.created_at), (SELECT min(staged_at) FROM staged)) FROM (SELECT lane_id, done_seq FROM waiting LIMIT 10000) AS l
-              JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
-           (SELECT last_error FROM failing) AS last_error, (SELECT updated_at FROM failing) AS last_error_at,
-           (SELECT count(*) FROM outbox_dlq WHERE endpoint_id = $1 AND state = 'dead') AS dead_letters,
-           (SELECT error FROM dead) AS last_dead_error, (SELECT failed_at FROM dead) AS last_dead_at,
-           (SELECT count(*) FROM outbox_lanes WHERE endpoint_id = $1 AND held_since IS NOT NULL) AS lanes_held
-      FROM waiting";
+    SELECT (coalesce(lanes.queued, 0) + coalesce(staged.events, 0))::bigint AS pending, lanes.*, failing.*, dead.*,
+           least(heads.since, staged.since) AS oldest_pending_at,
+           (SELECT count(cause) FROM outbox_dlq WHERE endpoint_id = p.id AND state = 'dead') AS dead_letters,
+           (SELECT count(*) FROM outbox_lanes WHERE endpoint_id = p.id AND held_since IS NOT NULL) AS lanes_held
+      FROM unnest($1::uuid[]) WITH ORDINALITY AS p (id, n)
+      LEFT JOIN staged ON staged.endpoint_id = p.id
+     CROSS JOIN LATERAL (
+               SELECT sum(last_seq - done_seq) AS queued, count(*) AS lanes_with_work, count(last_error) AS lanes_failing,
+                      count(*) FILTER (WHERE ready_at = 'infinity') AS lanes_blocked,
+                      min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at
+                 FROM outbox_lanes WHERE endpoint_id = p.id AND ready_at IS NOT NULL) AS lanes
+     CROSS JOIN LATERAL (
+               SELECT min((SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1)) AS since
+                 FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE endpoint_id = p.id AND ready_at IS NOT NULL
+                        ORDER BY ready_at LIMIT 10000) AS l) AS heads
+      LEFT JOIN LATERAL (
+               SELECT last_error, updated_at AS last_error_at FROM outbox_lanes
+                WHERE endpoint_id = p.id AND ready_at IS NOT NULL AND last_error IS NOT NULL ORDER BY updated_at DESC LIMIT 1) AS failing ON true
+      LEFT JOIN LATERAL (
+               SELECT coalesce(last_error, reason) AS last_dead_error, failed_at AS last_dead_at FROM outbox_dlq
+                -- An equality would allow a scan of all dead letters by time, which is slow for an endpoint that has none.
+                WHERE endpoint_id BETWEEN p.id AND p.id AND state = 'dead' ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS dead ON true
+     ORDER BY p.n";

@@ -49,18 +49,25 @@ pub struct DeliveryOptionsChange {
 
 /// Reads the options of an endpoint.
 pub async fn get(client: &impl Sql, endpoint_id: Uuid) -> Result<DeliveryOptions, EndpointError> {
+    get_many(client, &[endpoint_id]).await?.pop().ok_or_else(|| EndpointError::NotFound(endpoint_id.to_string()))
+}
+
+/// Reads the options of these endpoints, in the same order. Unknown ids are left out.
+pub async fn get_many(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<DeliveryOptions>, DatabaseError> {
     let sql = concat!(
         "SELECT ca_certificates, accept_statuses, signature_prefix, url_credentials IS NOT NULL AS basic_auth, ",
         timeout_is_adaptive!(),
         " AS adaptive, ",
         timeout_ms!(),
-        " AS timeout_ms FROM endpoints AS e WHERE endpoint_id = $1"
+        " AS timeout_ms FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n"
     );
-    let row = client.query_opt(sql, &[&endpoint_id]).await?;
-    let row = row.ok_or_else(|| EndpointError::NotFound(endpoint_id.to_string()))?;
+    client.query(sql, &[&endpoint_ids]).await?.iter().map(from_row).collect()
+}
+
+fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
     Ok(DeliveryOptions {
         ca_subjects: row.try_get::<_, Option<&str>>("ca_certificates")?.map(tls::subjects).unwrap_or_default(),
-        accept_statuses: accept_statuses(&row),
+        accept_statuses: accept_statuses(row),
         signature_prefix: row.try_get("signature_prefix")?,
         basic_auth: row.try_get("basic_auth")?,
         adaptive_timeout: row.try_get("adaptive")?,

@@ -48,6 +48,13 @@ pub async fn subscription(client: &impl Sql, endpoint_id: Uuid) -> Result<Subscr
     read_subscription(&client.query_one(sql, &[&endpoint_id]).await?)
 }
 
+/// Reads the subscriptions of these endpoints, in the same order. Unknown ids are left out.
+pub async fn subscriptions(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Subscription>, DatabaseError> {
+    let sql = "SELECT endpoint_id, format, event_types, routing::text
+                 FROM endpoints JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n";
+    client.query(sql, &[&endpoint_ids]).await?.iter().map(read_subscription).collect()
+}
+
 /// Like [`enqueue_many`](super::enqueue::enqueue_many), but also creates the deliveries of routed endpoints in this
 /// transaction. `renderings` are for the formats that `router` does not render.
 pub async fn enqueue_routed(

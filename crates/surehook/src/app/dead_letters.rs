@@ -4,12 +4,13 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use surehook_outbox::store::operate::{
-    self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterState, Dismissed,
+    self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, DeadLetterState, Dismissed,
 };
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::deliveries::AttemptView;
+use super::diagnosis::cause::CauseKind;
 use super::diagnosis::{self, Diagnosis};
 use super::events::json_or_base64;
 use super::pushes::{PushSummary, Pushes};
@@ -32,6 +33,9 @@ pub(crate) struct DeadLetterQuery {
     /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
     #[schema(value_type = Option<String>)]
     pub(crate) reason: Option<DeadLetterReason>,
+    /// The class of the last failure: `http_STATUS`, `unreachable`, `timeout`, `dns`, `certificate`, `private_address`,
+    /// `not_sent`, `row_missing`, `crashed_worker` or `other`.
+    pub(crate) cause: Option<String>,
     /// Failed at or after this time.
     pub(crate) since: Option<TimeSpec>,
     /// Failed before this time.
@@ -41,11 +45,17 @@ pub(crate) struct DeadLetterQuery {
 }
 
 impl DeadLetterQuery {
-    async fn resolve(self, app: &App, limit: i64) -> Result<DeadLetterFilter, AppError> {
+    async fn resolve(&self, app: &App, limit: i64) -> Result<DeadLetterFilter, AppError> {
+        if let Some(cause) = self.cause.as_deref().filter(|cause| CauseKind::of_dead_letter(cause).is_none()) {
+            return Err(AppError::invalid(format!("{cause:?} is not a cause.")).hint(
+                "Use http_STATUS, unreachable, timeout, dns, certificate, private_address, not_sent, row_missing, \
+                 crashed_worker or other.",
+            ));
+        }
         Ok(DeadLetterFilter {
             state: self.state,
-            endpoint_id: filters::endpoint_id(app, self.endpoint).await?,
-            aggregate_id: filters::aggregate_id(app, self.repository, self.aggregate_id).await?,
+            endpoint_id: filters::endpoint_id(app, self.endpoint.clone()).await?,
+            aggregate_id: filters::aggregate_id(app, self.repository.clone(), self.aggregate_id.clone()).await?,
             reason: self.reason,
             since: time::bound(app, self.since).await?,
             until: time::bound(app, self.until).await?,
@@ -54,12 +64,17 @@ impl DeadLetterQuery {
     }
 
     /// Resolves the selection of a bulk change, which must not be everything by accident.
-    pub(super) async fn resolve_bulk(self, app: &App) -> Result<DeadLetterFilter, AppError> {
+    pub(super) async fn resolve_bulk(&self, app: &App) -> Result<DeadLetterFilter, AppError> {
         if self.state.is_some_and(|state| state != DeadLetterState::Dead) {
             return Err(AppError::invalid("Only dead letters in the state dead can be changed in bulk."));
         }
         let has_name = self.endpoint.is_some() || self.repository.is_some() || self.aggregate_id.is_some();
-        if !(self.all || has_name || self.reason.is_some() || self.since.or(self.until).is_some()) {
+        if !(self.all
+            || has_name
+            || self.reason.is_some()
+            || self.cause.is_some()
+            || self.since.or(self.until).is_some())
+        {
             return Err(AppError::invalid("No dead letters are selected.").hint("Give a filter, or select all."));
         }
         self.resolve(app, 0).await
@@ -168,7 +183,8 @@ pub(crate) async fn list(
     page: PageRequest,
 ) -> Result<Page<DeadLetterView>, AppError> {
     let filter = query.resolve(app, page.rows_to_read()).await?;
-    let rows = operate::list_dead_letters_after(&app.database, &filter, page.after()?).await?;
+    let selection = DeadLetterSelection::new(&filter, query.cause.as_deref());
+    let rows = operate::list_dead_letters_after(&app.database, &selection, page.after()?).await?;
     let page = page.page(rows, |last| (last.failed_at, last.delivery_id));
     let pushes = Pushes::load(app, page.items.iter().map(|letter| letter.event_id).collect()).await?;
     Ok(page.map(|letter| DeadLetterView::new(pushes.summary(letter.event_id), letter)))
@@ -206,7 +222,8 @@ pub(crate) async fn dismiss(app: &App, id: Uuid) -> Result<Dismissal, AppError> 
 
 pub(crate) async fn dismiss_many(app: &App, query: DeadLetterQuery) -> Result<Dismissal, AppError> {
     let (details, filter) = (json!(query), query.resolve_bulk(app).await?);
-    let change = operate::dismiss_many(&app.database, &filter);
+    let selection = DeadLetterSelection::new(&filter, query.cause.as_deref());
+    let change = operate::dismiss_selected(&app.database, &selection);
     let (dismissed, stop_their_lanes) = app.audited("dead_letter.dismiss_many", "", details, change).await?;
     Ok(Dismissal { dismissed, stop_their_lanes })
 }

@@ -1,19 +1,23 @@
 //! Lists and shows events.
 
+use std::collections::HashMap;
+
 use base64::Engine as _;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use surehook_outbox::store::operate::{self, Event, EventFilter};
+use surehook_outbox::store::history::{self, EventKey, EventSelection};
+use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::pushes::{PushSummary, Pushes, Search};
+use super::pushes::{PushSummary, Pushes, parse_commit};
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest, filters};
 use crate::routing::explain::{self, Outcome};
+use crate::store::push_search::{self, PushFilter};
 
-/// Selects events. `commit` and `ref` search the newest 20,000 events that match the other conditions.
+/// Selects events. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct EventQuery {
@@ -26,6 +30,10 @@ pub(crate) struct EventQuery {
     /// A branch, a tag or a full ref name.
     #[serde(rename = "ref")]
     pub(crate) ref_name: Option<String>,
+    /// The lowest sequence number. Needs `repository`.
+    pub(crate) from_sequence: Option<i64>,
+    /// The highest sequence number. Needs `repository`.
+    pub(crate) to_sequence: Option<i64>,
     /// Created at or after this time.
     pub(crate) since: Option<TimeSpec>,
 }
@@ -45,12 +53,40 @@ pub(crate) struct EventView {
     pub(crate) payload_bytes: i32,
     /// The number of deliveries, excluding replays.
     pub(crate) deliveries: i64,
+    pub(crate) statuses: StatusCounts,
     #[serde(flatten)]
     pub(crate) push: PushSummary,
 }
 
+/// The number of an event's deliveries in each status.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct StatusCounts {
+    pub(crate) pending: i64,
+    pub(crate) published: i64,
+    pub(crate) failed: i64,
+    pub(crate) skipped: i64,
+    pub(crate) cancelled: i64,
+}
+
+impl StatusCounts {
+    async fn load(app: &App, event_ids: &[Uuid]) -> Result<HashMap<Uuid, Self>, AppError> {
+        let mut by_event = HashMap::<Uuid, Self>::new();
+        for (event_id, status, count) in history::count_statuses(&app.database, event_ids).await? {
+            let counts = by_event.entry(event_id).or_default();
+            match status {
+                DeliveryStatus::Pending => counts.pending = count,
+                DeliveryStatus::Published => counts.published = count,
+                DeliveryStatus::Failed => counts.failed = count,
+                DeliveryStatus::Skipped => counts.skipped = count,
+                DeliveryStatus::Cancelled => counts.cancelled = count,
+            }
+        }
+        Ok(by_event)
+    }
+}
+
 impl EventView {
-    pub(super) fn new(push: PushSummary, event: Event) -> Self {
+    fn new(push: PushSummary, statuses: &HashMap<Uuid, StatusCounts>, event: Event) -> Self {
         Self {
             event_id: event.event_id,
             event_type: event.event_type,
@@ -60,6 +96,7 @@ impl EventView {
             created_at: event.created_at,
             payload_bytes: event.payload_bytes,
             deliveries: event.deliveries,
+            statuses: statuses.get(&event.event_id).copied().unwrap_or_default(),
             push,
         }
     }
@@ -109,24 +146,46 @@ impl From<Outcome> for EventOutcome {
 
 /// Lists events, newest first.
 pub(crate) async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
-    let search = Search::new(query.commit.as_deref(), query.ref_name)?;
-    let filter = EventFilter {
-        aggregate_id: filters::aggregate_id(app, query.repository, query.aggregate_id).await?,
-        since: time::bound(app, query.since).await?,
-        limit: page.rows_to_read(),
-        ..EventFilter::default()
+    let (first, last) = (query.from_sequence, query.to_sequence);
+    let filter = PushFilter {
+        commit: query.commit.as_deref().map(parse_commit).transpose()?,
+        ref_name: query.ref_name,
+        sequences: first.or(last).map(|_| first.unwrap_or(0)..=last.unwrap_or(i64::MAX)),
     };
-    let rows = search.events(app, filter, page.after()?).await?;
-    let page = page.page(rows, |last| (last.created_at, last.event_id));
-    let pushes = Pushes::load(app, page.items.iter().map(|event| event.event_id).collect()).await?;
-    Ok(page.map(|event| EventView::new(pushes.summary(event.event_id), event)))
+    if filter.sequences.is_some() && query.repository.is_none() && query.aggregate_id.is_none() {
+        return Err(AppError::invalid("Sequence numbers apply to one repository.").hint("Give the repository too."));
+    }
+    let mut selection = selection(filters::aggregate_ids(app, query.repository, query.aggregate_id).await?, &page)?;
+    selection.since = time::bound(app, query.since).await?;
+    let keys = if filter == PushFilter::default() {
+        history::event_keys(&app.database, &selection).await?
+    } else {
+        push_search::keys(&app.database, &filter, &selection).await?
+    };
+    read_page(app, keys, &page).await
+}
+
+pub(super) fn selection(aggregate_ids: Option<Vec<String>>, page: &PageRequest) -> Result<EventSelection, AppError> {
+    let mut selection = EventSelection::new(aggregate_ids, page.rows_to_read());
+    selection.after = page.after()?;
+    Ok(selection)
+}
+
+/// Makes a page from keys in list order.
+pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest) -> Result<Page<EventView>, AppError> {
+    let Page { items: keys, next_cursor } = page.page(keys, |last| *last);
+    let ids: Vec<Uuid> = keys.iter().map(|(_, event_id)| *event_id).collect();
+    let statuses = StatusCounts::load(app, &ids).await?;
+    let pushes = Pushes::load(app, ids).await?;
+    let page = Page { items: history::events(&app.database, &keys).await?, next_cursor };
+    Ok(page.map(|event| EventView::new(pushes.summary(event.event_id), &statuses, event)))
 }
 
 pub(crate) async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
     let (event, payload) = operate::show_event(&app.database, event_id).await?.ok_or_else(|| not_found(event_id))?;
     let endpoints = explain::outcomes(&app.database, &event).await?.into_iter().map(Into::into).collect();
     Ok(EventDetail {
-        event: EventView::new(PushSummary::of(&payload), event),
+        event: EventView::new(PushSummary::of(&payload), &StatusCounts::load(app, &[event_id]).await?, event),
         endpoints,
         payload: json_or_base64(&payload),
     })

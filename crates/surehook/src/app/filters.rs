@@ -15,12 +15,37 @@ pub(super) async fn aggregate_id(
     if aggregate_id.is_some() {
         return Err(AppError::invalid("Filter by repository or by aggregate, not both."));
     }
-    let name = repository.strip_suffix(".git").unwrap_or(&repository);
-    if let Some(id) = lookup::repository_id(&app.database, name).await? {
-        return Ok(Some(id.to_string()));
+    Ok(Some(repository_id(app, &repository).await?.to_string()))
+}
+
+/// Like [`aggregate_id`], within the aggregates that the caller may read. `None` selects all.
+pub(super) async fn aggregate_ids(
+    app: &App,
+    repository: Option<String>,
+    id: Option<String>,
+) -> Result<Option<Vec<String>>, AppError> {
+    Ok(match aggregate_id(app, repository, id).await? {
+        Some(id) if is_visible(app, &id) => Some(vec![id]),
+        Some(_) => Some(Vec::new()),
+        None => app.visible_aggregates().map(<[String]>::to_vec),
+    })
+}
+
+/// The id of a repository that the caller may read.
+pub(super) async fn repository_id(app: &App, name: &str) -> Result<Uuid, AppError> {
+    let name = name.strip_suffix(".git").unwrap_or(name);
+    if let Some(id) = lookup::repository_id(&app.database, name).await?.filter(|id| is_visible(app, &id.to_string())) {
+        return Ok(id);
+    }
+    if app.visible_aggregates().is_some() {
+        return Err(AppError::not_found(format!("Repository {name} does not exist, or this token cannot read it.")));
     }
     let names: Vec<String> = lookup::repository_names(&app.database).await?.into_iter().map(|(_, name)| name).collect();
     Err(AppError::unknown_name("repository", name, &names, "surehook repo list"))
+}
+
+pub(super) fn is_visible(app: &App, aggregate_id: &str) -> bool {
+    app.visible_aggregates().is_none_or(|ids| ids.iter().any(|id| id == aggregate_id))
 }
 
 pub(super) async fn endpoint_id(app: &App, name: Option<String>) -> Result<Option<Uuid>, AppError> {

@@ -63,9 +63,13 @@ impl PageRequest {
     pub(super) fn page<T, Key: Serialize>(&self, mut items: Vec<T>, key: impl FnOnce(&T) -> Key) -> Page<T> {
         let has_more = items.len() > self.limit as usize;
         items.truncate(self.limit as usize);
-        let encode = |last| URL_SAFE_NO_PAD.encode(serde_json::json!(key(last)).to_string());
-        Page { next_cursor: items.last().filter(|_| has_more).map(encode), items }
+        Page { next_cursor: items.last().filter(|_| has_more).map(|last| encode(&key(last))), items }
     }
+}
+
+/// Makes a cursor from a sort key.
+pub(super) fn encode(key: &impl Serialize) -> String {
+    URL_SAFE_NO_PAD.encode(serde_json::json!(key).to_string())
 }
 
 impl<T> Page<T> {

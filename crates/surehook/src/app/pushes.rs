@@ -1,10 +1,9 @@
-//! Reads the ref and commits from event payloads, to label lists and to search them.
+//! Reads the ref and head commit from event payloads, to label lists.
 
 use std::collections::HashMap;
 
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::operate::{self, Event, EventFilter};
+use surehook_outbox::store::operate;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -12,10 +11,10 @@ use super::{App, AppError};
 
 /// Payloads read per query, to bound memory use.
 const PAYLOAD_BATCH: usize = 64;
-/// Search candidates read per query.
-const CANDIDATE_BATCH: u16 = 256;
+/// Longer commit subjects are cut, and end with an ellipsis.
+const SUBJECT_CHARS_MAX: usize = 200;
 
-/// The ref and commit of a push. Both are null for other events.
+/// The summary of a push. Its fields are null for other events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct PushSummary {
     /// The full name of the ref.
@@ -23,6 +22,10 @@ pub(crate) struct PushSummary {
     pub(crate) ref_name: Option<String>,
     /// The commit that the ref points to after the push. Null if the ref was deleted.
     pub(crate) commit: Option<String>,
+    /// The first line of that commit's message.
+    pub(crate) subject: Option<String>,
+    /// The number of the event in its repository.
+    pub(crate) sequence: Option<i64>,
 }
 
 impl PushSummary {
@@ -51,7 +54,7 @@ pub(crate) fn parse_commit(text: &str) -> Result<String, AppError> {
 }
 
 /// The pushes of a set of events.
-pub(super) struct Pushes(HashMap<Uuid, Push>);
+pub(super) struct Pushes(HashMap<Uuid, PushSummary>);
 
 impl Pushes {
     pub(super) async fn load(app: &App, mut event_ids: Vec<Uuid>) -> Result<Self, AppError> {
@@ -60,64 +63,14 @@ impl Pushes {
         let mut pushes = HashMap::new();
         for batch in event_ids.chunks(PAYLOAD_BATCH) {
             for (event_id, payload) in operate::event_payloads(&app.database, batch).await? {
-                pushes.insert(event_id, Push::parse(&payload));
+                pushes.insert(event_id, PushSummary::of(&payload));
             }
         }
         Ok(Self(pushes))
     }
 
     pub(super) fn summary(&self, event_id: Uuid) -> PushSummary {
-        self.0.get(&event_id).map(Push::summary).unwrap_or_default()
-    }
-}
-
-/// Conditions on an event's payload.
-pub(super) struct Search {
-    commit: Option<String>,
-    ref_name: Option<String>,
-}
-
-impl Search {
-    pub(super) fn new(commit: Option<&str>, ref_name: Option<String>) -> Result<Self, AppError> {
-        Ok(Self { commit: commit.map(parse_commit).transpose()?, ref_name })
-    }
-
-    /// Lists matching events. The database finds payloads that contain the text anywhere, and they are checked here.
-    pub(super) async fn events(
-        &self,
-        app: &App,
-        filter: EventFilter,
-        mut after: Option<(Timestamp, Uuid)>,
-    ) -> Result<Vec<Event>, AppError> {
-        // A quote is the only character of a ref name that JSON escapes.
-        let Some(text) = self.commit.as_ref().or(self.ref_name.as_ref()).map(|text| text.replace('"', "\\\"")) else {
-            return Ok(operate::list_events_after(&app.database, &filter, after).await?);
-        };
-        let limit = usize::try_from(filter.limit).unwrap_or(0);
-        let filter = EventFilter { payload_contains: Some(text.into_bytes()), limit: CANDIDATE_BATCH.into(), ..filter };
-        let mut found = Vec::new();
-        loop {
-            let mut batch = operate::list_events_after(&app.database, &filter, after).await?;
-            let is_last = batch.len() < usize::from(CANDIDATE_BATCH);
-            after = batch.last().map(|event| (event.created_at, event.event_id));
-            let Pushes(pushes) = Pushes::load(app, batch.iter().map(|event| event.event_id).collect()).await?;
-            batch.retain(|event| pushes.get(&event.event_id).is_some_and(|push| self.matches(push)));
-            found.append(&mut batch);
-            if is_last || found.len() >= limit {
-                found.truncate(limit);
-                return Ok(found);
-            }
-        }
-    }
-
-    fn matches(&self, push: &Push) -> bool {
-        let mut ids = push.head_commit.iter().chain(&push.commits).map(|commit| &commit.id).chain(&push.after);
-        let has_ref = |name: &str| {
-            let prefix = push.r#ref.as_deref().and_then(|full| full.strip_suffix(name));
-            matches!(prefix, Some("" | "refs/" | "refs/heads/" | "refs/tags/"))
-        };
-        self.commit.as_ref().is_none_or(|commit| ids.any(|id| id.starts_with(commit)))
-            && self.ref_name.as_deref().is_none_or(has_ref)
+        self.0.get(&event_id).cloned().unwrap_or_default()
     }
 }
 
@@ -127,12 +80,22 @@ struct Push {
     r#ref: Option<String>,
     after: Option<String>,
     head_commit: Option<Commit>,
-    commits: Vec<Commit>,
+    sequence: Option<i64>,
 }
 
 #[derive(Deserialize)]
 struct Commit {
     id: String,
+    message: Option<String>,
+}
+
+impl Commit {
+    fn subject(&self) -> Option<String> {
+        let mut line = self.message.as_deref()?.lines().next()?.chars();
+        let mut subject: String = line.by_ref().take(SUBJECT_CHARS_MAX).collect();
+        subject.extend(line.next().map(|_| '…'));
+        Some(subject)
+    }
 }
 
 impl Push {
@@ -146,7 +109,12 @@ impl Push {
         // For an annotated tag, `after` is the tag object.
         let commit = self.head_commit.as_ref().map(|commit| &commit.id).or(self.after.as_ref());
         let commit = commit.filter(|id| self.r#ref.is_some() && id.bytes().any(|digit| digit != b'0'));
-        PushSummary { ref_name: self.r#ref.clone(), commit: commit.cloned() }
+        PushSummary {
+            ref_name: self.r#ref.clone(),
+            commit: commit.cloned(),
+            subject: self.head_commit.as_ref().and_then(Commit::subject),
+            sequence: self.sequence.filter(|_| self.r#ref.is_some()),
+        }
     }
 }
 
@@ -155,18 +123,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_matches_fields_and_not_other_text() {
-        let push = Push::parse(
-            br#"{"ref":"refs/heads/fix/main","before":"aaaaaaa1","after":"bbbbbbb2","head_commit":{"id":"ccccccc3"},
-                 "commits":[{"id":"ddddddd4","message":"fixes eeeeeee5"}]}"#,
-        );
-        let has_commit = |commit| Search::new(Some(commit), None).unwrap().matches(&push);
-        assert_eq!(
-            ["aaaaaaa", "BBBBBBB", "ccccccc3", "ddddddd", "eeeeeee"].map(has_commit),
-            [false, true, true, true, false]
-        );
-        let has_ref = |name: &str| Search::new(None, Some(name.into())).unwrap().matches(&push);
-        assert_eq!(["main", "fix/main", "refs/heads/fix/main"].map(has_ref), [false, true, true]);
+    fn commit_ids_are_validated_and_lowercased() {
+        assert_eq!(parse_commit("BBBBBBB").unwrap(), "bbbbbbb");
         assert!(parse_commit("bbb").is_err() && parse_commit("zzzzzzzz").is_err());
     }
 

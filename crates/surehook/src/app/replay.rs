@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::store::jobs::{NewReplay, create_replay};
-use surehook_outbox::store::operate::{self, DeadLetterCount, DeadLetterReason, HowToReplay, Replayed};
+use surehook_outbox::store::jobs::{NewReplay, create_replay_of_cause};
+use surehook_outbox::store::operate::{
+    self, DeadLetterCount, DeadLetterReason, DeadLetterSelection, HowToReplay, Replayed,
+};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -135,7 +137,7 @@ pub(crate) async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, 
         anyway: request.options.force,
         new_ids: request.options.new_id,
     };
-    let change = create_replay(&app.database, &replay);
+    let change = create_replay_of_cause(&app.database, &replay, request.filter.cause.as_deref());
     let job = app.audited_creation("dead_letter.replay_many", details, change, |job| job.job_id).await?;
     jobs::started(app, job).await
 }
@@ -143,8 +145,8 @@ pub(crate) async fn start(app: &App, request: BulkReplay) -> Result<StartedJob, 
 /// Counts what [`start`] would replay and skip. It checks every matching dead letter, and changes nothing.
 pub(crate) async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, AppError> {
     jobs::rate(request.rate)?;
-    let filter = request.filter.resolve_bulk(app).await?;
-    let counts = operate::count_dead_letters(&app.database.session().await?, &filter).await?;
+    let filter = DeadLetterSelection::new(&request.filter.resolve_bulk(app).await?, request.filter.cause.as_deref());
+    let counts = operate::count_selected(&app.database.session().await?, &filter).await?;
     let preview =
         operate::preview_replay(&app.database, &filter, HowToReplay::from(&request.options).subject_of).await?;
     Ok(ReplayPreview {

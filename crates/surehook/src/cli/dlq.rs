@@ -71,7 +71,7 @@ pub enum DlqCommand {
 pub struct ChosenArgs {
     /// Delivery id (X-Webhook-Id), or a unique prefix
     #[arg(value_name = "ID", value_parser = parse_id,
-        required_unless_present_any = ["all", "endpoint", "repo", "aggregate", "reason", "since", "until"])]
+        required_unless_present_any = ["all", "endpoint", "repo", "aggregate", "reason", "cause", "since", "until"])]
     pub(super) delivery_id: Option<Uuid>,
     /// Select all dead letters that match the other options
     #[arg(long, conflicts_with = "delivery_id")]
@@ -92,6 +92,9 @@ pub struct WhichArgs {
     /// Only those dead-lettered for this reason
     #[arg(long, value_name = "REASON", value_parser = DeadLetterReason::WORDS.to_vec())]
     reason: Option<String>,
+    /// Only those with this last failure, such as http_500, unreachable, timeout, dns or certificate
+    #[arg(long, value_name = "CAUSE")]
+    cause: Option<String>,
     /// Only those that failed since this time: a date, a timestamp, or an age such as 2h or 3d
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Since>,
@@ -114,6 +117,7 @@ impl WhichArgs {
             repository: self.of.repo,
             aggregate_id: self.of.aggregate,
             reason: self.reason.as_deref().and_then(DeadLetterReason::from_word),
+            cause: self.cause,
             since: self.since.map(Into::into),
             until: self.until.map(Into::into),
             all: false,

@@ -72,7 +72,14 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
         EventCommand::List { of, commit, ref_name, since, limit, cursor } => {
             let if_empty = no_matches("events", commit.is_some() || ref_name.is_some());
             let since = since.map(Into::into);
-            let query = EventQuery { repository: of.repo, aggregate_id: of.aggregate, commit, ref_name, since };
+            let query = EventQuery {
+                repository: of.repo,
+                aggregate_id: of.aggregate,
+                commit,
+                ref_name,
+                since,
+                ..EventQuery::default()
+            };
             let page = page_request(limit, cursor);
             let (page, now) =
                 with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))

@@ -65,6 +65,12 @@ impl Routing {
         Self::of(&routing::subscription(client, endpoint_id).await?).map_err(DatabaseError::Unsuitable)
     }
 
+    /// Reads the settings of existing endpoints, in the same order.
+    pub(crate) async fn load_many(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Self>, DatabaseError> {
+        let subscriptions = routing::subscriptions(client, endpoint_ids).await?;
+        subscriptions.iter().map(Self::of).collect::<Result<_, _>>().map_err(DatabaseError::Unsuitable)
+    }
+
     fn of(subscription: &Subscription) -> Result<Self, String> {
         serde_json::from_str(subscription.routing.as_deref().unwrap_or("{}")).map_err(|error| {
             format!("the routing settings of endpoint {} are invalid: {error}", subscription.endpoint_id)

@@ -62,6 +62,10 @@ impl Supervisor {
         self.supervise("retention", Some(STALL_TIMEOUT), move |pulse, stop| {
             retention::run(removed.clone(), settings, stop, move || pulse.works())
         });
+        let counted = database.clone();
+        self.supervise("statistics", Some(STALL_TIMEOUT), move |pulse, stop| {
+            super::statistics::run(counted.clone(), pulse, stop)
+        });
         if config.worker.notify {
             let (listened, woken, observed) = (database.clone(), wake.clone(), metrics.clone());
             let observer: NewsObserver = Arc::new(move |seen| observed.observe_news(seen));

@@ -11,6 +11,7 @@ mod drift;
 mod hook_socket;
 mod loops;
 mod scan;
+mod statistics;
 mod watch;
 mod watchdog;
 mod web;

@@ -10,8 +10,8 @@ pub(crate) const DIGITS_MIN: usize = 4;
 /// The leading hexadecimal digits of a UUID.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Prefix {
-    first: Uuid,
-    last: Uuid,
+    pub(crate) first: Uuid,
+    pub(crate) last: Uuid,
 }
 
 impl Prefix {

@@ -11,6 +11,7 @@ pub(crate) mod installation;
 pub(crate) mod json;
 pub(crate) mod lifecycle;
 pub mod lookup;
+pub(crate) mod push_search;
 pub mod pushes;
 pub mod repositories;
 pub(crate) mod routes;
@@ -40,6 +41,7 @@ pub const REPOSITORIES: &[Migration] = &[
     },
     Migration { name: "20261226_watches", sql: include_str!("../../migrations/20261226_watches.sql") },
     Migration { name: "20261226_audit_log", sql: include_str!("../../migrations/20261226_audit_log.sql") },
+    Migration { name: "20261226_search", sql: include_str!("../../migrations/20261226_search.sql") },
 ];
 
 /// The tables of a server or worker.

@@ -26,7 +26,7 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const DURATION_BUCKETS_S: [f64; 12] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 
 /// The values of the `loop` label. The first six are the loops of a worker.
-const LOOP_NAMES: [&str; 16] = [
+const LOOP_NAMES: [&str; 17] = [
     "fan_out",
     "scout",
     "claims",
@@ -35,6 +35,7 @@ const LOOP_NAMES: [&str; 16] = [
     "heartbeat",
     "sweep",
     "retention",
+    "statistics",
     "news",
     "jobs",
     "alerting",

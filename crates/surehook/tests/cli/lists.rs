@@ -10,7 +10,7 @@ async fn with_pushes(branches: &[&str]) -> World {
     for name in ["a", "b"] {
         world.text(&["endpoint", "add", name, "--aggregate", "app", "--url", "https://ci.example.com/"]);
     }
-    let sql = "SELECT outbox_enqueue_many(array_agg('Pushed'::text), array_agg('app'::text), array_agg(convert_to(
+    let sql = "SELECT outbox_enqueue_many(array_agg('RepositoryPushed'::text), array_agg('app'::text), array_agg(convert_to(
                    json_build_object('ref', 'refs/heads/' || name, 'before', repeat((n - 1)::text, 40), 'after', repeat(n::text, 40))::text,
                    'UTF8') ORDER BY n))
                  FROM unnest($1::text[]) WITH ORDINALITY AS branch (name, n)";

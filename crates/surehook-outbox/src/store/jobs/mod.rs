@@ -27,7 +27,7 @@ pub use backfill::{
 };
 pub use backfill_step::release_lane;
 pub(crate) use backfill_step::release_lane_routed;
-pub use record::{NewReplay, cancel, create_replay, find, list, list_after, resume};
+pub use record::{NewReplay, cancel, create_replay, create_replay_of_cause, find, list, list_after, resume};
 pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::{BackfillError, COLUMNS, Job, JobKind, JobState, OnJob, backfill, from_row};
-use crate::store::operate::{DeadLetterFilter, DeadLetterReason, count_dead_letters};
+use crate::store::operate::{DeadLetterFilter, DeadLetterReason, DeadLetterSelection, count_selected};
 use crate::store::{Database, DatabaseError, Sql};
 
 /// A replay of many dead letters.
@@ -22,15 +22,25 @@ pub struct NewReplay {
 /// Creates a job that replays dead letters. The job service runs it. It covers deliveries that failed before this call,
 /// even if that is not committed yet. If the connection fails during the commit, the job may exist despite the error.
 pub async fn create_replay(database: &Database, new: &NewReplay) -> Result<Job, DatabaseError> {
+    create_replay_of_cause(database, new, None).await
+}
+
+/// Like [`create_replay`], optionally only for dead letters with one value of `outbox_dlq.cause`.
+pub async fn create_replay_of_cause(
+    database: &Database,
+    new: &NewReplay,
+    cause: Option<&str>,
+) -> Result<Job, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let filter = &new.filter;
-    let total: i64 = count_dead_letters(&transaction, filter).await?.iter().map(|count| count.letters).sum();
+    let selection = DeadLetterSelection::new(filter, cause);
+    let total: i64 = count_selected(&transaction, &selection).await?.iter().map(|count| count.letters).sum();
     // The time is read before the transaction id is assigned, so transactions with higher ids record later failure
     // times.
     let sql = format!(
-        "INSERT INTO outbox_jobs AS j (kind, endpoint_id, aggregate_id, reason, since, until, anyway, new_ids, rate, items_total, transactions_before)
-         VALUES ('replay', $1, $2, $3, $4, least($5, clock_timestamp()), $6, $7, $8, $9, pg_current_xact_id()::text::bigint) RETURNING {COLUMNS}"
+        "INSERT INTO outbox_jobs AS j (kind, endpoint_id, aggregate_id, reason, since, until, anyway, new_ids, rate, items_total, cause, transactions_before)
+         VALUES ('replay', $1, $2, $3, $4, least($5, clock_timestamp()), $6, $7, $8, $9, $10, pg_current_xact_id()::text::bigint) RETURNING {COLUMNS}"
     );
     let row = transaction
         .query_one(
@@ -45,6 +55,7 @@ pub async fn create_replay(database: &Database, new: &NewReplay) -> Result<Job, 
                 &new.new_ids,
                 &new.rate,
                 &total,
+                &cause,
             ],
         )
         .await?;

@@ -14,7 +14,7 @@ use crate::store::operate::{DeadLetterReason, HowToReplay, SubjectOf, replay_in}
 use crate::store::{DatabaseError, Transaction};
 
 const CURSOR: &str = "
-    SELECT after_event_at IS NULL AS begins,
+    SELECT after_event_at IS NULL AS begins, cause,
            coalesce(after_event_at, '0001-01-01 00:00:00+00') AS event_at, coalesce(after_lane_id, 0) AS lane_id, coalesce(after_seq, 0) AS seq,
            coalesce(after_delivery_id, '00000000-0000-0000-0000-000000000000') AS delivery_id
       FROM outbox_jobs WHERE job_id = $1";
@@ -36,6 +36,7 @@ const NEXT: &str = "
      WHERE state = 'dead' AND ($1::uuid IS NULL OR endpoint_id = $1) AND ($2::text IS NULL OR aggregate_id = $2)
        AND ($3::text IS NULL OR reason = $3) AND ($4::timestamptz IS NULL OR failed_at >= $4) AND failed_at < $5::timestamptz
        AND (event_created_at, lane_id, seq, delivery_id) > ($6::timestamptz, $7::bigint, $8::bigint, $9::uuid)
+       AND ($10::text IS NULL OR cause = $10)
      ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT 1";
 
 pub(super) async fn work(
@@ -66,6 +67,7 @@ pub(super) async fn work(
                 &cursor.try_get::<_, i64>("lane_id")?,
                 &cursor.try_get::<_, i64>("seq")?,
                 &cursor.try_get::<_, Uuid>("delivery_id")?,
+                &cursor.try_get::<_, Option<&str>>("cause")?,
             ],
         )
         .await?;
@@ -84,7 +86,8 @@ pub(super) async fn work(
     }
     transaction
         .execute(
-            "UPDATE outbox_jobs SET after_event_at = $2, after_lane_id = $3, after_seq = $4, after_delivery_id = $5 WHERE job_id = $1",
+            "UPDATE outbox_jobs SET after_event_at = $2, after_lane_id = $3, after_seq = $4, after_delivery_id = $5, cause_checked_id = $5
+              WHERE job_id = $1",
             &[
                 &job.job_id,
                 &next.try_get::<_, Timestamp>("event_created_at")?,

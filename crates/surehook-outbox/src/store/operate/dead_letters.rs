@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
+use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
@@ -99,14 +100,46 @@ pub struct DeadLetterFilter {
     pub limit: i64,
 }
 
+/// A [`DeadLetterFilter`] that can also name a cause.
+#[derive(Clone, Debug)]
+pub struct DeadLetterSelection {
+    pub(super) filter: DeadLetterFilter,
+    state: Option<&'static str>,
+    reason: Option<&'static str>,
+    cause: Option<String>,
+}
+
+impl DeadLetterSelection {
+    /// `cause` is a value of `outbox_dlq.cause`, such as `http_500`.
+    pub fn new(filter: &DeadLetterFilter, cause: Option<&str>) -> Self {
+        Self {
+            filter: filter.clone(),
+            state: filter.state.map(DeadLetterState::as_str),
+            reason: filter.reason.map(DeadLetterReason::as_str),
+            cause: cause.map(Into::into),
+        }
+    }
+
+    /// The parameters of `MATCHES_FILTER`.
+    pub(super) fn params(&self) -> [&(dyn ToSql + Sync); 7] {
+        let DeadLetterFilter { endpoint_id, aggregate_id, since, until, .. } = &self.filter;
+        [&self.state, endpoint_id, aggregate_id, &self.reason, since, until, &self.cause]
+    }
+
+    /// The same selection in the state `dead`.
+    pub(super) fn unresolved(&self) -> Self {
+        Self { state: Some(DeadLetterState::Dead.as_str()), ..self.clone() }
+    }
+}
+
 pub(super) const COLUMNS: &str = "delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name, \
     webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at, state, \
     replays, replaced_by, updated_at, octet_length(body) AS body_bytes";
 
-/// `$1` to `$6` are the state, endpoint, aggregate, reason and bounds of a filter.
+/// `$1` to `$7` are the parameters of a [`DeadLetterSelection`].
 pub(super) const MATCHES_FILTER: &str = "($1::text IS NULL OR state = $1) AND ($2::uuid IS NULL OR endpoint_id = $2) AND ($3::text IS NULL OR aggregate_id = $3) \
     AND ($4::text IS NULL OR reason = $4) AND ($5::timestamptz IS NULL OR failed_at >= $5) \
-    AND ($6::timestamptz IS NULL OR failed_at < $6)";
+    AND ($6::timestamptz IS NULL OR failed_at < $6) AND ($7::text IS NULL OR cause = $7)";
 
 /// The number of unresolved dead letters for one endpoint and reason.
 #[derive(Clone, Debug, Serialize)]
@@ -123,23 +156,19 @@ pub async fn count_dead_letters(
     client: &impl Sql,
     filter: &DeadLetterFilter,
 ) -> Result<Vec<DeadLetterCount>, DatabaseError> {
+    count_selected(client, &DeadLetterSelection::new(filter, None)).await
+}
+
+/// Like [`count_dead_letters`], for a selection.
+pub async fn count_selected(
+    client: &impl Sql,
+    selection: &DeadLetterSelection,
+) -> Result<Vec<DeadLetterCount>, DatabaseError> {
     let sql = format!(
         "SELECT endpoint_id, max(endpoint_name) AS endpoint_name, reason, count(*) AS letters FROM outbox_dlq WHERE {MATCHES_FILTER}
           GROUP BY endpoint_id, reason ORDER BY endpoint_name, endpoint_id, reason"
     );
-    let rows = client
-        .query(
-            &sql,
-            &[
-                &DeadLetterState::Dead.as_str(),
-                &filter.endpoint_id,
-                &filter.aggregate_id,
-                &filter.reason.map(DeadLetterReason::as_str),
-                &filter.since,
-                &filter.until,
-            ],
-        )
-        .await?;
+    let rows = client.query(&sql, &selection.unresolved().params()).await?;
     let counted = |row: &Row| {
         Ok(DeadLetterCount {
             endpoint_id: row.try_get("endpoint_id")?,

@@ -90,7 +90,7 @@ pub struct DeliveryFilter {
     pub limit: i64,
 }
 
-pub(super) const COLUMNS: &str = "s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id, \
+pub(in crate::store) const COLUMNS: &str = "s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id, \
     s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at, \
     nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq";
 
@@ -121,7 +121,7 @@ pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Atte
     rows.iter().map(attempt_from_row).collect()
 }
 
-fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
+pub(in crate::store) fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
     let body: Option<Vec<u8>> = row.try_get("response_body")?;
     Ok(Attempt {
         attempt: row.try_get("attempt")?,
@@ -138,7 +138,7 @@ fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
     })
 }
 
-pub(super) fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
+pub(in crate::store) fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
     Ok(Delivery {
         delivery_id: row.try_get("delivery_id")?,
         event_id: row.try_get("event_id")?,

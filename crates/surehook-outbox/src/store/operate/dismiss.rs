@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::dead_letters::{DeadLetterFilter, DeadLetterState, MATCHES_FILTER, find_letter};
+use super::dead_letters::{DeadLetterFilter, DeadLetterSelection, DeadLetterState, MATCHES_FILTER, find_letter};
 use crate::store::{Database, DatabaseError};
 
 /// The outcome of [`dismiss`].
@@ -42,6 +42,14 @@ pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed
 /// Dismisses all matching dead letters; the filter's `state` and `limit` are ignored. Returns the number dismissed and
 /// the number kept because they block their lanes.
 pub async fn dismiss_many(database: &Database, filter: &DeadLetterFilter) -> Result<(i64, i64), DatabaseError> {
+    dismiss_selected(database, &DeadLetterSelection::new(filter, None)).await
+}
+
+/// Like [`dismiss_many`], for a selection.
+pub async fn dismiss_selected(
+    database: &Database,
+    selection: &DeadLetterSelection,
+) -> Result<(i64, i64), DatabaseError> {
     let sql = format!(
         "WITH chosen AS MATERIALIZED (
              SELECT delivery_id, {BLOCKS_LANE} AS stops FROM outbox_dlq AS q WHERE {MATCHES_FILTER} ORDER BY delivery_id FOR UPDATE
@@ -51,20 +59,6 @@ pub async fn dismiss_many(database: &Database, filter: &DeadLetterFilter) -> Res
          )
          SELECT (SELECT count(*) FROM dismissed), (SELECT count(*) FROM chosen WHERE stops)"
     );
-    let row = database
-        .session()
-        .await?
-        .query_one(
-            &sql,
-            &[
-                &DeadLetterState::Dead.as_str(),
-                &filter.endpoint_id,
-                &filter.aggregate_id,
-                &filter.reason.map(super::DeadLetterReason::as_str),
-                &filter.since,
-                &filter.until,
-            ],
-        )
-        .await?;
+    let row = database.session().await?.query_one(&sql, &selection.unresolved().params()).await?;
     Ok((row.try_get(0)?, row.try_get(1)?))
 }

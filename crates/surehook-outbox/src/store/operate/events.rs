@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use crate::store::{Database, DatabaseError};
+use crate::store::{Database, DatabaseError, Plan};
 
 /// A row of `outbox_events`, without the payload.
 #[derive(Clone, Debug, serde::Serialize)]
@@ -61,12 +61,12 @@ pub async fn show_event(database: &Database, event_id: Uuid) -> Result<Option<(E
 
 /// Returns the payloads of those events that still exist, in no particular order.
 pub async fn event_payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<u8>)>, DatabaseError> {
-    let sql = "SELECT event_id, payload FROM outbox_events WHERE event_id = ANY ($1)";
-    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+    let sql = "SELECT event_id, payload FROM unnest($1::uuid[]) AS id, LATERAL (SELECT * FROM outbox_events WHERE event_id = id LIMIT 1) AS e";
+    let rows = Plan::Indexed.query(database, sql, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-pub(super) fn from_row(row: &Row) -> Result<Event, DatabaseError> {
+pub(in crate::store) fn from_row(row: &Row) -> Result<Event, DatabaseError> {
     Ok(Event {
         event_id: row.try_get("event_id")?,
         event_type: row.try_get("event_type")?,

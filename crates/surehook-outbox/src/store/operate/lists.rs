@@ -1,55 +1,43 @@
 //! The list queries for deliveries, events and dead letters.
 //!
-//! Each list has a total order, newest first. Its `*_after` form continues after a given sort key (keyset paging).
+//! Each list has a total order, newest first. The lists of deliveries and events need no index on time; the `history`
+//! module has the paged forms, which do.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::dead_letters::{self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterState, MATCHES_FILTER};
+use super::dead_letters::{self, DeadLetter, DeadLetterFilter, DeadLetterSelection, MATCHES_FILTER};
 use super::deliveries::{self, Delivery, DeliveryFilter, DeliveryStatus};
 use super::events::{self, Event, EventFilter, SCANNED_MAX};
 use crate::model::endpoint::Endpoint;
 use crate::store::session::Params;
-use crate::store::{Database, DatabaseError};
+use crate::store::{Database, DatabaseError, Plan};
 
-/// The largest page size. The `*_after` functions allow one more row, which shows whether another page follows.
+/// The largest page size. Paged lists allow one more row, which shows whether another page follows.
 pub const LIMIT_MAX: i64 = 10_000;
 
-/// Creation time is not indexed, because that would slow down every insert. A list therefore tries these growing time
+/// The library does not index creation time, which would slow down inserts. A list therefore tries these growing time
 /// windows, in seconds, and reads all rows only if none of them fills the page.
 const WINDOWS_S: &[Option<f64>] = &[Some(3_600.0), Some(86_400.0), Some(8.0 * 86_400.0), None];
 const NO_WINDOW: &[Option<f64>] = &[None];
 
 /// Lists deliveries, newest first.
 pub async fn list_deliveries(database: &Database, filter: &DeliveryFilter) -> Result<Vec<Delivery>, DatabaseError> {
-    list_deliveries_after(database, &DeliveryFilter { limit: filter.limit.min(LIMIT_MAX), ..filter.clone() }, None)
-        .await
-}
-
-/// Continues [`list_deliveries`] after the delivery with this `created_at`, `lane_id` and `seq`.
-pub async fn list_deliveries_after(
-    database: &Database,
-    filter: &DeliveryFilter,
-    after: Option<(Timestamp, i64, i64)>,
-) -> Result<Vec<Delivery>, DatabaseError> {
     let (source, is_selective) = delivery_source(filter.status);
     let windows = if is_selective || filter.event_ids.is_some() { NO_WINDOW } else { WINDOWS_S };
     // Without an OR, a generic plan can use the index on event_id.
     let of_events = if filter.event_ids.is_some() { "s.event_id = ANY ($7::uuid[])" } else { "$7::uuid[] IS NULL" };
     let sql = format!(
         "SELECT {} FROM {source}
-          WHERE ($1::float8 IS NULL OR s.created_at >= coalesce($8::timestamptz, now()) - make_interval(secs => $1))
+          WHERE ($1::float8 IS NULL OR s.created_at >= now() - make_interval(secs => $1))
             AND ($3::timestamptz IS NULL OR s.created_at >= $3) AND ($4::text IS NULL OR s.status = $4)
             AND ($5::uuid IS NULL OR s.endpoint_id = $5) AND ($6::text IS NULL OR s.aggregate_id = $6) AND {of_events}
-            AND ($8 IS NULL OR s.created_at <= $8 AND (s.created_at < $8 OR s.lane_id > $9 OR s.lane_id = $9 AND s.seq < $10))
           ORDER BY s.created_at DESC, s.lane_id, s.seq DESC LIMIT $2",
         deliveries::COLUMNS
     );
     let status = filter.status.map(DeliveryStatus::as_str);
-    let (created_at, position) = after.map(|(created_at, lane_id, seq)| (created_at, (lane_id, seq))).unzip();
-    let (lane_id, seq) = position.unzip();
     let DeliveryFilter { since, endpoint_id, aggregate_id, event_ids, limit, .. } = filter;
-    let params: Params<'_> = &[since, &status, endpoint_id, aggregate_id, event_ids, &created_at, &lane_id, &seq];
+    let params: Params<'_> = &[since, &status, endpoint_id, aggregate_id, event_ids];
     query_windows(database, &sql, windows, *limit, params).await?.iter().map(deliveries::from_row).collect()
 }
 
@@ -81,24 +69,14 @@ fn delivery_source(status: Option<DeliveryStatus>) -> (&'static str, bool) {
 
 /// Lists events, newest first.
 pub async fn list_events(database: &Database, filter: &EventFilter) -> Result<Vec<Event>, DatabaseError> {
-    list_events_after(database, &EventFilter { limit: filter.limit.min(LIMIT_MAX), ..filter.clone() }, None).await
-}
-
-/// Continues [`list_events`] after the event with this `created_at` and `event_id`.
-pub async fn list_events_after(
-    database: &Database,
-    filter: &EventFilter,
-    after: Option<(Timestamp, Uuid)>,
-) -> Result<Vec<Event>, DatabaseError> {
     // A search is bounded by the number of payloads that it reads.
     let windows = if filter.payload_contains.is_some() { NO_WINDOW } else { WINDOWS_S };
     let sql = "
         WITH matching AS MATERIALIZED (
             SELECT e.* FROM outbox_events AS e
-             WHERE ($1::float8 IS NULL OR e.created_at >= coalesce($8::timestamptz, now()) - make_interval(secs => $1))
+             WHERE ($1::float8 IS NULL OR e.created_at >= now() - make_interval(secs => $1))
                AND ($3::text IS NULL OR e.aggregate_id = $3) AND ($4::text IS NULL OR e.event_type = $4)
                AND ($5::timestamptz IS NULL OR e.created_at >= $5)
-               AND ($8 IS NULL OR e.created_at <= $8 AND (e.created_at < $8 OR e.event_id > $9))
              ORDER BY e.created_at DESC, e.event_id LIMIT CASE WHEN $6::bytea IS NULL THEN $2::bigint ELSE $7::bigint END
         )
         SELECT m.event_id, m.event_type, m.aggregate_id, m.aggregate_name, m.ordering_key, m.created_at,
@@ -106,9 +84,8 @@ pub async fn list_events_after(
                (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = m.event_id AND NOT d.replay) AS deliveries
           FROM matching AS m WHERE $6 IS NULL OR position($6 IN m.payload) > 0
          ORDER BY m.created_at DESC, m.event_id LIMIT $2";
-    let (created_at, event_id) = after.unzip();
     let EventFilter { aggregate_id, event_type, since, payload_contains, limit } = filter;
-    let params: Params<'_> = &[aggregate_id, event_type, since, payload_contains, &SCANNED_MAX, &created_at, &event_id];
+    let params: Params<'_> = &[aggregate_id, event_type, since, payload_contains, &SCANNED_MAX];
     query_windows(database, sql, windows, *limit, params).await?.iter().map(events::from_row).collect()
 }
 
@@ -138,27 +115,26 @@ pub async fn list_dead_letters(
     filter: &DeadLetterFilter,
 ) -> Result<Vec<DeadLetter>, DatabaseError> {
     let filter = DeadLetterFilter { limit: filter.limit.min(LIMIT_MAX), ..filter.clone() };
-    list_dead_letters_after(database, &filter, None).await
+    list_dead_letters_after(database, &DeadLetterSelection::new(&filter, None), None).await
 }
 
 /// Continues [`list_dead_letters`] after the dead letter with this `failed_at` and `delivery_id`.
 pub async fn list_dead_letters_after(
     database: &Database,
-    filter: &DeadLetterFilter,
+    selection: &DeadLetterSelection,
     after: Option<(Timestamp, Uuid)>,
 ) -> Result<Vec<DeadLetter>, DatabaseError> {
     let sql = format!(
         "SELECT {} FROM outbox_dlq
-          WHERE {MATCHES_FILTER} AND ($7::timestamptz IS NULL OR failed_at <= $7 AND (failed_at < $7 OR delivery_id > $8))
-          ORDER BY failed_at DESC, delivery_id LIMIT $9",
+          WHERE {MATCHES_FILTER} AND ($8::timestamptz IS NULL OR failed_at <= $8 AND (failed_at < $8 OR delivery_id > $9))
+          ORDER BY failed_at DESC, delivery_id LIMIT $10",
         dead_letters::COLUMNS
     );
-    let (state, reason) = (filter.state.map(DeadLetterState::as_str), filter.reason.map(DeadLetterReason::as_str));
     let (failed_at, id) = after.unzip();
-    let limit = filter.limit.clamp(0, LIMIT_MAX + 1);
-    let DeadLetterFilter { endpoint_id, aggregate_id, since, until, .. } = filter;
-    let params: Params<'_> = &[&state, endpoint_id, aggregate_id, &reason, since, until, &failed_at, &id, &limit];
-    database.session().await?.query(&sql, params).await?.iter().map(dead_letters::from_row).collect()
+    let limit = selection.filter.limit.clamp(0, LIMIT_MAX + 1);
+    let page: Params<'_> = &[&failed_at, &id, &limit];
+    let rows = Plan::Custom.query(database, &sql, &[&selection.params()[..], page].concat()).await?;
+    rows.iter().map(dead_letters::from_row).collect()
 }
 
 /// Runs `sql` for each window until it fills the page. `$1` is the window, `$2` the limit, and `params` follow.
@@ -170,7 +146,7 @@ async fn query_windows(
     params: Params<'_>,
 ) -> Result<Vec<tokio_postgres::Row>, DatabaseError> {
     let session = database.session().await?;
-    let limit = limit.clamp(0, LIMIT_MAX + 1);
+    let limit = limit.clamp(0, LIMIT_MAX);
     let mut rows = Vec::new();
     for window_s in windows_s {
         let bounds: Params<'_> = &[window_s, &limit];

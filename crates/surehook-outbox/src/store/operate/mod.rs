@@ -4,10 +4,11 @@
 //! cannot deadlock with workers or producers.
 
 mod blocker;
+mod causes;
 mod dead_letters;
-mod deliveries;
+pub(super) mod deliveries;
 mod dismiss;
-mod events;
+pub(super) mod events;
 mod explain;
 mod head;
 mod ids;
@@ -19,19 +20,19 @@ mod replay;
 
 pub(crate) use blocker::find_blocker;
 pub use blocker::{Blocker, lane_blocker};
+pub use causes::{CauseCount, count_by_cause};
 pub use dead_letters::{
-    DeadLetter, DeadLetterCount, DeadLetterFilter, DeadLetterReason, DeadLetterState, count_dead_letters,
-    show_dead_letter,
+    DeadLetter, DeadLetterCount, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, DeadLetterState,
+    count_dead_letters, count_selected, show_dead_letter,
 };
 pub use deliveries::{Attempt, Delivery, DeliveryFilter, DeliveryStatus, attempts, show_delivery};
-pub use dismiss::{Dismissed, dismiss, dismiss_many};
+pub use dismiss::{Dismissed, dismiss, dismiss_many, dismiss_selected};
 pub use events::{Event, EventFilter, SCANNED_MAX, event_payloads, show_event};
 pub use explain::{Explanation, LaneStanding, explain};
 pub use head::{OnHead, retry_now, skip};
 pub use ids::{IdKind, ids_between};
 pub use lists::{
-    LIMIT_MAX, list_dead_letters, list_dead_letters_after, list_deliveries, list_deliveries_after, list_events,
-    list_events_after, list_subscribed_events,
+    LIMIT_MAX, list_dead_letters, list_dead_letters_after, list_deliveries, list_events, list_subscribed_events,
 };
 pub use outdated::COMPARED_MAX;
 pub use preview::{ReplayPreview, preview_replay, replay_refusal};

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::dead_letters::{COLUMNS, DeadLetter, DeadLetterFilter, DeadLetterReason, MATCHES_FILTER, from_row};
+use super::dead_letters::{COLUMNS, DeadLetter, DeadLetterSelection, MATCHES_FILTER, from_row};
 use super::dismiss::BLOCKS_LANE;
 use super::outdated::{Original, Topic};
 use super::replay::{Replayed, SubjectOf};
@@ -30,22 +30,20 @@ pub struct ReplayPreview {
 /// ignored. See [`HowToReplay`](super::HowToReplay) for `subject_of`.
 pub async fn preview_replay(
     database: &Database,
-    filter: &DeadLetterFilter,
+    selection: &DeadLetterSelection,
     subject_of: Option<SubjectOf>,
 ) -> Result<ReplayPreview, DatabaseError> {
     let sql = select(&format!(
-        "state = 'dead' AND {MATCHES_FILTER} AND (event_created_at, lane_id, seq, delivery_id) > ($7, $8, $9, $10)
+        "state = 'dead' AND {MATCHES_FILTER} AND (event_created_at, lane_id, seq, delivery_id) > ($8, $9, $10, $11)
          ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT {BATCH}"
     ));
-    let DeadLetterFilter { endpoint_id, aggregate_id, since, until, .. } = filter;
-    let reason = filter.reason.map(DeadLetterReason::as_str);
+    let selection = selection.unresolved();
     let (mut preview, mut simulation) = (ReplayPreview::default(), Simulation { subject_of, queued: HashMap::new() });
     let (mut event_at, mut lane_id, mut seq, mut id) = (Timestamp::UNIX_EPOCH, 0_i64, 0_i64, Uuid::nil());
     loop {
         let session = database.session().await?;
-        let params: Params<'_> =
-            &[&"dead", endpoint_id, aggregate_id, &reason, since, until, &event_at, &lane_id, &seq, &id];
-        let rows = session.query(&sql, params).await?;
+        let cursor: Params<'_> = &[&event_at, &lane_id, &seq, &id];
+        let rows = session.query(&sql, &[&selection.params()[..], cursor].concat()).await?;
         if rows.is_empty() {
             return Ok(preview);
         }

@@ -5,17 +5,19 @@ mod views;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::store::operate::{self, Delivery, DeliveryFilter, DeliveryStatus, EventFilter, LIMIT_MAX, OnHead};
+use surehook_outbox::store::history::{self, DeliverySelection, EventSelection};
+use surehook_outbox::store::operate::{self, Delivery, DeliveryStatus, OnHead};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub(crate) use explanation::{DeliveryExplanation, explain};
 pub(crate) use views::{AttemptView, DeliveryDetail, DeliveryView};
 
-use super::pushes::{Pushes, Search};
+use super::pushes::{Pushes, parse_commit};
 use super::time::{self, TimeSpec};
 use super::wording::count;
 use super::{App, AppError, Page, PageRequest, filters};
+use crate::store::push_search::{self, PushFilter};
 
 /// Selects deliveries. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -31,7 +33,7 @@ pub(crate) struct DeliveryQuery {
     /// An aggregate id, instead of `repository`.
     pub(crate) aggregate_id: Option<String>,
     pub(crate) event_id: Option<Uuid>,
-    /// The id of a pushed commit, or at least its first 7 digits. The newest 20,000 events are searched.
+    /// The id of a pushed commit, or at least its first 7 digits.
     pub(crate) commit: Option<String>,
     /// Queued at or after this time.
     pub(crate) since: Option<TimeSpec>,
@@ -47,23 +49,20 @@ pub(crate) struct DeliveryChange {
 
 /// Lists deliveries, newest first.
 pub(crate) async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
-    let mut filter = DeliveryFilter {
-        status: query.status,
-        endpoint_id: filters::endpoint_id(app, query.endpoint).await?,
-        aggregate_id: filters::aggregate_id(app, query.repository, query.aggregate_id).await?,
-        event_ids: query.event_id.map(|id| vec![id]),
-        since: time::bound(app, query.since).await?,
-        limit: page.rows_to_read(),
-    };
+    let mut selection = DeliverySelection::default();
+    selection.status = query.status;
+    selection.endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
+    selection.aggregate_ids = filters::aggregate_ids(app, query.repository, query.aggregate_id).await?;
+    selection.event_ids = query.event_id.map(|id| vec![id]);
+    selection.since = time::bound(app, query.since).await?;
     if let Some(commit) = &query.commit {
         // `since` does not apply to the events, because a recent replay can belong to an old one.
-        let events =
-            EventFilter { aggregate_id: filter.aggregate_id.clone(), limit: LIMIT_MAX, ..EventFilter::default() };
-        let events = Search::new(Some(commit), None)?.events(app, events, None).await?;
-        let ids = events.iter().map(|event| event.event_id);
-        filter.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
+        let events = EventSelection::new(selection.aggregate_ids.clone(), i64::MAX);
+        let filter = PushFilter { commit: Some(parse_commit(commit)?), ..PushFilter::default() };
+        let ids = push_search::keys(&app.database, &filter, &events).await?.into_iter().map(|(_, event_id)| event_id);
+        selection.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
     }
-    let rows = operate::list_deliveries_after(&app.database, &filter, page.after()?).await?;
+    let rows = history::deliveries(&app.database, &selection, page.after()?, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
     Ok(page.map(|delivery| DeliveryView::new(pushes.summary(delivery.event_id), delivery)))

@@ -90,6 +90,20 @@ impl Cause {
 }
 
 impl CauseKind {
+    /// Classifies a value of `outbox_dlq.cause`. `None` if there is no such cause.
+    pub(in crate::app) fn of_dead_letter(cause: &str) -> Option<Self> {
+        Some(match cause {
+            "unreachable" => Self::Unreachable,
+            "dns" => Self::Dns,
+            "certificate" => Self::Certificate,
+            "private_address" => Self::PrivateAddress,
+            "timeout" => Self::Timeout,
+            "not_sent" | "row_missing" => Self::NotSent,
+            "other" | "crashed_worker" => Self::Other,
+            _ => Self::of_status(cause.strip_prefix("http_")?.parse().ok()?),
+        })
+    }
+
     fn of_status(status: i32) -> Self {
         match status {
             300..=399 => Self::Redirect,
@@ -103,7 +117,8 @@ impl CauseKind {
         }
     }
 
-    /// Attempts store only a message. The phrases include those that earlier releases recorded.
+    /// Attempts store only a message. The phrases include those that earlier releases recorded. The SQL
+    /// function `outbox_describe_dead_letter` has the same list.
     fn of_error(error: &str) -> Self {
         let phrases = [
             ("not a public address", Self::PrivateAddress),
@@ -120,7 +135,7 @@ impl CauseKind {
         phrases.into_iter().find(|(phrase, _)| error.contains(phrase)).map_or(Self::Other, |(_, kind)| kind)
     }
 
-    fn message(self) -> &'static str {
+    pub(in crate::app) fn message(self) -> &'static str {
         match self {
             Self::Unreachable => "The connection to the receiver failed.",
             Self::Dns => "The receiver's host name could not be resolved.",
@@ -142,7 +157,7 @@ impl CauseKind {
         }
     }
 
-    fn fix(self) -> &'static str {
+    pub(in crate::app) fn fix(self) -> &'static str {
         match self {
             Self::Unreachable => "Check that the receiver is running, and that the URL has the right host and port.",
             Self::Dns => "Check the host name in the URL, and DNS on the machines that run workers.",

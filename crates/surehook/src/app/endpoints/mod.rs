@@ -19,7 +19,7 @@ pub(crate) use self::read::{EndpointDetail, EndpointView, list, show};
 pub(crate) use self::record::{EndpointRecord, OptionsView};
 pub(crate) use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub(crate) use self::settings::EndpointSettings;
-pub(crate) use self::status::ConcurrencyView;
+pub(crate) use self::status::{ConcurrencyView, EndpointHealth};
 use super::{App, AppError};
 use crate::routing::configure::ConfigureError;
 

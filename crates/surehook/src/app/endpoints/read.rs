@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::Session;
-use surehook_outbox::store::monitor::{Backlog, endpoint_backlog};
+use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
 use surehook_outbox::store::{endpoints, options, windows};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -89,12 +89,14 @@ impl EndpointView {
 /// Lists endpoints by name, with removed ones last.
 pub(crate) async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>, AppError> {
     let endpoints = endpoints::list(&app.database, include_removed).await?;
+    let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
+    let backlogs = backlogs(&app.database, &ids).await?;
     let reader = Reader::new(app).await?;
-    let mut views = Vec::with_capacity(endpoints.len());
-    for endpoint in endpoints {
-        let backlog = endpoint_backlog(&reader.session, endpoint.endpoint_id).await?;
-        let routing = Routing::load(&reader.session, endpoint.endpoint_id).await?;
-        views.push(reader.view(endpoint, routing, &backlog).await?);
+    let routings = Routing::load_many(&reader.session, &ids).await?;
+    let settings = routings.into_iter().zip(options::get_many(&reader.session, &ids).await?);
+    let mut views = Vec::with_capacity(ids.len());
+    for ((endpoint, backlog), (routing, options)) in endpoints.into_iter().zip(backlogs).zip(settings) {
+        views.push(reader.view(endpoint, routing, options.into(), &backlog).await?);
     }
     Ok(views)
 }
@@ -114,7 +116,7 @@ pub(super) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
     let windows = windows::of_endpoint(session, id).await?;
     let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
-    let endpoint = reader.view(endpoint, routing, &backlog).await?;
+    let endpoint = reader.view(endpoint, routing, options::get(session, id).await?.into(), &backlog).await?;
     let warnings =
         [reader.unmatched(id).map(ToString::to_string), endpoint.event_type_warning.clone(), review_refs, unrouted];
     Ok(EndpointDetail {
@@ -148,12 +150,17 @@ impl Reader {
         self.unmatched.iter().find(|unmatched| unmatched.endpoint_id == endpoint_id)
     }
 
-    async fn view(&self, endpoint: Endpoint, routing: Routing, backlog: &Backlog) -> Result<EndpointView, AppError> {
+    async fn view(
+        &self,
+        endpoint: Endpoint,
+        routing: Routing,
+        options: OptionsView,
+        backlog: &Backlog,
+    ) -> Result<EndpointView, AppError> {
         let repository_id: Option<Uuid> = endpoint.aggregate_id.as_deref().and_then(|id| id.parse().ok());
-        let (last_error_at, last_error) =
-            (backlog.last_error_at, &backlog.last_error).max((backlog.last_dead_at, &backlog.last_dead_error));
+        let (last_error_at, last_error) = backlog.latest_error().unzip();
         Ok(EndpointView {
-            options: options::get(&self.session, endpoint.endpoint_id).await?.into(),
+            options,
             filter: FilterView::from(&routing.filter),
             filter_options: routing.filter.options(),
             branches_and_tags_only: Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
@@ -170,7 +177,7 @@ impl Reader {
             health: EndpointHealth::of(&endpoint, backlog, self.now),
             pending: backlog.pending,
             dead_letters: backlog.dead_letters,
-            last_error: last_error.clone(),
+            last_error: last_error.map(Into::into),
             last_error_at,
             as_of: self.now,
             record: endpoint.into(),

@@ -32,7 +32,7 @@ pub(crate) enum EndpointHealth {
 }
 
 impl EndpointHealth {
-    pub(super) fn of(endpoint: &Endpoint, backlog: &Backlog, now: Timestamp) -> Self {
+    pub(in crate::app) fn of(endpoint: &Endpoint, backlog: &Backlog, now: Timestamp) -> Self {
         match endpoint.state {
             EndpointState::Removed => Self::Removed,
             EndpointState::Paused => Self::Paused,

@@ -1,0 +1,118 @@
+//! Reads attempts in the order in which they were recorded, without skipping any that commit late.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::horizon;
+use crate::store::operate::deliveries::attempt_from_row;
+use crate::store::operate::{Attempt, database_time};
+use crate::store::session::Params;
+use crate::store::{Database, DatabaseError, Plan};
+
+/// The attempts that one call examines, which bounds its cost if few of them match.
+const EXAMINED_MAX: i64 = 2_000;
+
+/// A position in the feed.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct FeedCursor(Timestamp, i64, i64, i32);
+
+impl FeedCursor {
+    fn before(time: Timestamp) -> Self {
+        Self(time, 0, 0, 0)
+    }
+}
+
+/// An attempt with the delivery that it belongs to.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RecordedAttempt {
+    /// The attempt, without its response body.
+    pub attempt: Attempt,
+    /// When it was recorded.
+    pub recorded_at: Timestamp,
+    /// The id that was sent.
+    pub delivery_id: Uuid,
+    /// The endpoint.
+    pub endpoint_id: Uuid,
+    /// The endpoint's name.
+    pub endpoint_name: String,
+    /// The event, or the nil id if the delivery's row is missing.
+    pub event_id: Uuid,
+    /// The event's aggregate, or empty if the delivery's row is missing.
+    pub aggregate_id: String,
+    /// `None` if the event has expired.
+    pub aggregate_name: Option<String>,
+    /// The event's name in the endpoint's format.
+    pub webhook_name: String,
+}
+
+/// The result of [`feed`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FeedPage {
+    /// Oldest first.
+    pub attempts: Vec<RecordedAttempt>,
+    /// Where the next call continues.
+    pub cursor: FeedCursor,
+    /// Whether more attempts may already follow, even if this page is empty.
+    pub has_more: bool,
+}
+
+const FEED: &str = "
+    SELECT a.attempt, a.outcome, a.ends, a.status_code, a.error, NULL::bytea AS response_body, a.started_at, a.duration_ms, a.worker,
+           a.lane_id, a.seq, a.created_at, a.delivery_id, l.endpoint_id, d.event_id, d.aggregate_id, d.webhook_name,
+           (SELECT name FROM endpoints WHERE endpoint_id = l.endpoint_id) AS endpoint_name,
+           (SELECT aggregate_name FROM outbox_events WHERE event_id = d.event_id AND created_at = d.event_created_at) AS aggregate_name
+      FROM (SELECT * FROM outbox_attempts
+             WHERE created_at >= $1 AND created_at < $5 AND duration_ms >= 0 AND (created_at, lane_id, seq, attempt) > ($1, $2, $3, $4)
+             ORDER BY created_at, lane_id, seq, attempt OFFSET 0) AS a
+     CROSS JOIN LATERAL (SELECT lane_id, endpoint_id FROM outbox_lanes WHERE lane_id = a.lane_id ORDER BY turn DESC LIMIT 1) AS l
+      LEFT JOIN LATERAL (SELECT * FROM outbox_deliveries WHERE lane_id = l.lane_id AND seq = a.seq LIMIT 1) AS d ON true
+     WHERE ($6::uuid IS NULL OR l.endpoint_id = $6) AND ($7::text[] IS NULL OR d.aggregate_id = ANY ($7))
+     ORDER BY a.created_at, a.lane_id, a.seq, a.attempt LIMIT $8";
+
+/// Returns up to `limit` attempts after the cursor, optionally for one endpoint and some aggregates. Without a cursor it
+/// returns only the cursor for the current time.
+///
+/// Following the cursors yields every stored attempt once, unless the database's clock is set back.
+pub async fn feed(
+    database: &Database,
+    endpoint_id: Option<Uuid>,
+    aggregate_ids: Option<&[String]>,
+    cursor: Option<FeedCursor>,
+    limit: i64,
+) -> Result<FeedPage, DatabaseError> {
+    let empty = |cursor| FeedPage { attempts: Vec::new(), cursor, has_more: false };
+    let Some(cursor) = cursor else { return Ok(empty(FeedCursor::before(database_time(database).await?))) };
+    let FeedCursor(from, lane_id, seq, attempt) = cursor;
+    let Some(horizon) = horizon::settle(database).await?.filter(|horizon| *horizon > from) else {
+        return Ok(empty(cursor));
+    };
+    let until = horizon::step_end(database, from, horizon, EXAMINED_MAX).await?;
+    let params: Params<'_> = &[&from, &lane_id, &seq, &attempt, &until, &endpoint_id, &aggregate_ids, &limit];
+    let rows = Plan::Indexed.query(database, FEED, params).await?;
+    let attempts = rows.iter().map(from_row).collect::<Result<Vec<_>, _>>()?;
+    let (cursor, has_more) = match attempts.last() {
+        Some(RecordedAttempt { recorded_at, attempt, .. }) if i64::try_from(attempts.len()) == Ok(limit) => {
+            (FeedCursor(*recorded_at, attempt.lane_id, attempt.seq, attempt.attempt), true)
+        }
+        _ => (FeedCursor::before(until), until < horizon),
+    };
+    Ok(FeedPage { attempts, cursor, has_more })
+}
+
+fn from_row(row: &Row) -> Result<RecordedAttempt, DatabaseError> {
+    Ok(RecordedAttempt {
+        attempt: attempt_from_row(row)?,
+        recorded_at: row.try_get("created_at")?,
+        delivery_id: row.try_get("delivery_id")?,
+        endpoint_id: row.try_get("endpoint_id")?,
+        endpoint_name: row.try_get("endpoint_name")?,
+        event_id: row.try_get::<_, Option<Uuid>>("event_id")?.unwrap_or_default(),
+        aggregate_id: row.try_get::<_, Option<String>>("aggregate_id")?.unwrap_or_default(),
+        aggregate_name: row.try_get("aggregate_name")?,
+        webhook_name: row.try_get::<_, Option<String>>("webhook_name")?.unwrap_or_default(),
+    })
+}

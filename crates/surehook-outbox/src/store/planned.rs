@@ -1,0 +1,40 @@
+//! Runs a read query under explicit planner settings, so that its plan does not depend on earlier calls.
+
+use tokio_postgres::Row;
+
+use super::session::Params;
+use super::{Database, DatabaseError};
+
+/// How a query is planned.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Plan {
+    /// Once, with index scans and nested loops. Planning for every partition would take longer than the query.
+    Indexed,
+    /// For each call, so that unused conditions are dropped and the most selective index is used.
+    Custom,
+}
+
+impl Plan {
+    /// Runs a query in its own transaction and returns all rows.
+    pub async fn query(self, database: &Database, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
+        let mut session = database.session().await?;
+        let transaction = session.transaction().await?;
+        transaction.batch_execute(self.settings()).await?;
+        let rows = transaction.query(sql, params).await?;
+        transaction.commit().await?;
+        Ok(rows)
+    }
+
+    pub(super) fn settings(self) -> &'static str {
+        match self {
+            Self::Indexed => {
+                "SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
+                 SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL max_parallel_workers_per_gather = 0"
+            }
+            Self::Custom => {
+                "SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = on"
+            }
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The live feed of attempts.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::history::{self, RecordedAttempt};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::deliveries::AttemptView;
+use super::pushes::{PushSummary, Pushes};
+use super::{App, AppError, PageRequest, filters, paging};
+
+/// Selects attempts. All conditions that are set must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct FeedQuery {
+    /// An endpoint's name or id.
+    pub(crate) endpoint: Option<String>,
+    /// A repository name.
+    pub(crate) repository: Option<String>,
+}
+
+/// The attempts since a cursor.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Feed {
+    /// Oldest first.
+    pub(crate) items: Vec<FeedItem>,
+    /// Pass this as `cursor` to continue.
+    pub(crate) cursor: String,
+    /// Whether to continue without waiting, even if there are no items.
+    pub(crate) has_more: bool,
+}
+
+/// An attempt, without its response body.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct FeedItem {
+    pub(crate) delivery_id: Uuid,
+    pub(crate) event_id: Uuid,
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) endpoint_name: String,
+    /// For a push, the repository's id.
+    pub(crate) aggregate_id: String,
+    /// For a push, the repository's name. Null if the event has expired.
+    pub(crate) aggregate_name: Option<String>,
+    /// The event's name in the endpoint's format.
+    pub(crate) webhook_name: String,
+    pub(crate) recorded_at: Timestamp,
+    #[serde(flatten)]
+    pub(crate) attempt: AttemptView,
+    #[serde(flatten)]
+    pub(crate) push: PushSummary,
+}
+
+/// Returns the attempts after the cursor. Without one, the feed starts now.
+pub(crate) async fn attempts(app: &App, query: FeedQuery, page: PageRequest) -> Result<Feed, AppError> {
+    let endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
+    let aggregate_ids = filters::aggregate_ids(app, query.repository, None).await?;
+    let feed =
+        history::feed(&app.database, endpoint_id, aggregate_ids.as_deref(), page.after()?, page.limit.into()).await?;
+    let pushes = Pushes::load(app, feed.attempts.iter().map(|recorded| recorded.event_id).collect()).await?;
+    let item = |recorded: RecordedAttempt| FeedItem {
+        delivery_id: recorded.delivery_id,
+        event_id: recorded.event_id,
+        endpoint_id: recorded.endpoint_id,
+        endpoint_name: recorded.endpoint_name,
+        aggregate_id: recorded.aggregate_id,
+        aggregate_name: recorded.aggregate_name,
+        webhook_name: recorded.webhook_name,
+        recorded_at: recorded.recorded_at,
+        attempt: recorded.attempt.into(),
+        push: pushes.summary(recorded.event_id),
+    };
+    Ok(Feed {
+        items: feed.attempts.into_iter().map(item).collect(),
+        cursor: paging::encode(&feed.cursor),
+        has_more: feed.has_more,
+    })
+}

@@ -1,0 +1,98 @@
+//! The current state of the installation, with problems first.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::store::monitor::{self, Backlog};
+use surehook_outbox::store::{endpoints, jobs, workers};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::alerts::{self, AlertView};
+use super::endpoints::EndpointHealth;
+use super::mask::Mask;
+use super::{App, AppError, Page, PageRequest, time};
+
+const ALERTS_SHOWN: u32 = 100;
+
+/// Open alerts, undelivered work and the health of each endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct Overview {
+    /// The database's time when this was read.
+    pub(crate) as_of: Timestamp,
+    /// The first page of open alerts.
+    pub(crate) alerts: Page<AlertView>,
+    /// Pending deliveries, including those of published events that await fan-out.
+    pub(crate) pending: i64,
+    /// Determined from up to 10,000 lanes per endpoint.
+    pub(crate) oldest_pending_at: Option<Timestamp>,
+    /// Dead letters awaiting replay or dismissal, including those of removed endpoints.
+    pub(crate) dead_letters: i64,
+    /// Workers with a recent heartbeat.
+    pub(crate) workers: i64,
+    pub(crate) jobs_running: i64,
+    /// Worst health first, then by name.
+    pub(crate) endpoints: Vec<EndpointSummary>,
+}
+
+/// The health of an endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EndpointSummary {
+    pub(crate) endpoint_id: Uuid,
+    pub(crate) name: String,
+    pub(crate) health: EndpointHealth,
+    /// False if it is healthy or new.
+    pub(crate) needs_attention: bool,
+    pub(crate) pending: i64,
+    pub(crate) oldest_pending_at: Option<Timestamp>,
+    pub(crate) dead_letters: i64,
+    /// The latest error of a pending delivery or a dead letter, with credentials masked.
+    pub(crate) last_error: Option<String>,
+    pub(crate) last_success_at: Option<Timestamp>,
+}
+
+pub(crate) async fn show(app: &App) -> Result<Overview, AppError> {
+    let all = endpoints::list(&app.database, true).await?;
+    let ids: Vec<Uuid> = all.iter().map(|endpoint| endpoint.endpoint_id).collect();
+    let (backlogs, as_of) = (monitor::backlogs(&app.database, &ids).await?, time::now(app).await?);
+    let mut endpoints: Vec<_> =
+        all.into_iter().zip(&backlogs).map(|(endpoint, backlog)| summary(endpoint, backlog, as_of)).collect();
+    endpoints.retain(|endpoint| endpoint.health != EndpointHealth::Removed);
+    endpoints.sort_by_key(|endpoint| rank(endpoint.health));
+    Ok(Overview {
+        as_of,
+        alerts: alerts::list(app, false, PageRequest::first(ALERTS_SHOWN)).await?,
+        pending: backlogs.iter().map(|backlog| backlog.pending).sum(),
+        oldest_pending_at: backlogs.iter().filter_map(|backlog| backlog.oldest_pending_at).min(),
+        dead_letters: backlogs.iter().map(|backlog| backlog.dead_letters).sum(),
+        workers: workers::count_alive(&app.database).await?,
+        jobs_running: jobs::count_running(&app.database).await?,
+        endpoints,
+    })
+}
+
+fn summary(endpoint: Endpoint, backlog: &Backlog, now: Timestamp) -> EndpointSummary {
+    let health = EndpointHealth::of(&endpoint, backlog, now);
+    EndpointSummary {
+        endpoint_id: endpoint.endpoint_id,
+        name: endpoint.name,
+        health,
+        needs_attention: rank(health) < rank(EndpointHealth::Healthy),
+        pending: backlog.pending,
+        oldest_pending_at: backlog.oldest_pending_at,
+        dead_letters: backlog.dead_letters,
+        last_error: backlog.latest_error().map(|(_, error)| Mask::Hide.text(error)),
+        last_success_at: endpoint.last_success_at,
+    }
+}
+
+fn rank(health: EndpointHealth) -> u8 {
+    match health {
+        EndpointHealth::Blocked => 0,
+        EndpointHealth::Failing => 1,
+        EndpointHealth::Delayed => 2,
+        EndpointHealth::Degraded => 3,
+        EndpointHealth::Paused => 4,
+        EndpointHealth::Healthy | EndpointHealth::New | EndpointHealth::Removed => 5,
+    }
+}

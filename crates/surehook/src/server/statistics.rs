@@ -1,0 +1,30 @@
+//! The loop that rolls up statistics.
+
+use std::time::Duration;
+
+use surehook_outbox::store::history::statistics::roll_up;
+use surehook_outbox::supervision::loops::Pulse;
+use surehook_outbox::{Database, error_chain};
+use tokio_util::sync::CancellationToken;
+
+/// Also the interval between samples of the backlog.
+const EVERY: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
+    let mut is_failing = false;
+    let repeat = async {
+        loop {
+            pulse.works();
+            let result = roll_up(&database).await;
+            pulse.rests();
+            if let (Err(error), false) = (&result, is_failing) {
+                tracing::warn!(error = %error_chain(error), "cannot roll up statistics; retrying");
+            }
+            is_failing = result.is_err();
+            if !matches!(result, Ok(true)) {
+                tokio::time::sleep(EVERY).await;
+            }
+        }
+    };
+    stop.run_until_cancelled(repeat).await;
+}
