@@ -68,6 +68,8 @@ pub async fn deliveries(
 }
 
 /// Reads the first `limit` of `keys` that match. The lane rules out most candidates before the view is evaluated.
+///
+/// The view is read by id. Given a lane, it would scan that lane to find out whether the delivery was replayed.
 async fn matching(
     database: &Database,
     selection: &DeliverySelection,
@@ -83,9 +85,10 @@ async fn matching(
                                 ELSE true END
                        FROM outbox_lanes AS l WHERE l.lane_id = k.lane_id ORDER BY l.turn DESC LIMIT 1)
               ORDER BY n OFFSET 0) AS k,
+             LATERAL (SELECT delivery_id FROM outbox_deliveries WHERE lane_id = k.lane_id AND seq = k.seq AND created_at = k.created_at LIMIT 1) AS d,
              LATERAL (SELECT * FROM outbox_status AS v
-                       WHERE v.lane_id = k.lane_id AND v.seq = k.seq AND v.created_at = k.created_at AND ($5 IS NULL OR v.status = $5)
-                       LIMIT 1) AS s
+                       WHERE v.delivery_id = d.delivery_id AND v.created_at = k.created_at AND ($5 IS NULL OR v.status = $5) OFFSET 0) AS s
+          WHERE s.lane_id = k.lane_id AND s.seq = k.seq
           ORDER BY k.n LIMIT $6"
     );
     let (times, lanes, positions) = (column(keys, |key| key.0), column(keys, |key| key.1), column(keys, |key| key.2));

@@ -71,7 +71,7 @@ fn count_attempts(from: &str, until: &str) -> String {
                             CASE WHEN outcome <> 'not_sent' THEN round(ln(duration_ms + 0.01::float8) * 8) END AS bin, count(*) AS n
                        FROM outbox_attempts WHERE created_at >= {from} AND created_at < {until} AND duration_ms >= 0
                       GROUP BY 1, 2, 3, 4) AS a
-              GROUP BY 1, 2, 3, 4) AS g,
+              GROUP BY 1, 2, 3, 4 OFFSET 0) AS g,
              unnest(ARRAY[exp(bin / 8)::bigint::text, CASE WHEN ends = 'failed' THEN 'dead' END,
                           CASE WHEN ends = 'published' THEN 'delivered' WHEN bin IS NOT NULL THEN 'failed_attempts' END]) AS key
           WHERE key IS NOT NULL AND endpoint_id IS NOT NULL"
@@ -132,6 +132,8 @@ pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     transaction.batch_execute(Plan::Indexed.settings()).await?;
+    // Sorting the attempts costs several times more than hashing them.
+    transaction.batch_execute("SET LOCAL enable_sort = off; SET LOCAL work_mem = '16MB'").await?;
     // A process that freezes here must not hold up the others, or their connections.
     transaction.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '30s'").await?;
     let advance = "INSERT INTO outbox_statistics_progress AS p (counted_until)
