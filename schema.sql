@@ -1417,6 +1417,7 @@ END $function$;
 --   7. crates/surehook/migrations/20261226_watches.sql
 --   8. crates/surehook/migrations/20261226_audit_log.sql
 --   9. crates/surehook/migrations/20261226_search.sql
+--  10. crates/surehook/migrations/20261226_remotes.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1443,7 +1444,8 @@ CREATE TABLE alerts (
     CONSTRAINT alerts_kind_check CHECK (kind = ANY (ARRAY['storage_unavailable'::text, 'repository_unavailable'::text,
         'repository_held'::text, 'refs_unreadable'::text, 'refs_set_aside'::text, 'dead_letters'::text,
         'endpoint_gone'::text, 'circuit_open'::text, 'oldest_pending'::text, 'workers_away'::text,
-        'worker_stuck'::text, 'drift'::text])),
+        'worker_stuck'::text, 'drift'::text, 'remote_unreachable'::text, 'remote_rejected'::text,
+        'remote_refs_missing'::text])),
     CONSTRAINT alerts_subject_check CHECK (subject <> ''::text),
     CONSTRAINT alerts_told_check CHECK (told = ANY (ARRAY['open'::text, 'resolved'::text, 'muted'::text]))
 );
@@ -1498,6 +1500,71 @@ CREATE TABLE pushes (
     CONSTRAINT pushes_check CHECK (cardinality(ids) = cardinality(refs))
 );
 CREATE INDEX pushes_by_repository ON pushes (repository_id, noted_at);
+
+-- The secrets of followed repositories.
+CREATE TABLE remote_secrets (
+    -- The followed repository.
+    repository_id uuid NOT NULL,
+    -- credential: the HTTP token or SSH private key. hook: verifies inbound webhooks.
+    kind text NOT NULL,
+    -- The value.
+    secret text NOT NULL,
+    CONSTRAINT remote_secrets_pkey PRIMARY KEY (repository_id, kind),
+    CONSTRAINT remote_secrets_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES remotes(repository_id) ON DELETE CASCADE,
+    CONSTRAINT remote_secrets_kind_check CHECK (kind = ANY (ARRAY['credential'::text, 'hook'::text])),
+    CONSTRAINT remote_secrets_secret_check CHECK (secret <> ''::text)
+);
+
+-- The upstream and polling state of each followed repository. Every poll updates its row, so only the key is indexed.
+CREATE TABLE remotes (
+    -- The mirror. Its origin is hosted.
+    repository_id uuid NOT NULL,
+    -- The URL to fetch from, without credentials; the default clone URL in payloads.
+    url text NOT NULL,
+    -- The default web URL in payloads, derived from url.
+    web_url text,
+    -- The default SSH URL in payloads, derived from url.
+    ssh_url text,
+    -- The user name sent with an HTTP token. NULL: the default.
+    username text,
+    -- The trusted SSH host keys.
+    known_hosts text,
+    -- The trusted certificate authorities, as PEM. NULL: those of the system.
+    ca_certificates text,
+    -- Whether the host may resolve to a loopback or private address.
+    allow_private boolean NOT NULL,
+    -- The time between polls.
+    interval_s integer NOT NULL,
+    -- Whether polling is suspended.
+    paused boolean NOT NULL,
+    -- When a poll is due. It advances only after a poll, so an interrupted one is repeated.
+    next_poll_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- Pending requests for an immediate poll. A poll subtracts only those that preceded it.
+    signals bigint NOT NULL DEFAULT 0,
+    -- When the last valid inbound webhook arrived.
+    last_hook_at timestamp with time zone,
+    -- When the last poll finished.
+    last_poll_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When the mirror was last known to match the upstream.
+    last_success_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The number of consecutive failed polls.
+    failures integer NOT NULL DEFAULT 0,
+    -- When the first of them finished.
+    failing_since timestamp with time zone,
+    -- The class of the last failure. NULL after a success.
+    problem text,
+    -- The description of the last failure. NULL after a success.
+    last_error text,
+    CONSTRAINT remotes_pkey PRIMARY KEY (repository_id),
+    CONSTRAINT remotes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT remotes_check CHECK (num_nulls(NULLIF(failures, 0), failing_since, problem, last_error) = ANY (ARRAY[0,
+        4])),
+    CONSTRAINT remotes_interval_s_check CHECK (interval_s > 0),
+    CONSTRAINT remotes_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text,
+        'refs_missing'::text])),
+    CONSTRAINT remotes_signals_check CHECK (signals >= 0)
+) WITH (fillfactor=70);
 
 -- Git repositories. Deleted ones are kept, because history refers to them.
 CREATE TABLE repositories (

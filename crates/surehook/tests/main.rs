@@ -10,6 +10,7 @@ mod disk;
 mod doctor_advice;
 mod documents;
 mod embedded;
+mod follow_ssh;
 mod git_http;
 mod import;
 mod kills;

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{App, AppError, Page, PageRequest, ids, time};
-use crate::model::alert::{Alert, AlertKind, KINDS};
+use crate::model::alert::{Alert, kind_names};
 use crate::model::runbook;
 use crate::store::alerts;
 
@@ -45,13 +45,13 @@ pub(crate) async fn list(app: &App, include_resolved: bool, page: PageRequest) -
 
 /// Shows the alert with this id or id prefix, or the oldest open alert of this kind.
 pub(crate) async fn show(app: &App, id_or_kind: &str) -> Result<AlertView, AppError> {
-    let kind = AlertKind::parse(id_or_kind);
+    let kind = kind_names().find(|kind| *kind == id_or_kind);
     let id = match kind {
         Some(_) => None,
         None if id_or_kind.chars().all(|c| c.is_ascii_lowercase() || c == '_')
             && id_or_kind.contains(|c: char| !c.is_ascii_hexdigit()) =>
         {
-            let kinds = KINDS.map(|(_, name)| name.to_owned());
+            let kinds = Vec::from_iter(kind_names().map(str::to_owned));
             return Err(AppError::unknown_name("alert kind", id_or_kind, &kinds, "surehook alert list"));
         }
         None => Some(ids::resolve(app, ids::Kind::Alert, id_or_kind).await?),
@@ -71,11 +71,11 @@ pub(super) async fn open_for(app: &App, subject: &str) -> Result<Vec<AlertView>,
 }
 
 fn view(alert: Alert, as_of: Timestamp) -> AlertView {
-    let kind = AlertKind::parse(&alert.kind);
+    let entry = runbook::Entry::of(&alert.kind, &alert.name);
     AlertView {
-        severity: kind.map(|kind| runbook::severity(kind).as_str().to_owned()),
-        what_to_do: kind.map(|kind| runbook::advice(kind, &alert.name)).unwrap_or_default(),
-        runbook: kind.map(|kind| runbook::link("", kind)),
+        severity: entry.as_ref().map(|entry| entry.severity.as_str().to_owned()),
+        runbook: entry.is_some().then(|| runbook::link_to("", &alert.kind)),
+        what_to_do: entry.map(|entry| entry.advice).unwrap_or_default(),
         alert_id: alert.alert_id,
         kind: alert.kind,
         subject: alert.subject,

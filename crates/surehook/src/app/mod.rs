@@ -27,6 +27,7 @@ mod paging;
 pub(crate) mod publish;
 pub(crate) mod pull;
 pub(crate) mod pushes;
+pub(crate) mod remotes;
 pub(crate) mod replay;
 pub(crate) mod repositories;
 pub(crate) mod search;

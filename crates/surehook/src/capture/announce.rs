@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::changes::{Checkpoints, RefFiles};
 use super::prepare::{Doubt, FactsCache, Question, baseline as read_baseline};
-use super::run::{Confirmed, Run, blocking, hash_kind, owner_error};
+use super::run::{Confirmed, Run, blocking, owner_error};
 use super::snapshot;
 use super::turns::Turns;
 use super::unchanged::{self, Unchanged};
@@ -155,7 +155,7 @@ impl Announcer {
             return Ok(None);
         }
         let repository = self.repository(repository_id).await?;
-        let (git_dir, kind) = (repository.git_dir(&self.storage_root), hash_kind(&repository));
+        let (git_dir, kind) = (repository.git_dir(&self.storage_root), repository.hash_kind());
         let rows = store::read_refs(&self.database.session().await?, repository_id).await?;
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
         blocking(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await

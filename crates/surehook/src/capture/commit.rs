@@ -31,7 +31,8 @@ impl Run<'_> {
         let id = repository.id;
         // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
         let noted = self.read_notes(&transaction).await?;
-        let provenances: Vec<Provenance<'_>> = prepared.steps.iter().map(|step| Provenance::of(step, &noted)).collect();
+        let provenance = |step| if repository.is_mirror { Provenance::FETCHED } else { Provenance::of(step, &noted) };
+        let provenances: Vec<Provenance<'_>> = prepared.steps.iter().map(provenance).collect();
         let mut steps: Vec<Step<'_>> = fitting(&prepared.steps, &provenances)
             .iter()
             .zip(&provenances)

@@ -19,6 +19,9 @@ pub(super) struct Provenance<'n> {
 }
 
 impl<'n> Provenance<'n> {
+    /// A fetch shows only the latest value of a ref, not who pushed it or in how many steps.
+    pub(super) const FETCHED: Self = Self { pusher: None, options: &[], reconstructed: true };
+
     pub(super) fn of(prepared: &PreparedStep, noted: &'n Noted) -> Self {
         let RefTransition { name, transition } = &prepared.step;
         let push = push_of(prepared, &noted.pushes);

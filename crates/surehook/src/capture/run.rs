@@ -129,7 +129,7 @@ impl Run<'_> {
     async fn set_aside(&self, name: &[u8], reason: &str) -> Result<(), AnnounceError> {
         tracing::error!(repository = %self.repository.name, name = %text(name), reason, "cannot record a ref; it is set aside and other refs continue");
         let session = self.announcer.database.session().await?;
-        let kind = hash_kind(&self.repository);
+        let kind = self.repository.hash_kind();
         Ok(store::set_aside(&session, self.repository.repository_id, name, kind.null(), reason).await?)
     }
 
@@ -245,10 +245,6 @@ impl Run<'_> {
         }
         Ok(())
     }
-}
-
-pub(super) fn hash_kind(repository: &Repository) -> gix::hash::Kind {
-    if repository.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 }
 }
 
 /// Runs `work` on the blocking thread pool.

@@ -18,6 +18,7 @@ pub mod event;
 mod explain;
 mod failure;
 mod filter;
+mod follow;
 mod ids;
 pub mod import;
 mod installation;

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::client::{Client, all_pages, with_client};
+use super::follow::{self, FollowCommand};
 use super::import::{self, ImportArgs};
 use super::output::Out;
 use super::values::ask;
@@ -59,6 +60,9 @@ pub enum RepoCommand {
     Watches,
     /// Stop watching a directory and detach its repositories
     Unwatch(UnwatchArgs),
+    /// The subcommands for followed repositories
+    #[command(flatten)]
+    Remote(Box<FollowCommand>),
     /// List repositories
     #[command(after_help = "Example:\n  surehook repo list --json")]
     List,
@@ -173,6 +177,7 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
         RepoCommand::Watch(args) => watch::watch(client.local()?, args, out).await,
         RepoCommand::Watches => watch::list(client.local()?, out).await,
         RepoCommand::Unwatch(args) => watch::unwatch(client.local()?, args, out).await,
+        RepoCommand::Remote(command) => follow::execute(client, *command, out).await,
         RepoCommand::List => list(client, out).await,
         RepoCommand::Trash => {
             let (trash, now) = (client.list_trash().await?, client.now().await?);

@@ -10,7 +10,7 @@ use surehook_outbox::Pooler;
 use surehook_outbox::maintenance::retention::RetentionSettings;
 
 pub use super::watchdog::WatchdogConfig;
-use crate::model::alert::AlertKind;
+use crate::model::alert::kind_names;
 
 /// The contents of the configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -26,6 +26,8 @@ pub struct Config {
     pub database: DatabaseConfig,
     /// The periodic scan for ref updates that no push reported.
     pub scan: ScanConfig,
+    /// Polling of followed repositories.
+    pub follow: FollowConfig,
     /// Maintenance of hosted repositories.
     #[serde(rename = "maintenance", alias = "upkeep")]
     pub upkeep: UpkeepConfig,
@@ -116,6 +118,16 @@ impl From<PoolerKind> for Pooler {
 pub struct ScanConfig {
     /// The interval between scans, in seconds.
     pub every_s: u64,
+}
+
+/// Polling of followed repositories.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FollowConfig {
+    /// The most concurrent polls, including their fetches.
+    pub polls_max: usize,
+    /// Alert when a remote has been unreachable for this many seconds.
+    pub alert_after_s: u64,
 }
 
 /// Maintenance of hosted repositories.
@@ -217,6 +229,12 @@ impl Default for ScanConfig {
     }
 }
 
+impl Default for FollowConfig {
+    fn default() -> Self {
+        Self { polls_max: 16, alert_after_s: 300 }
+    }
+}
+
 impl Default for UpkeepConfig {
     fn default() -> Self {
         Self {
@@ -312,6 +330,7 @@ fn check(config: &Config) -> Result<(), &'static str> {
         (worker.lanes_in_flight_max, "worker.lanes_in_flight_max must be at least 1"),
         (worker.window_start, "worker.initial_concurrency must be at least 1"),
         (config.git.fetches_max, "git.fetches_max must be at least 1"),
+        (config.follow.polls_max, "follow.polls_max must be at least 1"),
         (config.git.pushes_max, "git.pushes_max must be at least 1"),
     ];
     if let Some((_, message)) = least.iter().find(|(value, _)| *value == 0) {
@@ -335,7 +354,7 @@ fn check(config: &Config) -> Result<(), &'static str> {
     if config.retention.every_s == 0 {
         return Err("retention.every_s must be at least 1");
     }
-    if config.alerts.mute.iter().any(|kind| AlertKind::parse(kind).is_none()) {
+    if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
         return Err("alerts.mute contains an unknown alert kind; see docs/alerts.md#alert-kinds");
     }
     if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {

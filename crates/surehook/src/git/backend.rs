@@ -18,6 +18,11 @@ pub trait GitBackend: Send + Sync + 'static {
         credentials: Option<Credentials>,
     ) -> BoxFuture<'a, Result<Granted, Refusal>>;
 
+    /// Whether the repository mirrors a remote, and therefore refuses pushes.
+    fn is_mirror<'a>(&'a self, _granted: &'a Granted) -> BoxFuture<'a, Result<bool, Refusal>> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// Called before Git may update refs, to capture earlier updates first. May be cancelled and repeated.
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>>;
 

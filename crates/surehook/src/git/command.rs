@@ -349,14 +349,25 @@ impl Git {
     }
 
     async fn finish(name: &'static str, command: Command) -> Result<Vec<u8>, GitError> {
+        Self::finish_within(name, command, OUTPUT_TIME_MAX, OUTPUT_BYTES_MAX).await
+    }
+
+    /// Runs a command and returns its whole output. Reaching a limit is an error, and kills the process group.
+    pub(super) async fn finish_within(
+        name: &'static str,
+        command: Command,
+        timeout: Duration,
+        bytes_max: u64,
+    ) -> Result<Vec<u8>, GitError> {
         let mut process = GitProcess::start(command, Dropped::Kill).map_err(GitError::Run)?;
         let mut output = Vec::new();
-        let mut stdout = process.stdout.take().expect("piped at the start").take(OUTPUT_BYTES_MAX);
+        let mut stdout = process.stdout.take().expect("piped at the start").take(bytes_max);
         let mut stderr = process.stderr.take().expect("piped at the start");
         let run = async {
             stdout.read_to_end(&mut output).await?;
-            // Closed first, so that a process with more output does not block.
-            drop(stdout);
+            if stdout.limit() == 0 {
+                return Err(io::Error::other(format!("the output of git {name} exceeds {bytes_max} bytes")));
+            }
             process.wait().await
         };
         let run = async {
@@ -367,10 +378,8 @@ impl Git {
             stderr.settle().await;
             status
         };
-        let status = tokio::time::timeout(OUTPUT_TIME_MAX, run)
-            .await
-            .map_err(|_| GitError::Late(name))?
-            .map_err(GitError::Run)?;
+        let status =
+            tokio::time::timeout(timeout, run).await.map_err(|_| GitError::Late(name))?.map_err(GitError::Run)?;
         if status.success() {
             Ok(output)
         } else {
@@ -392,7 +401,11 @@ impl Git {
             .unwrap_or_else(|| program.clone())
     }
 
-    fn command(&self, repository: Option<&Path>, config: &[(&'static str, String)]) -> Command {
+    pub(super) fn run_as(&self) -> Option<Owner> {
+        self.settings.run_as
+    }
+
+    pub(super) fn command(&self, repository: Option<&Path>, config: &[(&'static str, String)]) -> Command {
         let mut command = Command::new(self.executable());
         command.arg0(&self.settings.program);
         if let Some(owner) = self.settings.run_as {

@@ -96,6 +96,15 @@ pub(crate) fn set(repository: &Path, origin: Origin, branch: &str) -> Result<(),
     })?)
 }
 
+/// Points the `HEAD` of a mirror at the upstream's default branch, unless an operator has set one.
+pub(crate) fn follow(repository: &Path, target: &[u8]) -> io::Result<()> {
+    let head = fs::read(repository.join("HEAD"))?;
+    if head.strip_prefix(b"ref:").map(<[u8]>::trim_ascii) == Some(target) || repository.join(PINNED_FILE).exists() {
+        return Ok(());
+    }
+    Owner::of(repository)?.act(|| write_head(repository, target))
+}
+
 /// The ref that `HEAD` names, if that ref does not exist.
 fn unborn_target(repository: &Path) -> io::Result<Option<BString>> {
     let head = fs::read(repository.join("HEAD"))?;

@@ -91,6 +91,10 @@ impl NewRepository {
     pub fn id(&self) -> Uuid {
         self.id
     }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
 }
 
 impl GoneRepository {
@@ -106,6 +110,10 @@ impl HostedRepositories {
     #[must_use]
     pub fn new(root: PathBuf, git: Git) -> Self {
         Self { root, git }
+    }
+
+    pub(crate) fn git(&self) -> &Git {
+        &self.git
     }
 
     /// The path for a repository with this name.

@@ -1,7 +1,7 @@
 //! The lock file of a hosted repository.
 //!
 //! Every push holds it shared, through Git and its child processes. The exclusive lock therefore proves that no push
-//! through surehook is running or owns a ref lock. Fetches do not take it.
+//! through surehook is running or owns a ref lock. Clones do not take it. Updating a mirror takes it exclusively.
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -33,10 +33,19 @@ pub enum Locked {
 /// # Errors
 /// The lock file cannot be opened, because the repository is missing or not writable.
 pub async fn shared(repository: &Path, wait_max: Duration) -> io::Result<Locked> {
+    wait(repository, FlockOperation::NonBlockingLockShared, wait_max).await
+}
+
+/// Takes the exclusive lock, waiting up to `wait_max`.
+pub(crate) async fn exclusive(repository: &Path, wait_max: Duration) -> io::Result<Locked> {
+    wait(repository, FlockOperation::NonBlockingLockExclusive, wait_max).await
+}
+
+async fn wait(repository: &Path, operation: FlockOperation, wait_max: Duration) -> io::Result<Locked> {
     let deadline = Instant::now() + wait_max;
     loop {
-        // A blocking flock would occupy a thread. Only maintenance locks exclusively, rarely and briefly.
-        match take(repository, FlockOperation::NonBlockingLockShared)? {
+        // A blocking flock would occupy a thread.
+        match take(repository, operation)? {
             Locked::Held(lock) => return Ok(Locked::Held(lock)),
             Locked::Busy if Instant::now() >= deadline => return Ok(Locked::Busy),
             Locked::Busy => tokio::time::sleep(RETRY_EVERY).await,

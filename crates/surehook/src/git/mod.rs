@@ -21,6 +21,7 @@ pub(crate) mod process;
 pub mod push_answer;
 pub mod push_request;
 pub(crate) mod ref_lock;
+pub(crate) mod remote;
 pub(crate) mod scope;
 pub mod stale;
 

@@ -104,8 +104,8 @@ fn remove_unused(repository: &Path, found: Vec<Leftover>) -> io::Result<Cleaned>
     Ok(cleaned)
 }
 
-/// Removes partially written packs and objects, and the `.keep` files of killed pushes. It lists every object
-/// directory, so only maintenance calls it. Blocking.
+/// Removes partially written packs and objects, and the `.keep` files of killed transfers. It lists every object
+/// directory, so a push does not call it. Blocking.
 ///
 /// # Errors
 /// As [`clean`].
@@ -119,7 +119,8 @@ pub fn clean_temporary(repository: &Path, _exclusive: &OwnedFd) -> io::Result<Cl
     }
     let is_mark = |entry: &fs::DirEntry| {
         entry.path().extension().is_some_and(|end| end == "keep")
-            && fs::read(entry.path()).is_ok_and(|text| text.starts_with(b"receive-pack "))
+            && fs::read(entry.path())
+                .is_ok_and(|text| text.starts_with(b"receive-pack ") || text.starts_with(b"fetch-pack "))
     };
     let packs = entries(&objects.join("pack"))?;
     found.extend(packs.into_iter().filter(|entry| is_named(entry, &["tmp_", ".tmp-"]) || is_mark(entry)));
@@ -130,12 +131,12 @@ pub fn clean_temporary(repository: &Path, _exclusive: &OwnedFd) -> io::Result<Cl
     remove_unused(repository, left.collect())
 }
 
-/// Lists the lock files of refs, packed-refs and HEAD.
+/// Lists the lock files of refs, packed-refs, HEAD and the shallow list.
 ///
 /// # Errors
 /// A directory cannot be read.
 pub fn ref_locks(repository: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut locks: Vec<PathBuf> = ["HEAD.lock", "packed-refs.lock", "packed-refs.new"]
+    let mut locks: Vec<PathBuf> = ["HEAD.lock", "packed-refs.lock", "packed-refs.new", "shallow.lock"]
         .iter()
         .map(|name| repository.join(name))
         .filter(|path| path.is_file())

@@ -4,13 +4,15 @@ use jiff::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::remote::RemoteProblem;
+
 /// The event type of alerts. Only endpoints that subscribe to it by name receive them.
 pub const ALERT_EVENT: &str = "surehook.alert";
 
 /// The URL of PagerDuty's Events API v2.
 pub(crate) const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
 
-/// The kind of problem that an alert reports.
+/// The kind of problem that an alert reports. This enum is frozen; [`kind_names`] also lists newer kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertKind {
@@ -40,7 +42,7 @@ pub enum AlertKind {
     Drift,
 }
 
-/// All kinds, with their names in the database.
+/// All variants, with their names in the database.
 pub const KINDS: [(AlertKind, &str); 12] = [
     (AlertKind::StorageUnavailable, "storage_unavailable"),
     (AlertKind::RepositoryUnavailable, "repository_unavailable"),
@@ -56,13 +58,18 @@ pub const KINDS: [(AlertKind, &str); 12] = [
     (AlertKind::Drift, "drift"),
 ];
 
+/// The stored names of all alert kinds.
+pub fn kind_names() -> impl Iterator<Item = &'static str> {
+    KINDS.into_iter().map(|(_, name)| name).chain(RemoteProblem::ALL.map(RemoteProblem::alert_kind))
+}
+
 impl AlertKind {
     /// The stored name.
     pub fn as_str(self) -> &'static str {
         KINDS.iter().find(|(kind, _)| *kind == self).map_or("", |(_, text)| text)
     }
 
-    /// Parses a stored name. Returns `None` for a kind that a newer version added.
+    /// Parses a stored name. Returns `None` for a kind that has no variant.
     pub fn parse(text: &str) -> Option<Self> {
         KINDS.iter().find(|(_, known)| *known == text).map(|(kind, _)| *kind)
     }
@@ -73,7 +80,7 @@ impl AlertKind {
 pub struct Alert {
     /// Identifies this occurrence.
     pub alert_id: Uuid,
-    /// The stored name of its [`AlertKind`].
+    /// One of [`kind_names`].
     pub kind: String,
     /// The id of the affected endpoint, repository, storage or worker.
     pub subject: String,

@@ -6,4 +6,5 @@ pub(crate) mod event;
 pub(crate) mod filter;
 pub(crate) mod maintenance;
 pub(crate) mod push;
+pub(crate) mod remote;
 pub mod runbook;

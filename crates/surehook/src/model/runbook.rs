@@ -1,6 +1,7 @@
 //! The severity and first steps for each alert kind. docs/runbook.md has the full procedures.
 
 use super::alert::AlertKind;
+use super::remote::RemoteProblem;
 
 /// The urgency of an alert, in PagerDuty's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,28 @@ impl Severity {
             Self::Error => "error",
             Self::Warning => "warning",
         }
+    }
+}
+
+/// The severity and first steps for an alert.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Its urgency.
+    pub severity: Severity,
+    /// The first steps to take.
+    pub advice: Vec<String>,
+}
+
+impl Entry {
+    /// Looks up a kind by its stored name, for the subject called `name`. `None` if a newer version added the kind.
+    pub fn of(kind: &str, name: &str) -> Option<Self> {
+        if let Some(kind) = AlertKind::parse(kind) {
+            return Some(Self { severity: severity(kind), advice: advice(kind, name) });
+        }
+        let problem = RemoteProblem::ALL.into_iter().find(|problem| problem.alert_kind() == kind)?;
+        let advice = remote_advice(problem).map(|line| line.replace("{name}", name)).to_vec();
+        Some(Self { severity: Severity::Error, advice })
     }
 }
 
@@ -94,6 +117,23 @@ pub fn advice(kind: AlertKind, name: &str) -> Vec<String> {
         ],
     };
     lines.iter().map(|line| line.replace("{name}", name)).collect()
+}
+
+fn remote_advice(problem: RemoteProblem) -> [&'static str; 2] {
+    match problem {
+        RemoteProblem::Unreachable => [
+            "Show the last error: surehook repo remotes {name}",
+            "Polling continues and catches up on its own. Retry now: surehook repo fetch {name}",
+        ],
+        RemoteProblem::Rejected => [
+            "Show the cause: surehook repo remotes {name}",
+            "Correct the URL or credentials, for example: surehook repo set-remote {name} --token-file FILE",
+        ],
+        RemoteProblem::RefsMissing => [
+            "Check the upstream repository. If the refs return, the alert resolves without any deletion.",
+            "If they were deleted on purpose: surehook repo fetch {name} --prune",
+        ],
+    }
 }
 
 /// The alert kind for an unavailable database. It cannot be stored, so only the watchdog sends it.

@@ -20,10 +20,10 @@ pub struct RenderedAlert {
 /// Renders an alert. All occurrences with the same kind and subject share a deduplication key.
 pub(crate) fn render(alert: &Alert, node: &str, runbook_url: &str) -> RenderedAlert {
     let dedup_key = format!("surehook:{}:{}", alert.kind, alert.subject);
-    let kind = AlertKind::parse(&alert.kind);
-    let severity = kind.map_or(Severity::Error, runbook::severity).as_str();
-    let advice = kind.map(|kind| runbook::advice(kind, &alert.name)).unwrap_or_default();
-    let runbook = kind.map(|kind| runbook::link(runbook_url, kind));
+    let entry = runbook::Entry::of(&alert.kind, &alert.name);
+    let severity = entry.as_ref().map_or(Severity::Error, |entry| entry.severity).as_str();
+    let runbook = entry.is_some().then(|| runbook::link_to(runbook_url, &alert.kind));
+    let advice = entry.map(|entry| entry.advice).unwrap_or_default();
     let native = json!({
         "event_type": ALERT_EVENT,
         "alert_id": alert.alert_id,

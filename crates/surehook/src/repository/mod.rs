@@ -5,4 +5,5 @@ pub mod hook_socket;
 pub mod hosted;
 pub mod imported;
 pub mod maintenance;
+pub(crate) mod remote;
 pub(crate) mod watched;

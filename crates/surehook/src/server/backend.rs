@@ -20,9 +20,9 @@ use crate::git::owner::{Owner, Standing};
 use crate::git::{ref_lock, stale};
 use crate::repository::hosted::Storage;
 use crate::repository::maintenance::GiveWay;
-use crate::store::pushes;
 use crate::store::repositories::{self, Repository, RepositoryState};
 use crate::store::tokens::{self, Verdict};
+use crate::store::{pushes, remotes};
 
 /// The database-backed [`GitBackend`].
 pub(super) struct Backend {
@@ -147,6 +147,13 @@ impl GitBackend for Backend {
         credentials: Option<Credentials>,
     ) -> BoxFuture<'a, Result<Granted, Refusal>> {
         Box::pin(self.authorize_request(name, access, credentials))
+    }
+
+    fn is_mirror<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<bool, Refusal>> {
+        Box::pin(async move {
+            let session = self.database.session().await.map_err(database_unavailable)?;
+            remotes::is_mirror(&session, granted.repository.id).await.map_err(database_unavailable)
+        })
     }
 
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>> {

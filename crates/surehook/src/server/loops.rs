@@ -12,10 +12,12 @@ use surehook_outbox::{Database, Pulse as Liveness, Wake};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::follow::Follower;
 use super::scan::Scan;
 use crate::alerting;
 use crate::config::file::Config;
-use crate::repository::maintenance::Upkeep;
+use crate::repository::maintenance::{GiveWay, Upkeep};
+use crate::repository::remote::Poller;
 use crate::routing::EventRouter;
 use crate::telemetry::metrics::Metrics;
 
@@ -87,6 +89,15 @@ impl Supervisor {
         self.supervise("jobs", None, move |_, stop| {
             jobs::run_routed(database.clone(), wake.clone(), settings.clone(), Some(&EventRouter), stop)
         });
+    }
+
+    /// Starts the loop that polls followed repositories.
+    pub(super) fn start_following(&self, config: &Config, scan: &Scan, give_way: GiveWay, metrics: &Metrics) {
+        let Scan { storage, announcer, database, .. } = scan.clone();
+        let alert_after = Duration::from_secs(config.follow.alert_after_s);
+        let poller = Poller { storage, announcer, give_way, alert_after };
+        let follower = Follower { database, poller, metrics: metrics.clone(), polls_max: config.follow.polls_max };
+        self.supervise("follow", None, move |_, stop| follower.clone().run(stop));
     }
 
     /// Starts the repository loops. They have no stall timeout, because their duration depends on the repositories.

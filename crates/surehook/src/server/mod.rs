@@ -8,6 +8,7 @@
 
 mod backend;
 mod drift;
+mod follow;
 mod hook_socket;
 mod loops;
 mod scan;
@@ -221,9 +222,10 @@ impl Server {
             backend::Backend::new(database.clone(), &storage, Arc::clone(&announcer), give_way.clone(), drift.clone());
         let backend = Arc::new(backend);
         let service = GitService::new(git.clone(), backend, git_settings(&config));
-        let maintenance = maintenance(&database, &storage, &config, &engine, git, give_way);
+        let maintenance = maintenance(&database, &storage, &config, &engine, git, give_way.clone());
         let pulse = engine.pulse.of("scan");
         let scan = Scan { announcer, storage: storage.clone(), database: database.clone(), drift, pulse };
+        engine.supervisor.start_following(&config, &scan, give_way, &engine.metrics);
         engine.supervisor.start_storage(&config, scan, maintenance);
         let router = engine.router(&database, Some(&storage), &config).merge(service.router());
         let server = Self::listen(listener, database, engine, Some(service), Some(router), config.grace())?;

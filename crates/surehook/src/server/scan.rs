@@ -13,6 +13,7 @@ use super::drift::Drift;
 use crate::capture::announce::{AnnounceError, Announced, Announcer};
 use crate::repository::hosted::Storage;
 use crate::store::alerts::{self, AlertChange, AlertKind};
+use crate::store::remotes;
 use crate::store::repositories::{self, Origin};
 
 /// The scan of one storage.
@@ -98,16 +99,16 @@ impl Scan {
         }
     }
 
-    /// Opens a drift alert, except for imported repositories, which always change externally.
+    /// Opens a drift alert, except for imported and followed repositories, which change without a push.
     async fn alert(&self, repository_id: Uuid, events: usize) -> Result<(), DatabaseError> {
         let Some(repository) = repositories::find_by_id(&self.database, repository_id).await? else { return Ok(()) };
-        if repository.origin != Origin::Hosted {
+        let session = self.database.session().await?;
+        if repository.origin != Origin::Hosted || remotes::is_mirror(&session, repository_id).await? {
             return Ok(());
         }
         let name = &repository.name;
         let changes = if events == 1 { "1 ref update".to_owned() } else { format!("{events} ref updates") };
         let details = format!("{name}: the scan found {changes} made without a push to this server");
-        let session = self.database.session().await?;
         let change = alerts::open(&session, AlertKind::Drift, &repository_id.to_string(), name, &details).await?;
         if change == AlertChange::Opened {
             tracing::warn!(repository = %name, events, "refs changed without a push; opened a drift alert");

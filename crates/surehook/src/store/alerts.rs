@@ -5,7 +5,7 @@ use surehook_outbox::store::monitor::Problem;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
-pub use crate::model::alert::{Alert, AlertKind, KINDS};
+pub use crate::model::alert::{Alert, AlertKind, KINDS, kind_names};
 
 /// The effect of opening or resolving an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,13 +40,24 @@ pub async fn open(
     name: &str,
     details: &str,
 ) -> Result<AlertChange, DatabaseError> {
+    open_named(client, kind.as_str(), subject, name, details).await
+}
+
+/// Like [`open`], for any of [`kind_names`].
+pub(super) async fn open_named(
+    client: &impl Sql,
+    kind: &str,
+    subject: &str,
+    name: &str,
+    details: &str,
+) -> Result<AlertChange, DatabaseError> {
     let row = client
         .query_one(
             "INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
              ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
              DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
              RETURNING xmax = 0",
-            &[&kind.as_str(), &subject, &name, &details],
+            &[&kind, &subject, &name, &details],
         )
         .await?;
     Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
@@ -55,6 +66,15 @@ pub async fn open(
 /// Resolves the open alerts of these kinds about this subject. May be repeated.
 pub async fn resolve(client: &impl Sql, kinds: &[AlertKind], subject: &str) -> Result<AlertChange, DatabaseError> {
     let kinds: Vec<&str> = kinds.iter().map(|kind| kind.as_str()).collect();
+    resolve_named(client, &kinds, subject).await
+}
+
+/// Like [`resolve`], for any of [`kind_names`].
+pub(super) async fn resolve_named(
+    client: &impl Sql,
+    kinds: &[&str],
+    subject: &str,
+) -> Result<AlertChange, DatabaseError> {
     let resolved = client
         .execute(
             "UPDATE alerts SET resolved_at = greatest(now(), opened_at) WHERE kind = ANY ($1) AND subject = $2 AND resolved_at IS NULL",
@@ -85,7 +105,7 @@ async fn list(database: &Database, which: &str) -> Result<Vec<Alert>, DatabaseEr
 /// The number of open alerts of every kind.
 pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, DatabaseError> {
     let rows = client.query("SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind", &[]).await?;
-    let mut counts: Vec<(&'static str, i64)> = KINDS.iter().map(|(_, name)| (*name, 0)).collect();
+    let mut counts: Vec<(&'static str, i64)> = kind_names().map(|name| (name, 0)).collect();
     for row in rows {
         let kind: &str = row.try_get(0)?;
         if let Some((_, count)) = counts.iter_mut().find(|(name, _)| *name == kind) {
@@ -99,10 +119,10 @@ pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, D
 pub(crate) async fn find(
     client: &impl Sql,
     id: Option<Uuid>,
-    kind: Option<AlertKind>,
+    kind: Option<&str>,
 ) -> Result<Option<Alert>, DatabaseError> {
     let sql = "SELECT * FROM alerts WHERE alert_id = $1 OR (kind = $2 AND resolved_at IS NULL) ORDER BY opened_at, subject LIMIT 1";
-    client.query_opt(sql, &[&id, &kind.map(AlertKind::as_str)]).await?.as_ref().map(Alert::read).transpose()
+    client.query_opt(sql, &[&id, &kind]).await?.as_ref().map(Alert::read).transpose()
 }
 
 /// A page of open alerts, oldest first, or of all alerts, newest first. `after` is the opening time, kind and subject of

@@ -13,13 +13,14 @@ pub(super) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
 
 /// Reads the identity, state and numbering of the repository `$1`. `$2` is [`DEFAULT_PUBLIC_URL`].
 ///
-/// The repository's own settings come first, then those of its watch, then the values that hooks reported.
+/// The repository's own settings come first, then those of its remote or watch, then the values that hooks reported.
 pub(super) const SELECT: &str = "
     SELECT r.name, r.created_at, coalesce(r.forge_id, r.detected_forge_id, r.number) AS forge_id,
-           coalesce(r.web_url, forge.web_url, hosted.web_url) AS web_url,
-           coalesce(r.clone_url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
-           coalesce(r.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch
-      FROM repositories AS r LEFT JOIN watches AS w USING (watch_id),
+           coalesce(r.web_url, m.web_url, forge.web_url, hosted.web_url) AS web_url,
+           coalesce(r.clone_url, m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
+           coalesce(r.ssh_url, m.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch,
+           m.url IS NOT NULL AS is_mirror
+      FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id),
            LATERAL (SELECT coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path AS web_url,
                            w.ssh_url || r.forge_path || '.git' AS ssh_url) AS forge,
            LATERAL (SELECT coalesce((SELECT public_url FROM storages WHERE storage_id = r.storage_id), $2)

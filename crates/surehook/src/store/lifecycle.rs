@@ -118,7 +118,9 @@ pub(crate) async fn schedule_purge(database: &Database, id: Uuid, days: i32) -> 
 /// Ends the retention period. Returns false if the repository was undeleted or purged since it was listed.
 pub(crate) async fn mark_purged(client: &impl Sql, deleted: &Deleted) -> Result<bool, DatabaseError> {
     let sql = "UPDATE repositories SET purge_after = NULL WHERE repository_id = $1 AND purge_after = $2";
-    Ok(client.execute(sql, &[&deleted.repository_id, &deleted.purge_after]).await? == 1)
+    let purged = client.execute(sql, &[&deleted.repository_id, &deleted.purge_after]).await?;
+    super::remotes::remove_purged(client).await?;
+    Ok(purged == 1)
 }
 
 /// Lists deleted repositories that have not been purged, the most recent first.

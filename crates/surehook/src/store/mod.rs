@@ -13,6 +13,7 @@ pub(crate) mod lifecycle;
 pub mod lookup;
 pub(crate) mod push_search;
 pub mod pushes;
+pub(crate) mod remotes;
 pub mod repositories;
 pub(crate) mod routes;
 pub(crate) mod scopes;
@@ -42,6 +43,7 @@ pub const REPOSITORIES: &[Migration] = &[
     Migration { name: "20261226_watches", sql: include_str!("../../migrations/20261226_watches.sql") },
     Migration { name: "20261226_audit_log", sql: include_str!("../../migrations/20261226_audit_log.sql") },
     Migration { name: "20261226_search", sql: include_str!("../../migrations/20261226_search.sql") },
+    Migration { name: "20261226_remotes", sql: include_str!("../../migrations/20261226_remotes.sql") },
 ];
 
 /// The tables of a server or worker.

@@ -1,11 +1,12 @@
 //! The tables `storages` and `repositories`: the location and state of each repository.
 
 use jiff::Timestamp;
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
 
 use super::alerts::{self, AlertChange, AlertKind};
+use crate::model::alert::kind_names;
 
 /// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +113,10 @@ impl Repository {
         // Joining an absolute path gives that path.
         storage_root.join(std::ffi::OsStr::from_bytes(&self.path))
     }
+
+    pub(crate) fn hash_kind(&self) -> gix::hash::Kind {
+        if self.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 }
+    }
 }
 
 /// A repository to register.
@@ -165,8 +170,12 @@ pub async fn register_storage(
 
 /// Registers a repository in the state `creating`.
 pub async fn insert_creating(database: &Database, new: &NewRepository<'_>) -> Result<Inserted, DatabaseError> {
-    let session = database.session().await?;
-    let result = session
+    insert(&database.session().await?, new).await
+}
+
+/// Like [`insert_creating`], for use in a transaction. A conflict aborts it.
+pub(crate) async fn insert(client: &impl Sql, new: &NewRepository<'_>) -> Result<Inserted, DatabaseError> {
+    let result = client
         .execute(
             "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
              VALUES ($1, $2, $3, $4, $5, 'creating', $6)",
@@ -282,7 +291,10 @@ async fn set_state(
             alerts::open(&transaction, held, &subject, name, &details).await?;
         }
         RepositoryState::Active => drop(alerts::resolve(&transaction, &[unavailable, held], &subject).await?),
-        _ => drop(alerts::resolve(&transaction, &alerts::KINDS.map(|(kind, _)| kind), &subject).await?),
+        _ => {
+            alerts::resolve_named(&transaction, &Vec::from_iter(kind_names()), &subject).await?;
+            super::remotes::remove_purged(&transaction).await?;
+        }
     }
     transaction.commit().await?;
     Ok(StateChange::Changed)

@@ -15,6 +15,7 @@ pub(crate) struct LockedRepository {
     pub(crate) state: Option<RepositoryState>,
     pub(crate) identity: RepositoryIdentity,
     pub(crate) committed: HighWater,
+    pub(crate) is_mirror: bool,
 }
 
 /// Locks the repository's row until the transaction ends.
@@ -24,6 +25,7 @@ pub(crate) async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Lock
     Ok(LockedRepository {
         id,
         state: RepositoryState::parse(row.try_get("state")?),
+        is_mirror: row.try_get("is_mirror")?,
         identity: identity::from_row(&row)?,
         committed: HighWater { sequence: row.try_get("last_sequence")?, epoch: row.try_get("sequence_epoch")? },
     })

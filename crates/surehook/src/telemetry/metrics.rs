@@ -14,6 +14,7 @@ use surehook_outbox::store::upkeep::{Bloat, Gauges};
 use surehook_outbox::worker::AttemptSeen;
 use surehook_outbox::worker::notifications::NewsSeen;
 
+use super::remotes::{PollResult, poll_counter};
 use crate::model::maintenance::{Ended, Task};
 
 /// Frequently updated tables, whose dead rows are reported.
@@ -26,7 +27,7 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const DURATION_BUCKETS_S: [f64; 12] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 
 /// The values of the `loop` label. The first six are the loops of a worker.
-const LOOP_NAMES: [&str; 17] = [
+const LOOP_NAMES: &[&str] = &[
     "fan_out",
     "scout",
     "claims",
@@ -42,6 +43,7 @@ const LOOP_NAMES: [&str; 17] = [
     "scan",
     "doorbell",
     "discovery",
+    "follow",
     "upkeep",
     "listener",
 ];
@@ -75,6 +77,7 @@ pub struct Metrics {
     pulse: Pulse,
     watchdog: Counts,
     job_items: IntCounterVec,
+    polls: IntCounterVec,
 }
 
 impl Metrics {
@@ -119,7 +122,9 @@ impl Metrics {
         for (kind, ended) in JobKind::WORDS.iter().flat_map(|kind| ["done", "skipped"].map(|ended| (*kind, ended))) {
             job_items.with_label_values(&[kind, ended]);
         }
+        let polls = poll_counter()?;
         let registry = Registry::new();
+        registry.register(Box::new(polls.clone()))?;
         registry.register(Box::new(restarts.clone()))?;
         registry.register(Box::new(listening.clone()))?;
         registry.register(Box::new(reconnects.clone()))?;
@@ -134,6 +139,7 @@ impl Metrics {
             durations,
             maintenance,
             job_items,
+            polls,
             restarts,
             listening,
             reconnects,
@@ -146,6 +152,11 @@ impl Metrics {
     pub fn observe(&self, seen: &AttemptSeen) {
         self.attempts.with_label_values(&[seen.outcome.as_str()]).inc();
         self.durations.observe(seen.duration.as_secs_f64());
+    }
+
+    /// Counts a poll of a followed repository.
+    pub(crate) fn observe_poll(&self, result: PollResult) {
+        self.polls.with_label_values(&[result]).inc();
     }
 
     /// Counts a loop restart.
@@ -278,4 +289,16 @@ impl Metrics {
         TextEncoder::new().encode(&families, &mut text)?;
         Ok(text)
     }
+}
+
+/// Appends gauges, given by name, help and value, to a metrics page.
+pub(super) fn append_gauges(mut page: Vec<u8>, gauges: &[(&str, &str, i64)]) -> Result<Vec<u8>, prometheus::Error> {
+    let registry = Registry::new();
+    for &(name, help, value) in gauges {
+        let gauge = IntGauge::new(name, help)?;
+        gauge.set(value);
+        registry.register(Box::new(gauge))?;
+    }
+    TextEncoder::new().encode(&registry.gather(), &mut page)?;
+    Ok(page)
 }

@@ -2,5 +2,6 @@
 
 pub mod logs;
 pub mod metrics;
+pub(crate) mod remotes;
 pub(crate) mod terminal;
 pub(crate) mod watches;

@@ -1,6 +1,6 @@
 //! The gauges of watched directories.
 
-use prometheus::{Encoder as _, IntGauge, Registry, TextEncoder};
+use super::metrics::append_gauges;
 
 /// Totals over all watched directories.
 pub(crate) struct WatchGauges {
@@ -11,18 +11,12 @@ pub(crate) struct WatchGauges {
 
 impl WatchGauges {
     /// Appends the gauges to a metrics page.
-    pub(crate) fn append_to(&self, mut page: Vec<u8>) -> Result<Vec<u8>, prometheus::Error> {
-        let registry = Registry::new();
-        for (name, help, value) in [
+    pub(crate) fn append_to(&self, page: Vec<u8>) -> Result<Vec<u8>, prometheus::Error> {
+        let gauges = [
             ("surehook_watched_repositories", "Repositories in watched directories.", self.repositories),
             ("surehook_watch_skipped_paths", "Paths in watched directories that cannot be watched.", self.skipped),
             ("surehook_watches_unavailable", "Watched directories with an unavailable volume.", self.unavailable),
-        ] {
-            let gauge = IntGauge::new(name, help)?;
-            gauge.set(value);
-            registry.register(Box::new(gauge))?;
-        }
-        TextEncoder::new().encode(&registry.gather(), &mut page)?;
-        Ok(page)
+        ];
+        append_gauges(page, &gauges)
     }
 }

@@ -12,7 +12,7 @@ use axum::routing::get;
 use surehook_outbox::store::{retention, upkeep};
 use surehook_outbox::{Database, DatabaseError, Loops, Pulse};
 
-use crate::store::{alerts, watches};
+use crate::store::{alerts, remotes, watches};
 use crate::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
 
 /// Probes and scrapes must not hang when the database does.
@@ -67,13 +67,13 @@ async fn metrics(State(health): State<Health>) -> Response {
         let held = retention::held_weeks(&session).await?;
         let lag_s = retention::standing(&session).await?.lag_s;
         let (gauges, bloat) = (upkeep::gauges(&session).await?, upkeep::bloat(&session, &BUSY_TABLES).await?);
-        let watches = watches::gauges(&session).await?;
-        Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, watches))
+        let sources = (watches::gauges(&session).await?, remotes::polls::gauges(&session).await?);
+        Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, sources))
     };
     let text = match with_timeout(read).await {
-        Ok((gauges, bloat, alerts, retention, watches)) => {
+        Ok((gauges, bloat, alerts, retention, (watches, remotes))) => {
             let page = health.metrics.render(&gauges, &bloat, &alerts, &retention);
-            page.and_then(|page| watches.append_to(page)).map_err(|error| error.to_string())
+            page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
         }
         Err(reason) => Err(reason),
     };

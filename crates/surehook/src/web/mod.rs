@@ -3,6 +3,7 @@
 pub(crate) mod api;
 pub mod git;
 pub(crate) mod health;
+mod hooks;
 mod state;
 
 use axum::http::StatusCode;
@@ -13,7 +14,7 @@ use crate::app::{AppError, ErrorKind};
 
 /// The routes that run use cases.
 pub(crate) fn router(state: WebState) -> Router {
-    let routes = api::router();
+    let routes = api::router().merge(hooks::router());
     routes.route_layer(middleware::from_fn_with_state(state.clone(), state::admit)).with_state(state)
 }
 

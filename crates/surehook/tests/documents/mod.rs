@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use surehook::alerting::runbook;
 use surehook::config::file::{self, Config};
-use surehook::store::alerts::KINDS;
+use surehook::store::alerts::{KINDS, kind_names};
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
@@ -106,13 +106,15 @@ fn every_alert_kind_is_documented() {
     let (_, alerts) = RUNBOOK.split_once("\n## Alerts\n").unwrap();
     let alerts = alerts.split("\n## ").next().unwrap();
     let mut sections: Vec<&str> = alerts.lines().filter_map(|line| line.strip_prefix("### ")).collect();
-    let mut kinds: Vec<&str> = KINDS.iter().map(|(_, name)| *name).chain([runbook::DATABASE_AWAY]).collect();
+    let mut kinds: Vec<&str> = kind_names().chain([runbook::DATABASE_AWAY]).collect();
     sections.sort_unstable();
     kinds.sort_unstable();
     assert_eq!(sections, kinds);
     for (kind, name) in KINDS {
         assert_eq!(runbook::link("", kind), format!("docs/operating.md#{name}"));
-        let row = format!("| `{name}` | {} |", runbook::severity(kind).as_str());
+    }
+    for name in kind_names() {
+        let row = format!("| `{name}` | {} |", runbook::Entry::of(name, "").unwrap().severity.as_str());
         assert!(ALERTS.contains(&row), "docs/alerts.md lacks {row}");
     }
     let in_released_rules =
@@ -124,7 +126,8 @@ fn every_alert_kind_is_documented() {
 
 #[test]
 fn commands_suggested_by_alerts_exist() {
-    for advice in KINDS.iter().flat_map(|(kind, _)| runbook::advice(*kind, "NAME")).chain(runbook::database_away()) {
+    let stored = kind_names().flat_map(|kind| runbook::Entry::of(kind, "NAME").unwrap().advice);
+    for advice in stored.chain(runbook::database_away()) {
         for arguments in advice.split("surehook ").skip(1) {
             assert_eq!(references::unknown_word(arguments), None, "{advice}");
         }

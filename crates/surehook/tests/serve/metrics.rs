@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use surehook::store::alerts::KINDS;
+use surehook::store::alerts::kind_names;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::Receiver;
 
@@ -160,7 +160,7 @@ async fn the_document_says_what_a_scrape_shows() {
     let always = documented.iter().filter(|row| row.name != "surehook_retention_held_weeks");
     let written: BTreeSet<_> = always.map(|row| (row.name.clone(), row.kind.clone())).collect();
     assert_eq!(written, shown, "docs/metrics.md against /metrics");
-    let kinds: BTreeSet<String> = KINDS.iter().map(|(_, name)| (*name).to_owned()).collect();
+    let kinds: BTreeSet<String> = kind_names().map(str::to_owned).collect();
     for (series, labels, _) in samples(&text) {
         let family = |row: &&Documented| {
             let rest = series.strip_prefix(&row.name);

@@ -16,19 +16,20 @@ pub(super) async fn check(database: &Database, now: Timestamp) -> Result<Vec<Fin
 fn evaluate(alert: &Alert, now: Timestamp) -> Finding {
     let age = span_words((now.as_second() - alert.opened_at.as_second()).max(0).unsigned_abs());
     let found = format!("{} (for {age})", alert.details);
-    let Some(kind) = AlertKind::parse(&alert.kind) else {
+    let Some(entry) = runbook::Entry::of(&alert.kind, &alert.name) else {
         return Finding::fail("alert", found, "See: surehook alert list");
     };
+    let kind = AlertKind::parse(&alert.kind);
     let check = match kind {
-        AlertKind::StorageUnavailable => "storage",
-        AlertKind::RepositoryUnavailable => "repository unavailable",
-        AlertKind::RepositoryHeld => "repository held",
-        AlertKind::RefsUnreadable | AlertKind::RefsSetAside => "refs",
-        _ => kind.as_str(),
+        Some(AlertKind::StorageUnavailable) => "storage",
+        Some(AlertKind::RepositoryUnavailable) => "repository unavailable",
+        Some(AlertKind::RepositoryHeld) => "repository held",
+        Some(AlertKind::RefsUnreadable | AlertKind::RefsSetAside) => "refs",
+        _ => &alert.kind,
     };
-    let mut lines = runbook::advice(kind, &alert.name);
-    lines.push(format!("More: {}", runbook::link("", kind)));
+    let mut lines = entry.advice;
+    lines.push(format!("More: {}", runbook::link_to("", &alert.kind)));
     // Drift concerns ref updates that have since been captured.
-    let finding = if kind == AlertKind::Drift { Finding::warn } else { Finding::fail };
+    let finding = if kind == Some(AlertKind::Drift) { Finding::warn } else { Finding::fail };
     finding(check, found, lines.join("\n"))
 }

@@ -5,6 +5,7 @@ mod database;
 mod deliveries;
 mod imported;
 mod locks;
+mod remotes;
 mod retention;
 mod storage;
 mod watches;
@@ -59,6 +60,7 @@ pub(crate) async fn check(app: &App) -> DoctorReport {
         retention::check(&app.database).await,
         alerts::check(&app.database, health.now).await,
         storage::check(app).await,
+        remotes::check(&app.database).await,
     ];
     let mut findings = vec![check_git().await];
     for group in groups {

@@ -169,7 +169,7 @@ pub(crate) async fn confirm(app: &App, name: &str) -> Result<ConfirmedRepository
 }
 
 /// Blocks pushes and captures the last ones. Adds a warning if some may have been missed.
-pub(super) async fn drain(
+pub(in crate::app) async fn drain(
     storage: &Storage,
     repository: &Repository,
     force: bool,

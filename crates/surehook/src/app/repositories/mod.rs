@@ -19,7 +19,7 @@ use crate::git::name::RepoName;
 use crate::repository::hosted;
 use crate::store::identity::{self, Overrides, RepositoryIdentity};
 use crate::store::repositories::{self, Repository};
-use crate::store::{lookup, scopes};
+use crate::store::{lookup, remotes, scopes};
 
 /// A new hosted repository.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -66,7 +66,9 @@ pub(crate) async fn create(app: &App, request: CreateRepository) -> Result<WithW
 pub(crate) async fn list(app: &App, page: PageRequest) -> Result<Page<RepositorySummary>, AppError> {
     let after: String = page.after()?.unwrap_or_default();
     let rows = lookup::repositories_after(&app.database, &after, page.rows_to_read()).await?;
-    Ok(page.page(rows, |last| last.name.clone()).map(RepositorySummary::from))
+    let ids: Vec<_> = rows.iter().map(|row| row.repository_id).collect();
+    let mirrors = remotes::mirrors_among(&app.database.session().await?, &ids).await?;
+    Ok(page.page(rows, |last| last.name.clone()).map(|row| RepositorySummary::new(row, &mirrors)))
 }
 
 pub(crate) async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> {
@@ -76,7 +78,9 @@ pub(crate) async fn show(app: &App, name: &str) -> Result<RepositoryDetails, App
         return Err(unknown(app, name).await);
     };
     let default_branch = hosted::default_branch(&app.database, &repository).await?;
-    Ok(RepositoryDetails { summary: repository.into(), default_branch, web_url, clone_url, ssh_url, forge_id })
+    let mirrors = remotes::mirrors_among(&app.database.session().await?, &[repository.repository_id]).await?;
+    let summary = RepositorySummary::new(repository, &mirrors);
+    Ok(RepositoryDetails { summary, default_branch, web_url, clone_url, ssh_url, forge_id })
 }
 
 /// Applies to later events. Only a change of the default branch needs the storage.
@@ -128,7 +132,7 @@ fn without_suffix(name: &str) -> &str {
     name.strip_suffix(".git").unwrap_or(name)
 }
 
-fn parse_name(name: &str) -> Result<RepoName, AppError> {
+pub(super) fn parse_name(name: &str) -> Result<RepoName, AppError> {
     RepoName::parse(name).map_err(|error| {
         AppError::invalid(format!("{name:?} is not a valid repository name: {error}.")).hint("For example: team/app")
     })
@@ -143,7 +147,7 @@ fn parse_url(
 }
 
 /// Warnings about endpoints that subscribe to a deleted or detached repository with this name.
-async fn orphaned_endpoints(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+pub(super) async fn orphaned_endpoints(app: &App, name: &str) -> Result<Vec<String>, AppError> {
     let unmatched = scopes::unmatched_endpoints(&app.database).await?;
     Ok(unmatched.iter().filter(|endpoint| endpoint.scope == name).map(ToString::to_string).collect())
 }

@@ -1,5 +1,7 @@
 //! The views of a repository.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -19,7 +21,7 @@ pub(crate) struct RepositorySummary {
     pub(crate) state: String,
     /// Why it is unavailable or held.
     pub(crate) state_reason: Option<String>,
-    /// `hosted` or `imported`.
+    /// `hosted`, `imported` or `followed`.
     pub(crate) origin: String,
     /// `sha1` or `sha256`.
     pub(crate) object_format: String,
@@ -69,14 +71,15 @@ pub(crate) struct TrashedRepository {
     pub(crate) purge_after: Timestamp,
 }
 
-impl From<Repository> for RepositorySummary {
-    fn from(repository: Repository) -> Self {
+impl RepositorySummary {
+    pub(super) fn new(repository: Repository, mirrors: &HashSet<Uuid>) -> Self {
+        let origin = if mirrors.contains(&repository.repository_id) { "followed" } else { repository.origin.as_str() };
         Self {
             repository_id: repository.repository_id,
             name: repository.name,
             state: repository.state.as_str().to_owned(),
             state_reason: repository.state_reason,
-            origin: repository.origin.as_str().to_owned(),
+            origin: origin.to_owned(),
             object_format: repository.object_format,
             storage_id: repository.storage_id,
             path: String::from_utf8_lossy(&repository.path).into_owned(),

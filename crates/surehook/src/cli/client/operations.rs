@@ -21,6 +21,9 @@ use crate::app::endpoints::{
 };
 use crate::app::events::{self, EventDetail, EventQuery, EventView};
 use crate::app::jobs::{self, JobQuery, JobView, StartedJob};
+use crate::app::remotes::{
+    self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
+};
 use crate::app::replay::{self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview};
 use crate::app::repositories::import::{self, DetachRepository, DetachedRepository};
 use crate::app::repositories::lifecycle::{
@@ -127,6 +130,19 @@ operations! {
         = jobs::cancel, POST["jobs", id, "cancel"];
     fn resume_job(id: Uuid) -> JobView
         = jobs::resume, POST["jobs", id, "resume"];
+
+    fn list_remotes(query: RemoteQuery, page: PageRequest) -> Page<RemoteView>
+        = remotes::list, GET["remotes"].query(query).query(page);
+    fn follow_remote(request: FollowRemote) -> WithWarnings<SavedRemote>
+        = remotes::follow, POST["remotes"].body(request);
+    fn show_remote(name: &str) -> RemoteView
+        = remotes::show, GET["remotes", name];
+    fn update_remote(name: &str, request: UpdateRemote) -> WithWarnings<SavedRemote>
+        = remotes::update, PATCH["remotes", name].body(request);
+    fn fetch_remote(name: &str, request: FetchRemote) -> FetchedRemote
+        = remotes::fetch, POST["remotes", name, "fetch"].body(request);
+    fn unfollow_remote(name: &str) -> WithWarnings<RepositoryDetails>
+        = remotes::unfollow, DELETE["remotes", name];
 
     fn list_repositories(page: PageRequest) -> Page<RepositorySummary>
         = repositories::list, GET["repositories"].query(page);

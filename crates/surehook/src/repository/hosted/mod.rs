@@ -75,8 +75,8 @@ pub struct Storage {
     pub storage_id: Uuid,
     /// The absolute path.
     pub root: PathBuf,
-    hosted: HostedRepositories,
-    database: Database,
+    pub(super) hosted: HostedRepositories,
+    pub(super) database: Database,
 }
 
 /// How long to wait for a starting server to release the storage.
@@ -175,6 +175,12 @@ impl Storage {
                 });
             }
         }
+        self.publish(made, name).await
+    }
+
+    /// Moves a registered repository into place and activates it.
+    pub(super) async fn publish(&self, made: NewOnDisk, name: &RepoName) -> Result<Uuid, HostingError> {
+        let id = made.id();
         if let Err(error) = self.hosted.publish(&made, name).await {
             repositories::mark_deleting(&self.database, id).await?;
             let _ = self.hosted.discard(made).await;
@@ -205,7 +211,7 @@ impl Storage {
     }
 
     /// Takes the lock that keeps a starting server from treating a running operation as interrupted.
-    async fn working(&self) -> Result<Locked, HostingError> {
+    pub(super) async fn working(&self) -> Result<Locked, HostingError> {
         self.check().map_err(HostingError::InDoubt)?;
         let failed = |source| HostingError::Folder { path: self.root.clone(), source };
         lock::shared(&self.root, STARTUP_WAIT_MAX).await.map_err(failed)

@@ -198,7 +198,7 @@ impl Upkeep {
         let session = self.database.session().await?;
         let rows = read_refs(&session, repository.repository_id).await?;
         drop(session);
-        let kind = if repository.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 };
+        let kind = repository.hash_kind();
         let (git_dir, asked) = (git_dir.to_path_buf(), asked.clone());
         let (bytes, ended) = blocking(move || {
             let captured = rows

@@ -13,6 +13,7 @@ mod extract;
 pub(crate) mod identity;
 mod jobs;
 mod problem;
+mod remotes;
 mod reply;
 mod repositories;
 mod tokens;
@@ -43,6 +44,7 @@ pub(super) fn router() -> Router<WebState> {
         .merge(events::routes())
         .merge(identity::routes())
         .merge(jobs::routes())
+        .merge(remotes::routes())
         .merge(repositories::routes())
         .merge(tokens::routes())
         .merge(watches::routes());

@@ -12,7 +12,7 @@ use super::{Problem, REVEAL_HEADER};
 use crate::app::mask::Mask;
 
 /// Event contents, secrets that are shown once, and URLs that cannot hold credentials.
-const UNMASKED_FIELDS: [&str; 11] = [
+const UNMASKED_FIELDS: [&str; 13] = [
     "payload",
     "body",
     "aggregate_id",
@@ -23,6 +23,8 @@ const UNMASKED_FIELDS: [&str; 11] = [
     "web_url",
     "clone_url",
     "ssh_url",
+    "remote_url",
+    "hook_url",
     "runbook",
 ];
 

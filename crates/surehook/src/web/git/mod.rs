@@ -244,5 +244,9 @@ async fn allow(
     if access == Access::Push && service.inner.closing.is_cancelled() {
         return Err(Refused::busy("the server is stopping; push again in a moment"));
     }
-    Ok(service.inner.backend.authorize(name, access, caller.credentials.clone()).await?)
+    let granted = service.inner.backend.authorize(name, access, caller.credentials.clone()).await?;
+    if access == Access::Push && service.inner.backend.is_mirror(&granted).await? {
+        return Err(Refused::mirror());
+    }
+    Ok(granted)
 }

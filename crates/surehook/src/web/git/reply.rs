@@ -24,6 +24,10 @@ impl Refused {
         Self { status, text: text.into(), header: None }
     }
 
+    pub(super) fn mirror() -> Self {
+        Self::new(StatusCode::FORBIDDEN, "this repository is a read-only mirror; push to its upstream instead")
+    }
+
     pub(super) fn busy(text: impl Into<String>) -> Self {
         let refused = Self::new(StatusCode::SERVICE_UNAVAILABLE, text);
         refused.with(RETRY_AFTER, HeaderValue::from_static(RETRY_AFTER_S))

@@ -1,0 +1,97 @@
+//! The settings of a followed repository, the ways in which a poll fails, and the retry policy. Pure.
+
+mod location;
+
+use std::time::Duration;
+
+pub(crate) use self::location::{RemoteUrl, Transport};
+
+const FIRST_RETRY_MAX: Duration = Duration::from_secs(15);
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+
+/// The settings of a remote, except for its secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RemoteSettings {
+    pub(crate) url: RemoteUrl,
+    pub(crate) username: Option<String>,
+    pub(crate) known_hosts: Option<String>,
+    pub(crate) ca_certificates: Option<String>,
+    pub(crate) allow_private: bool,
+    pub(crate) interval_s: i32,
+    pub(crate) paused: bool,
+}
+
+/// The class of a failed poll. Each has its own alert kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum RemoteProblem {
+    /// A failure that may be transient.
+    Unreachable,
+    /// The credentials, URL, address, host key or certificate are not accepted.
+    Rejected,
+    /// So many refs are missing upstream that an operator must confirm their deletion.
+    RefsMissing,
+}
+
+impl RemoteProblem {
+    pub(crate) const ALL: [Self; 3] = [Self::Unreachable, Self::Rejected, Self::RefsMissing];
+
+    pub(crate) fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    pub(crate) fn alert_kind(self) -> &'static str {
+        match self {
+            Self::Unreachable => "remote_unreachable",
+            Self::Rejected => "remote_rejected",
+            Self::RefsMissing => "remote_refs_missing",
+        }
+    }
+
+    /// The longest wait after this many consecutive failures, before jitter. `None` keeps the regular schedule.
+    pub(crate) fn backoff(self, interval: Duration, failures: u32) -> Option<Duration> {
+        let doubled = interval.min(FIRST_RETRY_MAX).saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)));
+        (self != Self::RefsMissing).then(|| doubled.min(interval.max(BACKOFF_MAX)))
+    }
+}
+
+/// A failed poll. The message contains no credentials.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct PollError {
+    pub(crate) problem: RemoteProblem,
+    pub(crate) message: String,
+}
+
+impl PollError {
+    pub(crate) fn unreachable(message: impl Into<String>) -> Self {
+        Self { problem: RemoteProblem::Unreachable, message: message.into() }
+    }
+
+    pub(crate) fn rejected(message: impl Into<String>) -> Self {
+        Self { problem: RemoteProblem::Rejected, message: message.into() }
+    }
+
+    /// A failure on this side, such as a full disk.
+    pub(crate) fn local(error: impl std::error::Error + 'static) -> Self {
+        Self::unreachable(format!("cannot update the mirror: {}", surehook_outbox::error_chain(&error)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_doubles_up_to_five_minutes_or_the_interval() {
+        let waits = |interval_s| {
+            [1, 2, 3, 6, u32::MAX].map(|failures| {
+                RemoteProblem::Unreachable.backoff(Duration::from_secs(interval_s), failures).unwrap().as_secs()
+            })
+        };
+        assert_eq!(waits(1), [1, 2, 4, 32, 300]);
+        assert_eq!(waits(60), [15, 30, 60, 300, 300]);
+        assert_eq!(waits(3600), [15, 30, 60, 480, 3600]);
+        assert_eq!(RemoteProblem::RefsMissing.backoff(Duration::from_secs(60), 9), None);
+    }
+}

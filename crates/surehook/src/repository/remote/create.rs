@@ -1,0 +1,127 @@
+//! Creates a mirror. It is registered only after its first fetch, so a failure leaves no repository behind, and capture
+//! never mistakes existing refs for new ones.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use gix::ObjectId;
+use secrecy::SecretString;
+use uuid::Uuid;
+
+use super::mirror::{Mirror, in_directory};
+use crate::capture::{folder, snapshot};
+use crate::git::backend::ObjectFormat;
+use crate::git::command::Git;
+use crate::git::name::RepoName;
+use crate::git::owner::Owner;
+use crate::git::remote::Upstream;
+use crate::model::cursor::Place;
+use crate::model::remote::{PollError, RemoteSettings};
+use crate::repository::hosted::{HostingError, Storage};
+use crate::store::announce::insert_baseline;
+use crate::store::remotes;
+use crate::store::remotes::secrets::{self, SecretKind};
+use crate::store::repositories::{self, Inserted, NewRepository, Origin};
+
+type Cursors = BTreeMap<Vec<u8>, (ObjectId, Place)>;
+
+/// A remote to follow.
+pub(crate) struct NewMirror {
+    pub(crate) name: RepoName,
+    pub(crate) settings: RemoteSettings,
+    pub(crate) credential: Option<SecretString>,
+    pub(crate) hook_secret: SecretString,
+    /// Whether the first capture reports the existing refs as created.
+    pub(crate) send_existing: bool,
+}
+
+/// Why a mirror was not created.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FollowError {
+    #[error(transparent)]
+    Fetch(#[from] PollError),
+    #[error(transparent)]
+    Hosting(#[from] HostingError),
+}
+
+impl Storage {
+    /// Fetches a remote into a new repository, and returns its id.
+    pub(crate) async fn create_mirror(&self, new: &NewMirror) -> Result<Uuid, FollowError> {
+        let _working = self.working().await?;
+        let git = self.git_as_owner()?;
+        let upstream = Upstream::resolve(&git, &new.settings, new.credential.as_ref()).await?;
+        let listing = upstream.list().await?;
+        let is_sha256 = listing.refs.values().any(|id| id.kind() == gix::hash::Kind::Sha256);
+        let format = if is_sha256 { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
+        let id = Uuid::new_v4();
+        let staged = self.hosted.create(id, format).await.map_err(HostingError::from)?;
+        let registered = async {
+            let mirror = Mirror::lock(staged.path(), id).await?;
+            mirror.sync(&git, &upstream, listing, false).await?;
+            let cursors = if new.send_existing { Cursors::new() } else { baseline(staged.path(), mirror.hash).await? };
+            Ok::<_, FollowError>(self.register_mirror(id, new, format, &cursors).await?)
+        };
+        if let Err(error) = registered.await {
+            // After a database error the commit may have happened. Startup then publishes or discards the directory.
+            if !matches!(error, FollowError::Hosting(HostingError::Database(_))) {
+                let _ = self.hosted.discard(staged).await;
+            }
+            return Err(error);
+        }
+        Ok(self.publish(staged, &new.name).await?)
+    }
+
+    /// Checks that a remote can be listed with these settings.
+    pub(crate) async fn probe_remote(
+        &self,
+        settings: &RemoteSettings,
+        credential: Option<&SecretString>,
+    ) -> Result<(), PollError> {
+        Upstream::resolve(&self.git_as_owner()?, settings, credential).await?.list_refs().await.map(drop)
+    }
+
+    /// A command run by root must fetch with the server's permissions, and leave files that the server can change.
+    pub(super) fn git_as_owner(&self) -> Result<Git, PollError> {
+        Ok(self.hosted.git().acting_as(Owner::of(&self.root).map_err(PollError::local)?))
+    }
+
+    async fn register_mirror(
+        &self,
+        id: Uuid,
+        new: &NewMirror,
+        format: ObjectFormat,
+        cursors: &Cursors,
+    ) -> Result<(), HostingError> {
+        let path = new.name.relative_path();
+        let row = NewRepository {
+            repository_id: id,
+            name: new.name.as_str(),
+            storage_id: self.storage_id,
+            path: path.as_os_str().as_bytes(),
+            origin: Origin::Hosted,
+            object_format: format.as_str(),
+        };
+        let mut session = self.database.session().await?;
+        let transaction = session.transaction().await?;
+        if repositories::insert(&transaction, &row).await? != Inserted::Created {
+            return Err(HostingError::NameTaken(new.name.clone()));
+        }
+        remotes::save(&transaction, id, &new.settings).await?;
+        secrets::write(&transaction, id, SecretKind::Credential, new.credential.as_ref()).await?;
+        secrets::write(&transaction, id, SecretKind::Hook, Some(&new.hook_secret)).await?;
+        insert_baseline(&transaction, id, cursors).await?;
+        Ok(transaction.commit().await?)
+    }
+}
+
+/// Cursors for the current refs. The refs are synced to disk, so that a power failure cannot turn them into deletions.
+async fn baseline(path: &Path, hash: gix::hash::Kind) -> Result<Cursors, PollError> {
+    in_directory(path, move |path| {
+        let cursors = snapshot::baseline(path, hash).map_err(io::Error::other)?;
+        folder::make_lasting(path, cursors.keys().map(Vec::as_slice))?;
+        Ok(cursors)
+    })
+    .await
+}

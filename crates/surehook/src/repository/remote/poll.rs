@@ -1,0 +1,96 @@
+//! One poll of a followed repository: compare, fetch, capture, and record the outcome. Safe to cancel at any point.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use secrecy::SecretString;
+use surehook_outbox::DatabaseError;
+
+use super::mirror::{Mirror, Synced, read_refs};
+use super::plan::Plan;
+use crate::capture::announce::Announcer;
+use crate::git::remote::Upstream;
+use crate::model::remote::{PollError, RemoteProblem};
+use crate::repository::hosted::Storage;
+use crate::repository::maintenance::GiveWay;
+use crate::store::remotes::secrets::{self, SecretKind};
+use crate::store::remotes::{self, Remote, polls};
+
+/// How much a poll does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PollMode {
+    /// Stops after a cheap comparison if no ref differs.
+    Check,
+    /// Expects a change, and always updates the default branch.
+    Fetch,
+    /// Also applies deletions that need confirmation.
+    Prune,
+}
+
+/// Polls the remotes of one storage.
+#[derive(Clone)]
+pub(crate) struct Poller {
+    pub(crate) storage: Storage,
+    pub(crate) announcer: Arc<Announcer>,
+    pub(crate) give_way: GiveWay,
+    /// How long a remote may be unreachable before an alert opens.
+    pub(crate) alert_after: Duration,
+}
+
+impl Poller {
+    /// Returns the outcome that was recorded, or the error that prevented recording it.
+    pub(crate) async fn poll(
+        &self,
+        remote: &Remote,
+        mode: PollMode,
+    ) -> Result<Result<Synced, PollError>, DatabaseError> {
+        let outcome = self.sync(remote, mode).await.and_then(|synced| match synced.withheld {
+            0 => Ok(synced),
+            missing => Err(PollError {
+                problem: RemoteProblem::RefsMissing,
+                message: format!("the remote no longer lists {missing} of its refs; deleting them needs confirmation"),
+            }),
+        });
+        polls::record(&self.storage.database, remote, outcome.as_ref().err(), self.alert_after).await?;
+        Ok(outcome)
+    }
+
+    async fn sync(&self, remote: &Remote, mode: PollMode) -> Result<Synced, PollError> {
+        let (id, path) = (remote.repository.repository_id, remote.repository.git_dir(&self.storage.root));
+        let credential = self.credential(remote).await.map_err(PollError::local)?;
+        // A new credential must not be sent to the old URL.
+        self.require_unchanged(remote).await?;
+        let git = self.storage.git_as_owner()?;
+        let upstream = Upstream::resolve(&git, &remote.settings, credential.as_ref()).await?;
+        if mode == PollMode::Check {
+            let listed = upstream.list_refs().await?;
+            let plan = Plan::new(&read_refs(&path, remote.repository.hash_kind()).await?, &listed, false);
+            if plan.is_empty() {
+                return Ok(Synced { withheld: plan.withheld, ..Synced::default() });
+            }
+        }
+        self.give_way.ask(id);
+        let mirror = Mirror::lock(&path, id).await?;
+        self.require_unchanged(remote).await?;
+        // Listing under the lock keeps a slow poll from undoing a newer one.
+        let synced = mirror.sync(&git, &upstream, upstream.list().await?, mode == PollMode::Prune).await?;
+        let captured = match mode {
+            PollMode::Prune => self.announcer.confirm_held(id).await,
+            PollMode::Check | PollMode::Fetch => self.announcer.capture_push(id).await,
+        };
+        captured.map(|_| synced).map_err(PollError::local)
+    }
+
+    async fn credential(&self, remote: &Remote) -> Result<Option<SecretString>, DatabaseError> {
+        let session = self.storage.database.session().await?;
+        secrets::read(&session, remote.repository.repository_id, SecretKind::Credential).await
+    }
+
+    async fn require_unchanged(&self, remote: &Remote) -> Result<(), PollError> {
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        match remotes::find(&session, remote.repository.repository_id).await.map_err(PollError::local)? {
+            Some(current) if current.settings == remote.settings => Ok(()),
+            _ => Err(PollError::unreachable("the remote was changed or removed during the poll")),
+        }
+    }
+}

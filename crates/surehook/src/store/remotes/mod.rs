@@ -1,0 +1,144 @@
+//! The table `remotes`: the upstream of each followed repository.
+
+pub(crate) mod polls;
+pub(crate) mod secrets;
+
+use std::collections::HashSet;
+
+use jiff::Timestamp;
+use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::alerts;
+use super::identity::DEFAULT_PUBLIC_URL;
+use super::repositories::{self, Repository};
+use crate::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
+
+/// Remotes (`m`) with their repositories (`r`), except deleted ones.
+const LIVE: &str =
+    "remotes AS m JOIN repositories AS r USING (repository_id) WHERE r.state IN ('active', 'unavailable', 'held')";
+const COLUMNS: &str = "m.*, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
+    r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at, now() AS as_of,
+    (SELECT public_url FROM storages WHERE storage_id = r.storage_id)";
+
+/// A followed repository.
+#[derive(Clone, Debug)]
+pub(crate) struct Remote {
+    pub(crate) repository: Repository,
+    pub(crate) settings: RemoteSettings,
+    /// The base URL of the server that polls it.
+    pub(crate) public_url: String,
+    /// Pending requests for an immediate poll.
+    pub(crate) signals: i64,
+    /// Consecutive failed polls.
+    pub(crate) failures: i32,
+    pub(crate) last_error: Option<PollError>,
+    pub(crate) last_hook_at: Option<Timestamp>,
+    pub(crate) last_poll_at: Timestamp,
+    pub(crate) last_success_at: Timestamp,
+    pub(crate) next_poll_at: Timestamp,
+    pub(crate) as_of: Timestamp,
+}
+
+pub(crate) async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
+    let sql = format!("SELECT {COLUMNS} FROM {LIVE} AND repository_id = $1");
+    client.query_opt(&sql, &[&id]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Like [`find`], and locks the remote until the transaction ends.
+pub(crate) async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
+    transaction.execute("SELECT FROM remotes WHERE repository_id = $1 FOR NO KEY UPDATE", &[&id]).await?;
+    find(transaction, id).await
+}
+
+/// Lists remotes by name, starting after the name `after`.
+pub(crate) async fn page(
+    client: &impl Sql,
+    only_failing: bool,
+    after: &str,
+    limit: i64,
+) -> Result<Vec<Remote>, DatabaseError> {
+    let sql = format!(
+        "SELECT {COLUMNS} FROM {LIVE} AND (NOT $1 OR (failures > 0 AND NOT paused)) AND name > $2 ORDER BY name LIMIT $3"
+    );
+    client.query(&sql, &[&only_failing, &after, &limit]).await?.iter().map(from_row).collect()
+}
+
+/// Whether a repository mirrors a remote.
+pub(crate) async fn is_mirror(client: &impl Sql, id: Uuid) -> Result<bool, DatabaseError> {
+    Ok(!mirrors_among(client, &[id]).await?.is_empty())
+}
+
+pub(crate) async fn mirrors_among(client: &impl Sql, ids: &[Uuid]) -> Result<HashSet<Uuid>, DatabaseError> {
+    let rows = client.query("SELECT repository_id FROM remotes WHERE repository_id = ANY ($1)", &[&ids]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Inserts or updates a remote and makes a poll due. Pausing resolves its alerts.
+pub(crate) async fn save(
+    transaction: &Transaction<'_>,
+    id: Uuid,
+    settings: &RemoteSettings,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO remotes (repository_id, url, web_url, ssh_url, username, known_hosts, ca_certificates, allow_private, interval_s, paused)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
+            ON CONFLICT (repository_id) DO UPDATE
+           SET url = $2, web_url = $3, ssh_url = $4, username = $5, known_hosts = $6, ca_certificates = $7, allow_private = $8,
+               interval_s = $9, paused = $10, next_poll_at = now(), signals = remotes.signals + 1";
+    let RemoteSettings { url, username, known_hosts, ca_certificates, allow_private, interval_s, paused } = settings;
+    let (url, web, ssh) = (url.as_str(), url.web_url(), url.ssh_url());
+    transaction
+        .execute(
+            sql,
+            &[&id, &url, &web, &ssh, username, known_hosts, ca_certificates, allow_private, interval_s, paused],
+        )
+        .await?;
+    if *paused { resolve_alerts(transaction, id, None).await } else { Ok(()) }
+}
+
+/// Deletes a remote with its secrets, and resolves its alerts.
+pub(crate) async fn remove(transaction: &Transaction<'_>, id: Uuid) -> Result<(), DatabaseError> {
+    transaction.execute("DELETE FROM remotes WHERE repository_id = $1", &[&id]).await?;
+    resolve_alerts(transaction, id, None).await
+}
+
+/// Deletes the remotes and secrets of repositories that can no longer be restored.
+pub(crate) async fn remove_purged(client: &impl Sql) -> Result<(), DatabaseError> {
+    let sql = "DELETE FROM remotes AS m USING repositories AS r
+                WHERE r.repository_id = m.repository_id AND r.state = 'deleted' AND r.purge_after IS NULL";
+    client.execute(sql, &[]).await.map(drop)
+}
+
+async fn resolve_alerts(client: &impl Sql, id: Uuid, except: Option<RemoteProblem>) -> Result<(), DatabaseError> {
+    let others = RemoteProblem::ALL.into_iter().filter(|problem| Some(*problem) != except);
+    let kinds: Vec<&str> = others.map(RemoteProblem::alert_kind).collect();
+    alerts::resolve_named(client, &kinds, &id.to_string()).await.map(drop)
+}
+
+fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
+    let invalid = |reason| DatabaseError::Unsuitable(format!("invalid URL in the table remotes: {reason}"));
+    let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());
+    Ok(Remote {
+        repository: repositories::from_row(row)?,
+        settings: RemoteSettings {
+            url: RemoteUrl::parse(row.try_get("url")?).map_err(invalid)?,
+            username: row.try_get("username")?,
+            known_hosts: row.try_get("known_hosts")?,
+            ca_certificates: row.try_get("ca_certificates")?,
+            allow_private: row.try_get("allow_private")?,
+            interval_s: row.try_get("interval_s")?,
+            paused: row.try_get("paused")?,
+        },
+        public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
+        signals: row.try_get("signals")?,
+        failures: row.try_get("failures")?,
+        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { problem, message }),
+        last_hook_at: row.try_get("last_hook_at")?,
+        last_poll_at: row.try_get("last_poll_at")?,
+        last_success_at: row.try_get("last_success_at")?,
+        next_poll_at: row.try_get("next_poll_at")?,
+        as_of: row.try_get("as_of")?,
+    })
+}

@@ -1,0 +1,96 @@
+//! Schedules the polls of remotes, and records their outcomes and alerts.
+
+use std::time::Duration;
+
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use uuid::Uuid;
+
+use super::{COLUMNS, LIVE, Remote, from_row, resolve_alerts};
+use crate::model::remote::{PollError, RemoteProblem};
+use crate::store::alerts;
+use crate::telemetry::remotes::RemoteGauges;
+
+/// The most urgent due remote of a storage that is not in `running`. Signals cause at most one poll per second.
+pub(crate) async fn next_due(
+    client: &impl Sql,
+    storage_id: Uuid,
+    running: &[Uuid],
+    include_failing: bool,
+) -> Result<Option<Remote>, DatabaseError> {
+    let sql = format!(
+        "SELECT {COLUMNS} FROM {LIVE} AND storage_id = $1 AND state <> 'unavailable' AND NOT paused
+            AND m.repository_id <> ALL ($2) AND (failures = 0 OR $3)
+            AND (next_poll_at <= now() OR (signals > 0 AND last_poll_at < now() - interval '1 second'))
+          ORDER BY CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END LIMIT 1"
+    );
+    client.query_opt(&sql, &[&storage_id, &running, &include_failing]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Records an inbound webhook, which makes a poll due.
+pub(crate) async fn signal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "UPDATE remotes SET signals = signals + 1, last_hook_at = now() WHERE repository_id = $1";
+    client.execute(sql, &[&id]).await.map(drop)
+}
+
+/// Records a poll that started from the state `polled`, and schedules the next one.
+///
+/// An alert opens if a problem persists for `alert_after`, or if one that needs an operator occurs twice in a row.
+pub(crate) async fn record(
+    database: &Database,
+    polled: &Remote,
+    error: Option<&PollError>,
+    alert_after: Duration,
+) -> Result<(), DatabaseError> {
+    // Each remote has a fixed phase within its interval, so polls are spread evenly and do not drift.
+    let sql = "
+        UPDATE remotes AS m
+           SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4,
+               failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
+               failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
+               last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
+               next_poll_at = coalesce(
+                   now() + make_interval(secs => $5::float8 * (1 + random()) / 2),
+                   date_bin(make_interval(secs => interval_s), now() + make_interval(secs => interval_s),
+                            to_timestamp(hashtext(m.repository_id::text) / 1000.0)))
+          FROM repositories AS r
+         WHERE m.repository_id = $1 AND r.repository_id = $1 AND r.state IN ('active', 'unavailable', 'held')
+        RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
+    let (id, name) = (polled.repository.repository_id, &polled.repository.name);
+    let interval = Duration::from_secs(polled.settings.interval_s.unsigned_abs().into());
+    let backoff = error.and_then(|error| error.problem.backoff(interval, polled.failures.unsigned_abs() + 1));
+    let backoff_s = backoff.map(|wait| wait.as_secs_f64());
+    let (problem, message) = error.map(|error| (error.problem.as_str(), error.message.as_str())).unzip();
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let Some(row) = transaction.query_opt(sql, &[&id, &polled.signals, &problem, &message, &backoff_s]).await? else {
+        return Ok(());
+    };
+    if let Some(error) = error {
+        let is_repeated = polled.last_error.as_ref().is_some_and(|last| last.problem == error.problem);
+        let is_persistent = row.try_get::<_, f64>("failing_s")? >= alert_after.as_secs_f64();
+        let is_paused: bool = row.try_get("paused")?;
+        if !is_paused && (is_persistent || (is_repeated && error.problem != RemoteProblem::Unreachable)) {
+            let details = format!("{name}: {error}");
+            alerts::open_named(&transaction, error.problem.alert_kind(), &id.to_string(), name, &details).await?;
+            resolve_alerts(&transaction, id, Some(error.problem)).await?;
+        }
+    } else {
+        resolve_alerts(&transaction, id, None).await?;
+    }
+    transaction.commit().await
+}
+
+pub(crate) async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
+    let sql = format!(
+        "SELECT count(*), count(*) FILTER (WHERE paused), count(*) FILTER (WHERE failures > 0 AND NOT paused),
+                greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (WHERE NOT paused)), 0)::bigint
+           FROM {LIVE}"
+    );
+    let row = client.query_one(&sql, &[]).await?;
+    Ok(RemoteGauges {
+        followed: row.try_get(0)?,
+        paused: row.try_get(1)?,
+        failing: row.try_get(2)?,
+        lag_s: row.try_get(3)?,
+    })
+}

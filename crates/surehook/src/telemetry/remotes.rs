@@ -1,0 +1,45 @@
+//! The metrics of followed repositories.
+
+use prometheus::{IntCounterVec, Opts};
+
+use super::metrics::append_gauges;
+
+/// Totals over all followed repositories.
+pub(crate) struct RemoteGauges {
+    pub(crate) followed: i64,
+    pub(crate) paused: i64,
+    pub(crate) failing: i64,
+    /// How long the oldest due poll is overdue.
+    pub(crate) lag_s: i64,
+}
+
+impl RemoteGauges {
+    /// Appends the gauges to a metrics page.
+    pub(crate) fn append_to(&self, page: Vec<u8>) -> Result<Vec<u8>, prometheus::Error> {
+        let gauges = [
+            ("surehook_followed_repositories", "Followed repositories.", self.followed),
+            ("surehook_remotes_paused", "Followed repositories that are paused.", self.paused),
+            ("surehook_remotes_failing", "Followed repositories whose last poll failed.", self.failing),
+            ("surehook_remote_poll_lag_seconds", "How long the oldest due poll is overdue.", self.lag_s),
+        ];
+        append_gauges(page, &gauges)
+    }
+}
+
+/// The `result` label of a poll.
+#[derive(Clone, Copy, Debug, strum::AsRefStr, strum::VariantNames)]
+#[strum(serialize_all = "lowercase")]
+pub(crate) enum PollResult {
+    Unchanged,
+    Changed,
+    Failed,
+}
+
+pub(super) fn poll_counter() -> Result<IntCounterVec, prometheus::Error> {
+    let options = Opts::new("surehook_remote_polls_total", "Polls of followed repositories, by result.");
+    let polls = IntCounterVec::new(options, &["result"])?;
+    for result in <PollResult as strum::VariantNames>::VARIANTS {
+        polls.with_label_values(&[result]);
+    }
+    Ok(polls)
+}
