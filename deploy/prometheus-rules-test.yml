@@ -199,6 +199,19 @@ tests:
               summary: "retention is overdue by 2d 2h 0m 0s"
               description: "`surehook doctor` shows the cause. An open transaction can block the removal of partitions."
               runbook: "docs/runbook.md#retention-is-late"
+  - name: polls are late
+    interval: 1m
+    input_series:
+      - { series: 'surehook_remote_poll_lag_seconds{job="surehook",instance="a:8080"}', values: "0+60x15" }
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: SurehookPollsLate
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "followed repositories are not polled on time"
+              description: "Check that the server is running; workers do not poll. If it is, raise follow.polls_max."
+              runbook: "docs/follow.md#polling-and-failures"
   - name: the process is gone
     interval: 1m
     input_series:

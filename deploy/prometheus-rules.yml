@@ -123,6 +123,14 @@ groups:
           summary: "{{ $value }} dead rows in {{ $labels.table }}"
           description: "Check for a long transaction, an inactive replication slot, or disabled autovacuum."
           runbook: "docs/runbook.md#slow-database"
+      - alert: SurehookPollsLate
+        expr: max(surehook_remote_poll_lag_seconds{job="surehook"}) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "followed repositories are not polled on time"
+          description: "Check that the server is running; workers do not poll. If it is, raise follow.polls_max."
+          runbook: "docs/follow.md#polling-and-failures"
       - alert: SurehookUpkeepFails
         expr: sum by (task) (increase(surehook_upkeep_total{job="surehook",ended="failed"}[6h])) > 3
         labels: { severity: warning }
