@@ -26,6 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const NO_WAIT: Duration = Duration::from_micros(50);
 /// Polling starts after this many consecutive batches that had several events or followed no wait.
 const BUSY_BATCHES: u32 = 4;
+/// A batch of up to this many events shows a light load.
+const LIGHT_EVENTS_MAX: i32 = 3;
 
 pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
     let (deferred, now) = (Deferred::default(), Instant::now());
@@ -113,16 +115,16 @@ impl FanOut<'_> {
     /// Runs one batch. Returns the longest pause before the next.
     async fn turn(&mut self) -> Result<Duration, DatabaseError> {
         let began = Instant::now();
-        let (outcome, events) = match self.batch().await {
-            Ok(batch) => (batch.outcome, batch.events),
+        let batch = match self.batch().await {
+            Ok(batch) => batch,
             Err(error) => return self.recover(error).await.map(|()| POLL_MIN),
         };
         let took = began.elapsed();
-        let pause = match outcome {
+        let pause = match batch.outcome {
             Outcome::Locked => self.deferred.isolate(self.shared).await.map(|()| Duration::ZERO)?,
             Outcome::Busy => self.poll_interval(took).max(10 * POLL_MIN),
-            Outcome::Done if events == 0 => self.after_empty_batch(took).await?,
-            Outcome::Done | Outcome::More => self.after_batch(outcome, events, took).await?,
+            Outcome::Done if batch.events == 0 => self.after_empty_batch(took).await?,
+            Outcome::Done | Outcome::More => self.after_batch(&batch, took).await?,
         };
         if let Some(connection) = &mut self.connection {
             connection.maintain().await?;
@@ -173,18 +175,17 @@ impl FanOut<'_> {
         Err(error)
     }
 
-    async fn after_batch(&mut self, outcome: Outcome, events: i32, took: Duration) -> Result<Duration, DatabaseError> {
+    async fn after_batch(&mut self, batch: &Batch, took: Duration) -> Result<Duration, DatabaseError> {
         self.last_event_at = Instant::now();
-        let is_busy = events > 1 || self.waited < NO_WAIT;
+        let is_busy = batch.events > 1 || self.waited < NO_WAIT;
         self.busy_batches = if is_busy { self.busy_batches.saturating_add(1) } else { 0 };
-        if self.role() == Role::Listening && outcome == Outcome::Done && self.busy_batches < BUSY_BATCHES {
+        if self.role() == Role::Listening && batch.outcome == Outcome::Done && self.busy_batches < BUSY_BATCHES {
             return Ok(self.shared.settings.poll);
         }
         if let Some(connection) = &mut self.connection {
             connection.stop_listening().await?;
         }
-        // A batch locks its lanes. The pause lets claims and the recorder have them, and lets the next batch fill.
-        Ok(if outcome == Outcome::More { took / 4 } else { took }.clamp(POLL_MIN, POLL_MAX))
+        Ok(pause_after(batch, took))
     }
 
     async fn after_empty_batch(&mut self, took: Duration) -> Result<Duration, DatabaseError> {
@@ -207,6 +208,18 @@ impl FanOut<'_> {
     }
 }
 
+/// The pause after a batch with events, while polling. A batch locks its lanes: the pause lets claims and the recorder have
+/// them, and lets the next batch fill.
+fn pause_after(batch: &Batch, took: Duration) -> Duration {
+    let pause = match batch.outcome {
+        Outcome::More => took / 4,
+        // Only an empty batch ends polling. With a pause, even a light load would have an event ready for every batch.
+        _ if batch.events <= LIGHT_EVENTS_MAX && !batch.has_unclaimed => return Duration::ZERO,
+        _ => took,
+    };
+    pause.clamp(POLL_MIN, POLL_MAX)
+}
+
 /// Wakes the loops that have work after a committed batch.
 fn wake_for(shared: &Shared, batch: &Batch) {
     if batch.has_unclaimed {
@@ -216,5 +229,22 @@ fn wake_for(shared: &Shared, batch: &Batch) {
     }
     if batch.needs_router {
         shared.wake.jobs().notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_light_batch_that_claimed_all_its_lanes_skips_the_pause() {
+        let pause_ms = |outcome, events, has_unclaimed| {
+            let batch = Batch { outcome, events, has_unclaimed, last_id: 1, claimed: Vec::new(), needs_router: false };
+            pause_after(&batch, Duration::from_millis(8)).as_millis()
+        };
+        assert_eq!(pause_ms(Outcome::Done, 2, false), 0);
+        assert_eq!(pause_ms(Outcome::Done, 2, true), 8);
+        assert_eq!(pause_ms(Outcome::Done, 8, false), 8);
+        assert_eq!(pause_ms(Outcome::More, 2, false), 2);
     }
 }
