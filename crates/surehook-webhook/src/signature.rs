@@ -36,7 +36,7 @@ pub fn verify_x_signature(secret: &Secret, body: &[u8], header: &[u8]) -> Result
 pub fn standard_signature(secret: &Secret, id: &str, timestamp_s: i64, body: &[u8]) -> String {
     let timestamp = timestamp_s.to_string();
     let parts = [id.as_bytes(), b".", timestamp.as_bytes(), b".", body];
-    format!("v1,{}", STANDARD.encode(mac(secret.standard_key(), &parts).finalize().into_bytes()))
+    ["v1,", &STANDARD.encode(mac(secret.standard_key(), &parts).finalize().into_bytes())].concat()
 }
 
 /// The whole `webhook-signature`: one entry per secret, separated by spaces.
@@ -46,8 +46,8 @@ pub fn standard_signatures<'s>(
     timestamp_s: i64,
     body: &[u8],
 ) -> String {
-    let entries: Vec<_> = secrets.into_iter().map(|secret| standard_signature(secret, id, timestamp_s, body)).collect();
-    entries.join(" ")
+    let entries = secrets.into_iter().map(|secret| standard_signature(secret, id, timestamp_s, body));
+    entries.reduce(|header, entry| format!("{header} {entry}")).unwrap_or_default()
 }
 
 /// Verifies that a `v1` entry of `webhook-signature` matches this secret. Ignores other versions, as the specification

@@ -132,12 +132,12 @@ impl Sender {
         now_s: i64,
     ) -> (Sent, Details) {
         let (started, mut details) = (Instant::now(), Details::default());
-        let (route, request) = match target.route().and_then(|route| Ok((route, route.request(delivery, body, now_s)?)))
-        {
-            Ok(built) => built,
+        let route = match target.route() {
+            Ok(route) => route,
             Err(reason) => return (Sent::failed(Answer::Unsendable, reason, started), details),
         };
-        let exchange = self.pool.exchange(&route.origin, request, started + target.timeout, &mut details.was_resent);
+        let build = || route.request(delivery, body.clone(), now_s);
+        let exchange = self.pool.exchange(&route.origin, build, started + target.timeout, &mut details.was_resent);
         let (response, mut connection) = match exchange.await {
             Ok(answered) => answered,
             Err(error) => return (failure(error, target.timeout, started, &mut details), details),
@@ -163,6 +163,7 @@ impl Sender {
 
 fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &mut Details) -> Sent {
     let (sent, message) = match error {
+        ExchangeError::Unsendable(reason) => return Sent::failed(Answer::Unsendable, reason, started),
         ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(error_chain(&*error))),
         ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
         ExchangeError::Broken(error) => (true, error_chain(&*error)),

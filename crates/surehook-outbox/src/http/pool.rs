@@ -44,6 +44,8 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// Why there was no response.
 #[derive(Debug)]
 pub(super) enum ExchangeError {
+    /// The request could not be built.
+    Unsendable(String),
     /// There is no connection: nothing was sent.
     Connect(BoxError),
     /// The connection broke: the request may have arrived.
@@ -86,16 +88,19 @@ impl Pool {
     pub(super) async fn exchange(
         &self,
         origin: &Origin,
-        request: Request<Body>,
+        build: impl Fn() -> Result<Request<Body>, String>,
         deadline: Instant,
         was_resent: &mut bool,
     ) -> Result<(Response<Incoming>, Box<Connection>), ExchangeError> {
+        let mut request = build().map_err(ExchangeError::Unsendable)?;
         if let Some(mut connection) = self.take(origin).await {
-            match connection.send(request.clone(), deadline).await {
+            match connection.send(request, deadline).await {
                 Err(ExchangeError::Connect(_)) => {}
                 Err(ExchangeError::Broken(_)) if !connection.traffic.has_response_begun() => *was_resent = true,
                 result => return Ok((result?, connection)),
             }
+            // Building it again in this rare case is cheaper than keeping a copy of every request.
+            request = build().map_err(ExchangeError::Unsendable)?;
         }
         let connected = timeout_at(deadline.into(), Box::pin(self.connect(origin))).await;
         let mut connection = connected.map_err(|_| ExchangeError::ConnectTimeout)?.map_err(ExchangeError::Connect)?;

@@ -24,6 +24,9 @@ const PATH: &str = ":path";
 /// A stored pseudo-header that says why the event could not be rendered.
 const ERROR: &str = ":error";
 
+/// The headers that a native delivery adds to those of its endpoint. Reserving them avoids reallocations.
+const HEADERS_PER_DELIVERY: usize = 9;
+
 /// Why the delivery's event could not be rendered, if it could not.
 pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {
     if !delivery.headers.contains(ERROR) {
@@ -113,7 +116,11 @@ impl Route {
     pub(crate) fn request(&self, delivery: &Delivery, body: Bytes, now_s: i64) -> Result<Request<Full<Bytes>>, String> {
         let secret = &self.secrets.primary;
         let body = if self.is_pagerduty { with_routing_key(&body, secret.expose_text())? } else { body };
-        let (mut path, mut headers) = (self.path.clone(), self.headers.clone());
+        let mut path = self.path.clone();
+        let mut headers = HeaderMap::with_capacity(self.headers.len() + HEADERS_PER_DELIVERY);
+        for (name, value) in &self.headers {
+            headers.append(name, value.clone());
+        }
         if delivery.headers != "{}" {
             for (name, value) in parse_headers(&delivery.headers) {
                 match name.as_str() {
