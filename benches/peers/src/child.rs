@@ -69,10 +69,6 @@ impl Sink {
         Ok(Self { process, directory: tempfile::tempdir()?, port, endpoints })
     }
 
-    pub(crate) fn id(&self) -> u32 {
-        self.process.id()
-    }
-
     pub(crate) async fn request(&mut self, command: &sink::Command) -> Result<sink::Response> {
         self.process.request(command).await
     }
