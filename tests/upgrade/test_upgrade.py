@@ -124,6 +124,15 @@ class UpgradeTest(unittest.TestCase):
         forge_ids = {site.cli(f"repo show {name}")["forge_id"] for name in ("team/app", "sha256", "imported")}
         self.assertEqual(len(forge_ids - {None}), 3)
 
+        pushes = [event for event in site.cli("event list --repo team/app") if event["commit"]]
+        self.assertTrue(pushes)
+        for push in pushes:
+            self.assertIn(push, site.cli(f"event list --commit {push['commit'][:7]}"))
+            self.assertIn(push, site.cli(f"event list --ref {push['ref']}"))
+        letter = site.cli("dlq list")[0]
+        self.assertIn(letter, site.cli(f"dlq list --cause http_{letter['last_status_code']}"))
+        self.assertIn(letter["delivery_id"], [row["delivery_id"] for row in site.cli("delivery list --state failed")])
+
         # The release did not record lost claims, so a 409 for a delivery that it left pending is a duplicate.
         self.drain(orders=409)
         self.assertEqual([row["status"] for row in site.cli("delivery list --endpoint orders")], ["published"])
