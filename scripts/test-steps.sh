@@ -1,7 +1,7 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop drill demo readme'
+standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop browser drill demo readme'
 long_steps='pooled slow properties kills drills naive newest interop-long first-run benches package'
 
 prepare_steps() {
@@ -44,7 +44,7 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
-            scripts/quick-start.sh tests/interop/run benches/run
+            scripts/quick-start.sh tests/browser/run tests/interop/run benches/run
     else
         skip shellcheck shellcheck
     fi
@@ -96,6 +96,11 @@ step_upgrade() {
 step_interop() {
     binaries
     tests/interop/run quick
+}
+
+step_browser() {
+    binaries
+    tests/browser/run
 }
 
 step_drill() {

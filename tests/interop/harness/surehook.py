@@ -60,11 +60,12 @@ def all_events(format_name: str) -> list[str]:
 
 
 @contextmanager
-def start(log: Path) -> Iterator[Surehook]:
+def start(log: Path, *options: str) -> Iterator[Surehook]:
     with tempfile.TemporaryDirectory(prefix="surehook-interop.", dir="/var/tmp") as data:
         # Under root, the embedded PostgreSQL runs as another user.
         Path(data).chmod(0o755)
         surehook = Surehook([Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
-        with server([*surehook.command, "serve", f"--listen=127.0.0.1:{surehook.port}"], surehook.port, log):
+        command = [*surehook.command, "serve", f"--listen=127.0.0.1:{surehook.port}", *options]
+        with server(command, surehook.port, log):
             wait_for("surehook to start", lambda: f"http://127.0.0.1:{surehook.port}" in log.read_text())
             yield surehook

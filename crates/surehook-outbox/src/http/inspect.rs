@@ -41,6 +41,14 @@ pub struct SentRequest {
     pub body: Bytes,
 }
 
+impl SentRequest {
+    /// The request that an attempt at the Unix time `now_s` would send. `None` if the body is no longer stored, or the
+    /// endpoint's settings do not allow an HTTP request.
+    pub fn preview(target: &Target, delivery: &Delivery, now_s: i64) -> Option<Self> {
+        describe(target, delivery, delivery.body.clone()?, now_s).ok()
+    }
+}
+
 impl Sender {
     /// Like [`send`](Self::send), but also returns the request and the response headers. Records nothing.
     pub async fn inspect(&self, target: &Target, delivery: &Delivery, body: Bytes, now_s: i64) -> Exchange {

@@ -31,6 +31,7 @@ pub(crate) mod remotes;
 pub(crate) mod replay;
 pub(crate) mod repositories;
 pub(crate) mod search;
+pub(crate) mod sessions;
 pub(crate) mod statistics;
 mod storage;
 pub(crate) mod time;

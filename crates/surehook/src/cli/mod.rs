@@ -7,6 +7,7 @@ pub mod backfill;
 mod backup;
 mod client;
 mod connect;
+mod dashboard;
 pub mod delivery;
 mod demo;
 pub mod dlq;
@@ -147,6 +148,8 @@ pub enum Command {
     Receive(Box<ReceiveArgs>),
     /// Follow a sample push from a new repository to a finished build
     Demo(DemoArgs),
+    /// Print a one-time link that signs in to the dashboard
+    Dashboard(dashboard::DashboardArgs),
     /// Check the installation and suggest fixes
     #[command(
         after_help = "Examples:\n  surehook doctor\n  surehook doctor --json --database-url postgres://surehook@db/surehook\n\n\
@@ -294,6 +297,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Worker(args) => services::worker(globals, args).await,
         Command::Receive(args) => receive::run(globals, *args, out).await,
         Command::Demo(args) => services::demo(globals, args).await,
+        Command::Dashboard(args) => dashboard::run(&globals, args, out).await,
         Command::Doctor => doctor::run(&globals, out).await,
         Command::Migrate(args) => migrate::run(&globals, args, out).await,
         Command::Drill(args) => drill::run(&globals, &args),

@@ -1,7 +1,9 @@
 //! The interface through which the Git server authorizes requests and reports pushes.
 
 use futures_util::future::BoxFuture;
+use gix::ObjectId;
 use secrecy::SecretString;
+use std::collections::HashMap;
 use std::path::PathBuf;
 use uuid::Uuid;
 
@@ -38,6 +40,12 @@ pub trait GitBackend: Send + Sync + 'static {
     /// Called after every Git process that may have updated refs, even if it failed or the client disconnected. Must be
     /// idempotent. The client waits for it only for a limited time.
     fn pushed<'a>(&'a self, granted: &'a Granted, push_id: Uuid) -> BoxFuture<'a, PushOutcome>;
+
+    /// The URL of a page about the deliveries of an accepted push, which the client prints. `updates` holds the
+    /// requested value of each ref.
+    fn push_url(&self, _granted: &Granted, _updates: &HashMap<Vec<u8>, ObjectId>) -> Option<String> {
+        None
+    }
 
     /// The file through which a deletion excludes other pushes to its ref, from before [`Self::note_push`] until
     /// [`Self::pushed`] has returned. It is created if missing. Without one, pushes do not wait for each other.

@@ -1,10 +1,11 @@
 //! Connects the Git server to tokens, repositories and capture.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::BoxFuture;
+use gix::ObjectId;
 use secrecy::ExposeSecret;
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
@@ -23,6 +24,7 @@ use crate::repository::maintenance::GiveWay;
 use crate::store::repositories::{self, Repository, RepositoryState};
 use crate::store::tokens::{self, Verdict};
 use crate::store::{pushes, remotes};
+use crate::web::dashboard;
 
 /// The database-backed [`GitBackend`].
 pub(super) struct Backend {
@@ -32,6 +34,8 @@ pub(super) struct Backend {
     announcer: Arc<Announcer>,
     give_way: GiveWay,
     drift: Drift,
+    /// As configured; may be empty.
+    public_url: String,
     /// Repositories that were fully captured since this process started and since their last failed capture.
     caught_up: Mutex<HashSet<Uuid>>,
 }
@@ -43,9 +47,10 @@ impl Backend {
         announcer: Arc<Announcer>,
         give_way: GiveWay,
         drift: Drift,
+        public_url: String,
     ) -> Self {
         let (storage_id, storage_root) = (storage.storage_id, storage.root.clone());
-        Self { database, storage_id, storage_root, announcer, give_way, drift, caught_up: Mutex::default() }
+        Self { database, storage_id, storage_root, announcer, give_way, drift, public_url, caught_up: Mutex::default() }
     }
 
     async fn authorize_request(
@@ -194,6 +199,11 @@ impl GitBackend for Backend {
             let at_risk = refs_at_risk(push, &target.pending_deletions);
             if at_risk.is_empty() { Ok(()) } else { self.capture_earlier(granted, at_risk).await }
         })
+    }
+
+    fn push_url(&self, granted: &Granted, updates: &HashMap<Vec<u8>, ObjectId>) -> Option<String> {
+        let repository = granted.repository.name.as_str();
+        (!self.public_url.is_empty()).then(|| dashboard::push_url(&self.public_url, repository, updates))
     }
 
     fn ref_lock_file(&self) -> Option<PathBuf> {

@@ -218,8 +218,14 @@ impl Server {
             Limits::default(),
         ));
         let (give_way, drift) = (GiveWay::default(), Drift::default());
-        let backend =
-            backend::Backend::new(database.clone(), &storage, Arc::clone(&announcer), give_way.clone(), drift.clone());
+        let backend = backend::Backend::new(
+            database.clone(),
+            &storage,
+            Arc::clone(&announcer),
+            give_way.clone(),
+            drift.clone(),
+            config.public_url.clone(),
+        );
         let backend = Arc::new(backend);
         let service = GitService::new(git.clone(), backend, git_settings(&config));
         let maintenance = maintenance(&database, &storage, &config, &engine, git, give_way.clone());

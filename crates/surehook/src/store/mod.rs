@@ -18,6 +18,7 @@ pub mod repositories;
 pub(crate) mod routes;
 pub(crate) mod scopes;
 pub(crate) mod sequence;
+pub(crate) mod sessions;
 pub mod tokens;
 pub(crate) mod watches;
 
@@ -44,6 +45,10 @@ pub const REPOSITORIES: &[Migration] = &[
     Migration { name: "20261226_audit_log", sql: include_str!("../../migrations/20261226_audit_log.sql") },
     Migration { name: "20261226_search", sql: include_str!("../../migrations/20261226_search.sql") },
     Migration { name: "20261226_remotes", sql: include_str!("../../migrations/20261226_remotes.sql") },
+    Migration {
+        name: "20261226_dashboard_sessions",
+        sql: include_str!("../../migrations/20261226_dashboard_sessions.sql"),
+    },
 ];
 
 /// The tables of a server or worker.

@@ -1,6 +1,7 @@
 //! HTTP routes. Handlers translate between HTTP and the layers below, and contain no SQL.
 
 pub(crate) mod api;
+pub(crate) mod dashboard;
 pub mod git;
 pub(crate) mod health;
 mod hooks;
@@ -14,7 +15,7 @@ use crate::app::{AppError, ErrorKind};
 
 /// The routes that run use cases.
 pub(crate) fn router(state: WebState) -> Router {
-    let routes = api::router().merge(hooks::router());
+    let routes = api::router().merge(hooks::router()).merge(dashboard::router());
     routes.route_layer(middleware::from_fn_with_state(state.clone(), state::admit)).with_state(state)
 }
 

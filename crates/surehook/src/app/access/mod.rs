@@ -8,6 +8,7 @@ mod reads;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use surehook_outbox::DatabaseError;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -108,12 +109,14 @@ impl Actor {
     }
 }
 
+/// Logs a database error instead of showing it to an unauthenticated client, because it can name hosts and roles.
+pub(super) fn conceal(error: DatabaseError) -> AppError {
+    tracing::warn!(error = &error as &dyn std::error::Error, "cannot authenticate a client");
+    AppError::unavailable("Cannot check the credentials: the database is unavailable or busy.").hint("Try again.")
+}
+
 async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError> {
-    let found = access::find(&system.database, key).await.map_err(|error| {
-        // The cause can name hosts and roles, and this client is not authenticated.
-        tracing::warn!(error = &error as &dyn std::error::Error, "cannot check a token");
-        AppError::unavailable("Cannot check the token: the database is unavailable or busy.").hint("Try again.")
-    })?;
+    let found = access::find(&system.database, key).await.map_err(conceal)?;
     let TokenAccess { token_id, note, readable } = found.ok_or_else(|| {
         AppError::unauthenticated("The token is unknown or has been revoked.")
             .hint("Check that it was copied completely, or create a new one on the server.")

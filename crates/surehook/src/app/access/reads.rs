@@ -10,6 +10,7 @@ use super::Caller;
 use crate::app::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
 use crate::app::events::{self, EventDetail, EventQuery, EventView};
 use crate::app::mask::HIDDEN;
+use crate::app::search::{self, SearchQuery};
 use crate::app::{AppError, Page, PageRequest, ids, time};
 
 impl Caller {
@@ -30,6 +31,10 @@ impl Caller {
         let mut page = events::list(&self.app, query, page).await?;
         page.items.retain(|event| self.can_read(&event.aggregate_id));
         Ok(page)
+    }
+
+    pub(crate) async fn search(&self, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+        search::events(&self.app, query, page).await
     }
 
     pub(crate) async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {

@@ -1,6 +1,7 @@
 //! Lists, shows, retries and skips deliveries.
 
 mod explanation;
+mod request;
 mod views;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub(crate) use explanation::{DeliveryExplanation, explain};
+pub(crate) use request::request;
 pub(crate) use views::{AttemptView, DeliveryDetail, DeliveryView};
 
 use super::pushes::{Pushes, parse_commit};

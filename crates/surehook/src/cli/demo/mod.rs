@@ -2,6 +2,7 @@
 //! finished build.
 
 mod client;
+mod flaky;
 mod timeline;
 
 use std::net::SocketAddr;
@@ -9,24 +10,25 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use secrecy::{ExposeSecret, SecretString};
+use secrecy::SecretString;
 use surehook_outbox::Database;
 use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::operate::database_time;
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::client::Login;
 use super::connect::{connect_receive, connect_service, data_dir};
 use super::services::Signals;
-use super::{CliError, Connected, Globals};
+use super::{CliError, Connected, Globals, dashboard};
 use crate::app::repositories::{self, CreateRepository, RepositorySummary};
 use crate::app::tokens::{self, CreateToken};
 use crate::app::wording::shell_quote;
-use crate::app::{App, ErrorKind};
+use crate::app::{App, ErrorKind, sessions};
 use crate::config::file::Config;
 use crate::receiver::runner::RunnerCommand;
 use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
@@ -85,7 +87,8 @@ struct Demo {
     server: Server,
     receiver: Option<Receiver>,
     receiver_stop: CancellationToken,
-    endpoint: String,
+    flaky_receiver: JoinSet<()>,
+    endpoints: [String; 2],
     token_id: Uuid,
 }
 
@@ -112,13 +115,18 @@ impl Demo {
         let receiver_stop = CancellationToken::new();
         let receiver = start_receiver(&receiving.database, data, secret, &login, receiver_stop.clone()).await?;
         step("receiver", &format!("http://{}", receiver.address()));
-        add_endpoint(database, name.as_str(), repository_id, receiver.address(), secret_text).await?;
-        step("endpoint", &format!("{name}: every push to {name} goes to the receiver\n"));
+        let building = add_endpoint(database, &name, repository_id, receiver.address(), Some(secret_text)).await?;
+        step("endpoint", &format!("{name}: every push to {name} goes to the receiver"));
+        let (flaky_name, mut flaky_receiver) = (format!("{name}-flaky"), JoinSet::new());
+        let flaky_address = flaky::start(&mut flaky_receiver, receiver_stop.clone()).await?;
+        let failing = add_endpoint(database, &flaky_name, repository_id, flaky_address, None).await?;
+        step("endpoint", &format!("{flaky_name}: fails {} times for every push, then recovers\n", flaky::FAILURES));
         let demo = Self {
             server,
             receiver: Some(receiver),
             receiver_stop,
-            endpoint: name.clone(),
+            flaky_receiver,
+            endpoints: [name, flaky_name],
             token_id: created.metadata.token_id,
         };
 
@@ -126,29 +134,34 @@ impl Demo {
         let pushed_at = database_time(database).await?;
         client::push(&work).await?;
         let accepted_at = database_time(database).await?;
-        let progress = timeline::follow(database, &receiving.database, repository_id, BUILD_WITHIN).await?;
+        let progress =
+            timeline::follow(database, &receiving.database, repository_id, [building, failing], BUILD_WITHIN).await?;
         print!("{}", progress.render(pushed_at, accepted_at, &commit));
         let built = progress.is_built();
         if built {
-            println!("\nThe push was built: one transaction, one webhook, exactly one build.");
+            println!("\nThe push was built: one transaction, one webhook per endpoint, exactly one build.");
         } else {
             println!("\nThe build failed or did not finish. For details, run the demo with SUREHOOK_LOG=info.");
         }
         if !once {
-            println!("\n{}", next_steps(&work, globals));
+            let link = sessions::create_link(&app, Some(format!("http://{}", demo.server.address))).await?;
+            println!("\n{}\n\n{}", dashboard::invitation(&link), next_steps(&work, globals));
         }
         Ok((if built { ExitCode::SUCCESS } else { ExitCode::FAILURE }, Some(demo)))
     }
 
-    /// Also removes the endpoint, so that later pushes are not queued for a receiver that no longer exists.
+    /// Also removes the endpoints, so that later pushes are not queued for receivers that no longer exist.
     async fn stop(&mut self, database: &Database) {
-        if let Err(error) = endpoints::remove(database, &self.endpoint).await {
-            tracing::warn!(%error, "cannot remove the demo's endpoint");
+        for endpoint in &self.endpoints {
+            if let Err(error) = endpoints::remove(database, endpoint).await {
+                tracing::warn!(%error, "cannot remove the demo's endpoint");
+            }
         }
         if let Err(error) = tokens::revoke(&App::new(database.clone()), self.token_id).await {
             tracing::warn!(%error, "cannot revoke the demo's token");
         }
         self.receiver_stop.cancel();
+        self.flaky_receiver.shutdown().await;
         if let Some(receiver) = self.receiver.take()
             && let Err(error) = receiver.join().await
         {
@@ -163,12 +176,13 @@ async fn start_server(database: &Database, data: &Path, once: bool) -> Result<Se
     let any = SocketAddr::from((LISTEN.ip(), 0));
     let is_free = || std::net::TcpListener::bind(LISTEN).is_ok();
     let listen = if !once && is_free() { LISTEN } else { any };
+    let public_url = if listen == LISTEN { format!("http://{LISTEN}") } else { String::new() };
     let settings = ServeSettings {
         listen,
         database: database.clone(),
         data: data.to_owned(),
         watchdog: None,
-        config: Config::default(),
+        config: Config { public_url, ..Config::default() },
     };
     Ok(Server::start(settings).await?)
 }
@@ -226,14 +240,13 @@ async fn add_endpoint(
     name: &str,
     repository_id: Uuid,
     receiver: SocketAddr,
-    secret: SecretString,
-) -> Result<(), CliError> {
+    secret: Option<SecretString>,
+) -> Result<Uuid, CliError> {
     let scope = Scope::Aggregate(repository_id.to_string());
     let mut new = NewEndpoint::new(name, format!("http://{receiver}/"), scope);
-    new.secret = Some(SecretString::from(secret.expose_secret().to_owned()));
+    new.secret = secret;
     new.settings = EndpointChange { allow_private: Some(true), ..EndpointChange::default() };
-    endpoints::add(database, new).await?;
-    Ok(())
+    Ok(endpoints::add(database, new).await?.endpoint_id)
 }
 
 fn step(label: &str, text: &str) {
@@ -255,7 +268,7 @@ fn next_steps(work: &Path, globals: &Globals) -> String {
     let program = shell_quote(&program);
     format!(
         "Push a commit of your own from another terminal:\n\n    cd {work}\n    git commit --allow-empty -m 'my own push' && git push\n\n\
-         Then inspect the delivery and the build{condition}:\n\n    {program} {options} delivery list\n    {program} {options} receive list\n\n\
+         Watch it in the dashboard, or inspect the deliveries and the build{condition}:\n\n    {program} {options} delivery list\n    {program} {options} receive list\n\n\
          Press Ctrl-C to stop the demo."
     )
 }

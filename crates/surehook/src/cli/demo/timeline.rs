@@ -18,19 +18,22 @@ pub(super) struct Progress {
     event: Option<operate::Event>,
     delivery: Option<operate::Delivery>,
     attempts: Vec<operate::Attempt>,
+    flaky_attempts: Vec<operate::Attempt>,
     build: Option<Build>,
 }
 
-/// Polls a repository's newest event until its build has finished or `within` has passed.
+/// Polls a repository's newest event until it is built and delivered, or `within` has passed. `endpoints` are those of
+/// the receiver that builds and of the one that fails.
 pub(super) async fn follow(
     outbox: &Database,
     inbox_database: &Database,
     repository_id: Uuid,
+    endpoints: [Uuid; 2],
     within: Duration,
 ) -> Result<Progress, CliError> {
     let begun = Instant::now();
     loop {
-        let progress = read_progress(outbox, inbox_database, repository_id).await?;
+        let progress = read_progress(outbox, inbox_database, repository_id, endpoints).await?;
         if progress.is_finished() || begun.elapsed() > within {
             return Ok(progress);
         }
@@ -42,29 +45,37 @@ async fn read_progress(
     outbox: &Database,
     inbox_database: &Database,
     repository_id: Uuid,
+    [building, flaky]: [Uuid; 2],
 ) -> Result<Progress, CliError> {
     let aggregate_id = Some(repository_id.to_string());
     let events =
         operate::list_events(outbox, &EventFilter { aggregate_id, limit: 1, ..EventFilter::default() }).await?;
     let Some(event) = events.into_iter().next() else { return Ok(Progress::default()) };
-    let event_ids = Some(vec![event.event_id]);
-    let filter = DeliveryFilter { event_ids, limit: 1, ..DeliveryFilter::default() };
-    let delivery = operate::list_deliveries(outbox, &filter).await?.into_iter().next();
-    let attempts = match &delivery {
-        Some(delivery) => operate::attempts(outbox, delivery.delivery_id).await?,
-        None => Vec::new(),
-    };
+    let (delivery, attempts) = read_delivery(outbox, building).await?;
+    let (_, flaky_attempts) = read_delivery(outbox, flaky).await?;
     let key = delivery.as_ref().map(|delivery| delivery.delivery_id.to_string());
     let build =
         store::list(inbox_database, 20).await?.into_iter().find(|build| Some(&build.webhook_id) == key.as_ref());
-    Ok(Progress { event: Some(event), delivery, attempts, build })
+    Ok(Progress { event: Some(event), delivery, attempts, flaky_attempts, build })
+}
+
+/// An endpoint's newest delivery and its attempts.
+async fn read_delivery(
+    outbox: &Database,
+    endpoint_id: Uuid,
+) -> Result<(Option<operate::Delivery>, Vec<operate::Attempt>), CliError> {
+    let filter = DeliveryFilter { endpoint_id: Some(endpoint_id), limit: 1, ..DeliveryFilter::default() };
+    let Some(delivery) = operate::list_deliveries(outbox, &filter).await?.pop() else { return Ok((None, Vec::new())) };
+    let attempts = operate::attempts(outbox, delivery.delivery_id).await?;
+    Ok((Some(delivery), attempts))
 }
 
 impl Progress {
-    /// Whether the build has finished and the delivery is recorded.
+    /// Whether the build has finished and both deliveries are recorded.
     fn is_finished(&self) -> bool {
         let delivered = self.delivery.as_ref().is_some_and(|delivery| delivery.published_at.is_some());
-        delivered && self.build.as_ref().is_some_and(|build| build.finished_at.is_some())
+        let recovered = self.flaky_attempts.iter().any(|attempt| attempt.ends.as_deref() == Some("published"));
+        delivered && recovered && self.build.as_ref().is_some_and(|build| build.finished_at.is_some())
     }
 
     /// The build ran and succeeded.
@@ -79,7 +90,7 @@ impl Progress {
         let short = &commit[..12.min(commit.len())];
         lines.push((since(accepted), format!("push accepted: main is at {short}")));
         if let Some(event) = &self.event {
-            let text = format!("transaction committed: event {} and its delivery", event.event_id);
+            let text = format!("transaction committed: event {} and its deliveries", event.event_id);
             lines.push((since(event.created_at), text));
         }
         for attempt in &self.attempts {
@@ -90,6 +101,10 @@ impl Progress {
                 None => format!("no response: {}", attempt.error.as_deref().unwrap_or("unknown")),
             };
             lines.push((since(attempt.started_at) + f64::from(attempt.duration_ms) / 1000.0, response));
+        }
+        for attempt in &self.flaky_attempts {
+            let result = attempt.error.as_ref().map_or("recovered".into(), |error| format!("failed with {error}"));
+            lines.push((since(attempt.started_at), format!("flaky receiver, attempt {}: {result}", attempt.attempt)));
         }
         if let Some(build) = &self.build {
             if let Some(started_at) = build.started_at {

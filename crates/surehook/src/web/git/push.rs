@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use gix::ObjectId;
-use gix::bstr::BString;
+use gix::bstr::{BString, ByteSlice as _};
 use rustix::process::Signal;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -292,7 +292,18 @@ impl Push {
         self.adopt_default_branch(Vec::new()).await;
         self.announce(client, ref_lock).await;
         point("push.announced");
+        self.send_link(client, &ending).await;
         ending
+    }
+
+    /// Links to the push's deliveries, unless Git rejected every ref.
+    async fn send_link(&self, client: &mut Client, ending: &Ending) {
+        let url = self.service.inner.backend.push_url(&self.granted, &lock(&self.head).head().updates);
+        if let (Some(url), Ending::Whole(report)) = (url, ending)
+            && report.contains_str("ok refs/")
+        {
+            self.send_side_band(client, pktline::progress(&format!("Webhook deliveries: {url}"))).await;
+        }
     }
 
     async fn pass(&self, stdout: Option<ChildStdout>, client: &mut Client) -> Option<AnswerFilter> {

@@ -1,0 +1,36 @@
+// Adds conveniences to pages that also work without scripts.
+import "./charts.js";
+import "./forms.js";
+import "./live.js";
+import { prepare } from "./page.js";
+
+prepare(document);
+
+const menu = document.querySelector(".sidebar nav");
+const current = menu?.querySelector("[aria-current]");
+if (current) menu.scrollLeft = current.offsetLeft - (menu.clientWidth - current.clientWidth) / 2;
+
+document.addEventListener("keydown", (event) => {
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea")) return;
+  if (event.key === "/") {
+    event.preventDefault();
+    document.querySelector(".search input")?.focus();
+  } else if (event.key === "j" || event.key === "k") {
+    const rows = [...document.querySelectorAll(".row-link")];
+    rows[rows.indexOf(document.activeElement) + (event.key === "j" ? 1 : -1)]?.focus();
+  }
+});
+
+document.addEventListener("click", async ({ target }) => {
+  if (!target.matches(".code button")) return;
+  const text = target.previousElementSibling;
+  try {
+    await navigator.clipboard.writeText(text.textContent);
+    target.textContent = "Copied";
+  } catch {
+    // The clipboard is unavailable over plain HTTP.
+    getSelection().selectAllChildren(text);
+    target.textContent = "Selected";
+  }
+  setTimeout(() => (target.textContent = "Copy"), 2000);
+});

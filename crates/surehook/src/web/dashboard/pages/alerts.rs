@@ -1,0 +1,45 @@
+//! Open and resolved alerts.
+
+use maud::{Markup, html};
+
+use super::ui::{self, Tone};
+use super::{Outcome, Screen, Visit};
+use crate::app::alerts::{self, AlertView};
+
+pub(super) async fn list(visit: Visit) -> Outcome {
+    let alerts = alerts::list(visit.admin()?, visit.params().has("show"), visit.page()).await?;
+    let screen = Screen::new("Alerts")
+        .subtitle("An alert resolves on its own once its cause is fixed.")
+        .actions(visit.tabs("show", &[("", "Open"), ("all", "All")]));
+    Ok(screen.show_live(html! {
+        @if alerts.items.is_empty() {
+            (ui::empty("No alerts", html! {
+                p { "To be notified of the next one in Slack, PagerDuty or elsewhere, add an endpoint for alerts." }
+                a.button href="add-endpoint?alerts=on" { "Add alert endpoint" }
+            }))
+        } @else {
+            ul.card.issues { @for alert in &alerts.items { (item(alert)) } }
+        }
+        (visit.pager(&alerts))
+    }))
+}
+
+pub(super) fn item(alert: &AlertView) -> Markup {
+    let (tone, state) = match (alert.resolved_at, alert.severity.as_deref()) {
+        (Some(_), _) => (Tone::Good, "resolved"),
+        (None, None | Some("warning")) => (Tone::Warning, "warning"),
+        (None, Some(severity)) => (Tone::Bad, severity),
+    };
+    let description = html! {
+        strong { (ui::label(&alert.kind)) @if !alert.name.is_empty() { ": " (alert.name) } }
+        (ui::prose(&alert.details))
+        @if alert.resolved_at.is_none() {
+            details.muted { summary { "Next steps" } @for step in &alert.what_to_do { (ui::prose(step)) } }
+        }
+    };
+    let since = html! {
+        (ui::badge(tone, ui::label(state)))
+        small { (ui::time(alert.resolved_at.unwrap_or(alert.opened_at))) }
+    };
+    ui::issue(&alert.alert_id.to_string(), tone, description, since)
+}

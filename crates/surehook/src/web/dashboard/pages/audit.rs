@@ -1,0 +1,49 @@
+//! The log of administrative actions.
+
+use maud::{Markup, html};
+
+use super::ui::{self, Field, Tone};
+use super::{Outcome, Screen, Visit};
+use crate::app::audit::{self, AuditEntry, AuditQuery};
+
+pub(super) async fn list(visit: Visit) -> Outcome {
+    let params = visit.params();
+    let query = AuditQuery { action: params.optional("kind"), target: params.optional("subject"), since: None };
+    let entries = audit::list(visit.admin()?, query, visit.page()).await?;
+    let screen = Screen::new("Audit log").subtitle("Changes made here, through the API and on the command line.");
+    Ok(screen.show_live(html! {
+        (visit.filters(html! {
+            (Field::new("kind", "Action").example("endpoint.pause").input(params.text("kind")))
+            (Field::new("subject", "Target").input(params.text("subject")))
+        }))
+        @if entries.items.is_empty() {
+            (ui::empty("No matching entries", html! { p { "Change or clear the filters." } }))
+        } @else {
+            @let rows = html! { @for entry in &entries.items { (row(entry)) } };
+            (ui::table("Audit log", &["Action", "Target", "Actor", "Outcome", "Time"], rows))
+        }
+        (visit.pager(&entries))
+    }))
+}
+
+fn row(entry: &AuditEntry) -> Markup {
+    let tone = match entry.outcome.as_str() {
+        "succeeded" => Tone::Good,
+        "failed" => Tone::Bad,
+        _ => Tone::Neutral,
+    };
+    html! {
+        tr data-key=(entry.audit_id) {
+            td { strong { (entry.action) } }
+            td {
+                (entry.target)
+                @if entry.details.as_object().is_some_and(|details| !details.is_empty()) {
+                    details { summary { small { "Options" } } (ui::body(&entry.details.to_string())) }
+                }
+            }
+            td { (entry.actor) small { (entry.channel) } }
+            td { (ui::badge(tone, ui::label(&entry.outcome))) }
+            td { (ui::local_time(entry.occurred_at, "exact")) }
+        }
+    }
+}

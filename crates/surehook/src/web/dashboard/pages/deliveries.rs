@@ -1,0 +1,165 @@
+//! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
+
+use maud::{Markup, Render as _, html};
+use surehook_outbox::store::operate::DeliveryStatus;
+
+use super::ui::{self, Field};
+use super::{Outcome, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
+use crate::app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryView};
+use crate::app::endpoints::probe::TestRequest;
+use crate::app::mask::Mask;
+use crate::app::replay::{self, ReplayOptions};
+use crate::app::{self, ErrorKind};
+
+const STATUSES: &[(&str, &str)] = &[
+    ("", "Any"),
+    ("pending", "Pending"),
+    ("published", "Delivered"),
+    ("failed", "Failed"),
+    ("skipped", "Skipped"),
+    ("cancelled", "Cancelled"),
+];
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/deliveries", page(list))
+        .route("/-/deliveries/{id}", page(show))
+        .route("/-/deliveries/{id}/retry", action(retry))
+        .route("/-/deliveries/{id}/skip", action(skip))
+        .route("/-/deliveries/{id}/replay", action(replay))
+        .route("/-/deliveries/{id}/redeliver", action(redeliver))
+        .route("/-/deliveries/{id}/dismiss", action(dismiss))
+}
+
+pub(super) fn table(deliveries: &[DeliveryView]) -> Markup {
+    let rows = html! {
+        @for delivery in deliveries {
+            @let path = links::delivery(delivery.delivery_id);
+            tr data-key=(delivery.delivery_id) {
+                (status::event_cell(&path, delivery.source(), &delivery.push, &delivery.webhook_name))
+                td { (delivery.endpoint_name) }
+                (progress_cells(delivery))
+            }
+        }
+    };
+    ui::table("Deliveries", &["Event", "Endpoint", "Status", "Attempts", "Queued"], rows)
+}
+
+/// The cells for the columns Status, Attempts and Queued.
+pub(super) fn progress_cells(delivery: &DeliveryView) -> Markup {
+    let error = delivery.last_error.as_ref().filter(|_| delivery.status != DeliveryStatus::Published);
+    html! {
+        td { (status::delivery_badge(delivery)) @if let Some(error) = error { small { (ui::masked(error)) } } }
+        td { (delivery.attempts) }
+        td { (ui::time(delivery.created_at)) }
+    }
+}
+
+async fn list(visit: Visit) -> Outcome {
+    let params = visit.params();
+    let query = DeliveryQuery {
+        status: params.typed("status")?,
+        endpoint: params.optional("endpoint"),
+        repository: params.optional("repository"),
+        ..DeliveryQuery::default()
+    };
+    let deliveries = visit.caller().deliveries(query, visit.page()).await?;
+    let screen = Screen::new("Deliveries").subtitle("One webhook for each event and endpoint.");
+    Ok(screen.show_live(html! {
+        (visit.filters(html! {
+            (Field::new("status", "Status").select(params.text("status"), STATUSES))
+            (Field::new("repository", "Repository").input(params.text("repository")))
+            @if visit.is_admin() { (Field::new("endpoint", "Endpoint").input(params.text("endpoint"))) }
+        }))
+        @if !deliveries.items.is_empty() {
+            (table(&deliveries.items))
+        } @else if visit.is_filtered() {
+            (ui::empty("No matching deliveries", html! { p { "Change or clear the filters." } }))
+        } @else {
+            (ui::empty("No deliveries yet", html! { p { "Push to a repository that an endpoint subscribes to." } }))
+        }
+        (visit.pager(&deliveries))
+    }))
+}
+
+async fn show(visit: Visit) -> Outcome {
+    let id = visit.id()?;
+    let Ok(app) = visit.admin() else {
+        let detail = visit.caller().delivery(id).await?;
+        return Ok(screen(&detail.delivery).show_live(history(&visit, &detail.delivery, &detail.attempt_list, None)));
+    };
+    let explanation = match deliveries::explain(app, id).await {
+        Err(error) if error.kind == ErrorKind::NotFound => {
+            return dead_letters::show_retained(&visit).await.or(Err(error));
+        }
+        explanation => explanation?,
+    };
+    let delivery = &explanation.delivery;
+    let request = deliveries::request(app, delivery).await?;
+    let actions = html! {
+        @if matches!(delivery.status, DeliveryStatus::Published | DeliveryStatus::Skipped) {
+            (visit.button(&format!("{}/redeliver", links::delivery(id)), "Redeliver"))
+        }
+    };
+    Ok(screen(delivery).actions(actions).show_live(html! {
+        (diagnosis::panel(&visit, status::of_delivery(delivery).0, &explanation.diagnosis))
+        (history(&visit, delivery, &explanation.attempts, request))
+    }))
+}
+
+fn screen(delivery: &DeliveryView) -> Screen {
+    Screen::new(format!("Delivery to {}", delivery.endpoint_name))
+        .parent("deliveries", "Deliveries")
+        .subtitle(html! { (status::delivery_badge(delivery)) (status::origin(delivery.source(), &delivery.push)) })
+}
+
+fn history(visit: &Visit, delivery: &DeliveryView, attempts: &[AttemptView], request: Option<TestRequest>) -> Markup {
+    let endpoint = visit.is_admin().then(|| links::endpoint(delivery.endpoint_id));
+    let details = ui::facts([
+        ("Endpoint", html! { a href=[endpoint] { (delivery.endpoint_name) } }),
+        ("URL", html! { @if visit.is_admin() { (Mask::Hide.url(&delivery.webhook_url)) } }),
+        ("Webhook", delivery.webhook_name.render()),
+        ("Attempts", delivery.attempts.render()),
+        ("Delivery id", html! { code { (delivery.delivery_id) } }),
+    ]);
+    html! {
+        div.split {
+            div.stack {
+                (ui::card("Timeline", timeline::of_delivery(delivery, attempts)))
+                @if let Some(request) = request {
+                    (ui::collapsed("Request", html! {
+                        small { "The stored body, with the endpoint's current URL and headers." }
+                        (ui::http_message(&format!("POST {}", request.url), &request.headers, &request.body))
+                    }))
+                }
+            }
+            (ui::card("Details", details))
+        }
+    }
+}
+
+async fn retry(visit: Visit) -> Outcome {
+    deliveries::retry(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Requested an immediate retry."))
+}
+
+async fn skip(visit: Visit) -> Outcome {
+    deliveries::skip(visit.admin()?, visit.id()?, false).await?;
+    Ok(visit.done("Skipped the delivery."))
+}
+
+async fn replay(visit: Visit) -> Outcome {
+    let options = ReplayOptions { force: visit.params().has("force"), new_id: false };
+    let queued = replay::one(visit.admin()?, visit.id()?, options).await?;
+    Ok(Reply::redirect(links::delivery(queued.delivery_id)))
+}
+
+async fn redeliver(visit: Visit) -> Outcome {
+    replay::redeliver(visit.admin()?, visit.id()?, ReplayOptions::default()).await?;
+    Ok(visit.done("Queued the webhook again, with the same id."))
+}
+
+async fn dismiss(visit: Visit) -> Outcome {
+    app::dead_letters::dismiss(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Dismissed the dead letter."))
+}

@@ -1,0 +1,117 @@
+//! The progress of replays and backfills.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use surehook_outbox::store::jobs::JobState;
+
+use super::ui::{self, Tone};
+use super::{Outcome, Routes, Screen, Visit, action, deliveries, links, page};
+use crate::app::PageRequest;
+use crate::app::deliveries::DeliveryQuery;
+use crate::app::jobs::{self, JobQuery, JobView};
+use crate::app::time::TimeSpec;
+
+const DELIVERIES_SHOWN: u32 = 15;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/jobs", page(list))
+        .route("/-/jobs/{id}", page(show))
+        .route("/-/jobs/{id}/cancel", action(cancel))
+        .route("/-/jobs/{id}/resume", action(resume))
+}
+
+/// Explains the counts of skipped items.
+pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
+    let explain = |(reason, count): (&String, &i64)| {
+        let reason = match reason.as_str() {
+            "outdated" => "superseded by a newer push to the same ref",
+            "body_missing" => "the body is no longer stored",
+            other => &other.replace('_', " "),
+        };
+        format!("{} skipped: {reason}.", ui::number(*count))
+    };
+    ui::warnings(&counts.iter().map(explain).collect::<Vec<_>>())
+}
+
+async fn list(visit: Visit) -> Outcome {
+    let jobs = jobs::list(visit.admin()?, JobQuery::default(), visit.page()).await?;
+    let rows = html! {
+        @for job in &jobs.items {
+            tr data-key=(job.job_id) {
+                td { a.row-link href=(links::job(job.job_id)) { (title(job)) } }
+                td { (state_badge(job.state)) }
+                td { (progress(job)) }
+                td { (ui::time(job.created_at)) }
+            }
+        }
+    };
+    Ok(Screen::new("Jobs").subtitle("Replays and backfills run in the background.").show_live(html! {
+        @if jobs.items.is_empty() {
+            (ui::empty("No jobs yet", html! {
+                p { "Replay a group of " a href="dead-letters" { "dead letters" } " to follow its progress here." }
+            }))
+        } @else {
+            (ui::table("Jobs", &["Job", "State", "Progress", "Started"], rows))
+        }
+        (visit.pager(&jobs))
+    }))
+}
+
+async fn show(visit: Visit) -> Outcome {
+    let job = jobs::show(visit.admin()?, visit.id()?).await?;
+    let query = DeliveryQuery {
+        endpoint: job.endpoint_id.map(String::from),
+        since: Some(TimeSpec::At(job.created_at)),
+        ..DeliveryQuery::default()
+    };
+    let latest = visit.caller().deliveries(query, PageRequest::first(DELIVERIES_SHOWN)).await?.items;
+    let path = links::job(job.job_id);
+    let actions = match job.state {
+        JobState::Running => visit.button(&format!("{path}/cancel"), "Cancel"),
+        JobState::Cancelled | JobState::Failed => visit.button(&format!("{path}/resume"), "Resume"),
+        JobState::Done => html! {},
+    };
+    let screen = Screen::new(title(&job))
+        .parent("jobs", "Jobs")
+        .subtitle(html! { (state_badge(job.state)) span { "Started " (ui::time(job.created_at)) } })
+        .actions(actions);
+    Ok(screen.show_live(html! {
+        (ui::card("Progress", html! {
+            progress aria-label="Items processed" max=(job.items_total) value=(job.items_done + job.items_skipped()) {}
+            p { strong { (progress(&job)) ". " } "A webhook that runs out of attempts becomes a dead letter." }
+            (skipped(&job.skipped))
+            @if let Some(error) = &job.last_error { (ui::notice(Tone::Bad, ui::prose(error))) }
+        }))
+        @if !latest.is_empty() { (ui::card("Latest deliveries since the start", deliveries::table(&latest))) }
+    }))
+}
+
+async fn cancel(visit: Visit) -> Outcome {
+    jobs::cancel(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Cancelled the job. Deliveries that it has queued are still sent."))
+}
+
+async fn resume(visit: Visit) -> Outcome {
+    jobs::resume(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Resumed the job."))
+}
+
+fn title(job: &JobView) -> String {
+    format!("{} to {}", ui::label(job.kind.as_str()), job.endpoint_name.as_deref().unwrap_or("all endpoints"))
+}
+
+fn progress(job: &JobView) -> String {
+    format!("{} of {} queued", ui::number(job.items_done), ui::number(job.items_total))
+}
+
+fn state_badge(state: JobState) -> Markup {
+    let tone = match state {
+        JobState::Running => Tone::Busy,
+        JobState::Done => Tone::Good,
+        JobState::Cancelled => Tone::Neutral,
+        JobState::Failed => Tone::Bad,
+    };
+    ui::badge(tone, ui::label(state.as_str()))
+}

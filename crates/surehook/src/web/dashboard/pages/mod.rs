@@ -1,0 +1,47 @@
+//! The pages and their actions, one module per noun.
+
+mod alerts;
+mod audit;
+mod dead_letters;
+mod deliveries;
+mod diagnosis;
+mod endpoints;
+mod events;
+mod jobs;
+mod overview;
+mod repositories;
+mod statistics;
+mod status;
+mod timeline;
+mod tokens;
+
+use axum::Router;
+
+use super::dispatch::{Outcome, Reply, action, page};
+use super::layout::Screen;
+use super::params::Params;
+use super::visit::Visit;
+use super::{links, ui};
+use crate::app::AppError;
+use crate::web::WebState;
+
+type Routes = Router<WebState>;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/", page(overview::show))
+        .route("/-/alerts", page(alerts::list))
+        .route("/-/audit", page(audit::list))
+        .merge(dead_letters::routes())
+        .merge(deliveries::routes())
+        .merge(endpoints::routes())
+        .merge(events::routes())
+        .merge(jobs::routes())
+        .merge(repositories::routes())
+        .merge(tokens::routes())
+        .route("/-/{*unknown}", page(not_found))
+}
+
+async fn not_found(_: Visit) -> Outcome {
+    Err(AppError::not_found("There is no such page.").hint("Check the address, or search for a commit, branch or id."))
+}

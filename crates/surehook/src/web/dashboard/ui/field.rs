@@ -1,0 +1,90 @@
+//! Form controls with their labels and hints.
+
+use maud::{Markup, html};
+
+/// Describes a control. Its name is also its id, and must be unique on the page.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Field<'a> {
+    name: &'a str,
+    label: &'a str,
+    hint: Option<&'a str>,
+    example: Option<&'a str>,
+    is_required: bool,
+}
+
+impl<'a> Field<'a> {
+    pub(crate) fn new(name: &'a str, label: &'a str) -> Self {
+        Self { name, label, ..Self::default() }
+    }
+
+    pub(crate) fn hint(self, hint: &'a str) -> Self {
+        Self { hint: Some(hint), ..self }
+    }
+
+    pub(crate) fn example(self, example: &'a str) -> Self {
+        Self { example: Some(example), ..self }
+    }
+
+    pub(crate) fn required(self) -> Self {
+        Self { is_required: true, ..self }
+    }
+
+    pub(crate) fn input(self, value: &str) -> Markup {
+        self.typed_input("text", value)
+    }
+
+    pub(crate) fn number(self, value: &str) -> Markup {
+        self.typed_input("number", value)
+    }
+
+    pub(crate) fn password(self) -> Markup {
+        self.typed_input("password", "")
+    }
+
+    pub(crate) fn textarea(self, value: &str) -> Markup {
+        self.labeled(html! {
+            textarea id=(self.name) name=(self.name) rows="3" placeholder=[self.example] required[self.is_required]
+                spellcheck="false" aria-describedby=[self.hint_id()] { (value) }
+        })
+    }
+
+    /// `options` are values and labels.
+    pub(crate) fn select(self, chosen: &str, options: &[(&str, &str)]) -> Markup {
+        self.labeled(html! {
+            select id=(self.name) name=(self.name) aria-describedby=[self.hint_id()] {
+                @for (value, label) in options { option value=(value) selected[*value == chosen] { (label) } }
+            }
+        })
+    }
+
+    pub(crate) fn checkbox(self, is_checked: bool) -> Markup {
+        html! {
+            div.checkbox {
+                input type="checkbox" id=(self.name) name=(self.name) checked[is_checked]
+                    aria-describedby=[self.hint_id()];
+                label for=(self.name) { (self.label) }
+                (self.hint_text())
+            }
+        }
+    }
+
+    fn typed_input(self, kind: &str, value: &str) -> Markup {
+        self.labeled(html! {
+            input type=(kind) id=(self.name) name=(self.name) value=(value) placeholder=[self.example]
+                required[self.is_required] aria-describedby=[self.hint_id()]
+                autocomplete="off" autocapitalize="off" spellcheck="false";
+        })
+    }
+
+    fn labeled(self, control: Markup) -> Markup {
+        html! { div.field { label for=(self.name) { (self.label) } (control) (self.hint_text()) } }
+    }
+
+    fn hint_text(self) -> Markup {
+        html! { @if let Some(hint) = self.hint { small id=[self.hint_id()] { (hint) } } }
+    }
+
+    fn hint_id(self) -> Option<String> {
+        self.hint.map(|_| format!("{}-hint", self.name))
+    }
+}

@@ -1,0 +1,89 @@
+"""A receiver, a repository to push to, and the steps and checks that several tests share."""
+
+import os
+import subprocess
+import threading
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from harness.history import Clone
+from harness.processes import TIMEOUT_S, environment
+from harness.surehook import Repository
+from playwright.sync_api import expect
+
+# Only printed, never contacted.
+PUBLIC_URL = "https://git.example.invalid"
+MARKUP = '"></pre></title><img class=injected src=x><script class=injected>window.injected=1</script>'
+
+
+@contextmanager
+def receiver():
+    """Yields the URL of a server that responds to /STATUS with that status and with markup."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response_only(int(urlsplit(self.path).path[1:]))
+            self.send_header("Retry-After", "600")
+            self.end_headers()
+            self.wfile.write(f"Response {MARKUP}".encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+class Project(Repository):
+    """A hosted repository with a working copy."""
+
+    def __init__(self, surehook, name, directory):
+        super().__init__(surehook, name)
+        self.token = urlsplit(self.remote).password
+        self.clone = Clone(directory / name, self.remote)
+
+    def push(self, message, *branches):
+        """Pushes a new commit, and returns git's messages."""
+        self.clone.commit(message, self.name)
+        command = ["git", "push", self.remote, *(f"HEAD:refs/heads/{branch}" for branch in branches or ["main"])]
+        env = environment(GIT_CONFIG_GLOBAL=os.devnull)
+        return subprocess.check_output(
+            command, cwd=self.clone.directory, env=env, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_S
+        )
+
+
+def sign_in(page, token, path="/"):
+    page.goto(path)
+    fill(page, "Access token", token)
+    press(page, "Sign in")
+    expect(page.get_by_role("button", name="Sign out")).to_be_visible()
+    return page
+
+
+def fill(page, label, value):
+    page.get_by_label(label, exact=True).fill(value)
+
+
+def press(within, name):
+    within.get_by_role("button", name=name, exact=True).click()
+
+
+def follow(within, name):
+    within.get_by_role("link", name=name, exact=True).first.click()
+
+
+def see(page, text):
+    expect(page.get_by_role("main")).to_contain_text(text)
+
+
+def check_page(page):
+    """Checks that markup from a push or a response stayed text, that the page fits its window, and runs axe-core."""
+    page.wait_for_load_state()
+    assert page.locator(".injected").count() == 0
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{page.url} scrolls sideways"
+    page.evaluate(Path(os.environ["AXE_SCRIPT"]).read_text())
+    violations = page.evaluate("axe.run({resultTypes: ['violations']}).then((result) => result.violations)")
+    found = [(rule["id"], node["html"], node["failureSummary"]) for rule in violations for node in rule["nodes"]]
+    assert not found, f"{page.url}: {found}"

@@ -1,0 +1,130 @@
+"""An operator's tasks, done by clicks."""
+
+import re
+
+from playwright.sync_api import expect
+from support import MARKUP, check_page, fill, follow, press, see
+
+
+def test_a_failed_push_is_found_fixed_and_replayed(page, project, receiver_url):
+    follow(page, "Endpoints")
+    follow(page, "Add endpoint")
+    fill(page, "Name", project.name)
+    fill(page, "Repository", f"{project.full_name}x")
+    fill(page, "URL", f"{receiver_url}/404")
+    page.get_by_label("Allow private addresses").check()
+    page.get_by_text("Retries and order").click()
+    fill(page, "Rejection limit", "1")
+    press(page, "Add endpoint")
+    expect(page.get_by_role("alert")).to_contain_text(f"Did you mean {project.full_name}?")
+    check_page(page)
+    fill(page, "Repository", project.full_name)
+    press(page, "Add endpoint")
+    see(page, "whsec_")
+    check_page(page)
+
+    follow(page, "Events")
+    see(page, "Every push")
+    project.push(f"Fix {MARKUP}\n\n{MARKUP}", "<b>bold</b>")
+    expect(page.get_by_role("row").filter(has_text=project.full_name)).to_contain_text("1 failed")
+    see(page, "<b>bold</b>")
+    check_page(page)
+    follow(page, f"Fix {MARKUP}")
+    see(page, "HTTP 404")
+    check_page(page)
+    follow(page, project.name)
+    see(page, "Check the path in the endpoint's URL.")
+    expect(page.get_by_text(f"Response {MARKUP}")).to_be_visible()
+    page.get_by_text("Request", exact=True).click()
+    see(page, f"POST {receiver_url}/404")
+    check_page(page)
+
+    follow(page, "Edit the endpoint")
+    fill(page, "URL", f"{receiver_url}/200")
+    press(page, "Save changes")
+    press(page, "Replay")
+    see(page, "Replay attempt 1: delivered")
+    (delivery,) = project.finished_deliveries(1)
+    assert [attempt["status_code"] for attempt in project.attempts(delivery)] == [404, 200]
+
+    follow(page, "Audit log")
+    entry = page.get_by_role("row").filter(has_text="endpoint.update").filter(has_text=project.name)
+    expect(entry).to_contain_text(re.compile("operator.*dashboard.*Succeeded"))
+    check_page(page)
+
+
+def test_a_bulk_replay_covers_exactly_the_counted_dead_letters(page, project, surehook, receiver_url):
+    project.add_endpoint(f"{receiver_url}/401", "native")
+    project.push("Another cause", "other")
+    project.finished_deliveries(1)
+    surehook("endpoint", "set", project.name, f"--url={receiver_url}/500")
+    project.push("Counted", "one", "two")
+    project.finished_deliveries(3)
+
+    follow(page, "Dead letters")
+    see(page, f"1 dead letter for {project.name}")
+    check_page(page)
+    follow(page.get_by_role("listitem").filter(has_text=f"2 dead letters for {project.name}"), "Review and replay")
+    see(page, "2 of 2 dead letters will be replayed")
+    check_page(page)
+    project.push("Too late", "late")
+    project.finished_deliveries(4)
+    surehook("endpoint", "set", project.name, f"--url={receiver_url}/200")
+    press(page, "Replay 2 dead letters")
+    see(page, "2 of 2 queued")
+    expect(page.get_by_text("Delivered", exact=True)).to_have_count(2)
+    check_page(page)
+
+    page.goto(f"dead-letters?endpoint={project.name}")
+    follow(page, "Review all")
+    press(page, "Dismiss 2 dead letters")
+    see(page, "Dismissed 2 dead letters.")
+
+
+def test_an_endpoint_is_managed_without_showing_or_losing_credentials(page, project, surehook, receiver_url):
+    url = f"{receiver_url}/503?key=hidden-query"
+    project.add_endpoint(url.replace("//", "//ci:hidden-password@"), "github", "--header=X-Team: hidden-header")
+    project.push("Waiting")
+    page.goto(f"endpoints/{project.name}")
+    see(page, "The receiver is overloaded or unavailable.")
+    check_page(page)
+    shown = page.content()
+    follow(page, "Waiting")
+    see(page, "Next attempt due")
+    see(page, "x-github-event: push")
+    shown += page.content()
+    press(page, "Send a test request")
+    see(page, "The test failed.")
+    check_page(page)
+    shown += page.content()
+    follow(page, "Back")
+    press(page, "Skip without delivering")
+    see(page, "Skipped the delivery.")
+
+    follow(page, project.name)
+    follow(page, "Edit")
+    page.get_by_text("Filters", exact=True).click()
+    page.get_by_text("Request", exact=True).click()
+    assert "hidden-" not in shown + page.content()
+    fill(page, "Branches", "main\n\n release/* ")
+    fill(page, "Headers", page.get_by_label("Headers").input_value() + "\nX-New: a:b")
+    surehook("endpoint", "set", project.name, "--max-attempts=7")
+    press(page, "Save changes")
+    press(page, "Pause")
+    see(page, "until you resume")
+    press(page, "Rotate secret")
+    see(page, "whsec_")
+    stored = surehook("endpoint", "show", project.name)
+    expected = {"url": url, "basic_auth": True, "max_attempts": 7, "state": "paused", "rotating_secret": True}
+    assert {name: stored[name] for name in expected} == expected
+    assert sorted(stored["headers"].values()) == ["a:b", "hidden-header"]
+    assert stored["filter"]["branches"] == ["main", "release/*"]
+
+    follow(page, "Done")
+    press(page, "Finish rotation")
+    see(page, "only with the new secret")
+    press(page, "Resume")
+    see(page, "Resumed endpoint")
+    follow(page, "Edit")
+    press(page, "Remove endpoint")
+    see(page, f"Removed endpoint {project.name}")
