@@ -1,14 +1,16 @@
-//! Inspects and requeues the receiver's builds. The [`App`] must be connected to the receiver's database.
+//! Inspects, requeues and prunes the receiver's builds. The [`App`] must be connected to the receiver's database.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{App, AppError, Page, PageRequest};
+use crate::receiver::prune::{PrunedBuilds, Pruner};
 use crate::receiver::store::{self, Build, Changed};
 
 /// A whole log can be as large as 1 GiB.
@@ -49,6 +51,10 @@ pub(crate) async fn show(app: &App, build_id: i64) -> Result<BuildDetails, AppEr
 pub(crate) async fn open_log(app: &App, build_id: i64) -> Result<(Build, File), AppError> {
     let build = find(app, build_id).await?;
     let Some(path) = &build.log else {
+        if build.finished_at.is_some() {
+            return Err(AppError::not_found(format!("The log of build {build_id} was pruned."))
+                .hint("Its result is still listed by: surehook receive list"));
+        }
         return Err(AppError::conflict(format!("Build {build_id} has not started.")).hint("Try again in a moment."));
     };
     let log = File::open(path).map_err(|error| {
@@ -74,6 +80,11 @@ pub(crate) async fn requeue(app: &App, build_id: i64, local_receiver: Uuid) -> R
         Changed::NotRunning => Err(AppError::conflict(format!("Build {build_id} is not running on another receiver."))
             .hint("A receiver resumes its own builds automatically. List them with: surehook receive list")),
     }
+}
+
+/// Deletes the files and payloads of the builds that ended in this data directory at least `age` ago.
+pub(crate) async fn prune(app: &App, data: &Path, receiver_id: Uuid, age: Duration) -> Result<PrunedBuilds, AppError> {
+    Ok(Pruner { database: app.database.clone(), data_dir: data.to_owned(), receiver_id, age }.run().await?)
 }
 
 async fn find(app: &App, build_id: i64) -> Result<Build, AppError> {

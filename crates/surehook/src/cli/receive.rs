@@ -2,22 +2,24 @@
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use secrecy::ExposeSecret;
+use secrecy::{ExposeSecret, SecretString};
 use surehook_outbox::error_chain;
-use surehook_webhook::secret::Secret;
+use surehook_webhook::secret::{Secret, Secrets};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::connect::{connect_with, data_dir, with_receiver_app};
 use super::filter::RefFilterArgs;
-use super::output::{Out, cell, span_words, table, when};
+use super::output::{Out, cell, span_words, table, warn, when};
 use super::services::{Signals, start_logs};
-use super::values::{SecretArgs, parse_duration_ms};
+use super::values::{SecretArgs, parse_duration_ms, read_secret_file};
 use super::{CliError, Globals};
+use crate::app::wording::count;
 use crate::app::{App, PageRequest, builds, time};
 use crate::config::file::DatabaseConfig;
 use crate::postgres::Role;
@@ -52,6 +54,9 @@ pub struct ReceiveArgs {
     /// The shared secret.
     #[command(flatten)]
     pub secret: SecretArgs,
+    /// Also accept the secret in this file, during a rotation
+    #[arg(long, value_name = "FILE")]
+    secret_next_file: Option<PathBuf>,
     /// Shell command to run for each push
     #[arg(long, value_name = "COMMAND", required = true)]
     pub exec: Option<OsString>,
@@ -61,6 +66,9 @@ pub struct ReceiveArgs {
     /// Terminate a build that runs longer than this, such as 30m [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = parse_duration_ms)]
     pub timeout: Option<i64>,
+    /// Delete a build's log, files and payload this long after it ends, such as 30d [default: keep them]
+    #[arg(long, value_name = "TIME", value_parser = parse_age)]
+    prune_after: Option<Duration>,
     /// Accept requests signed only with X-Signature, which covers neither a timestamp nor the id and can be replayed
     #[arg(long = "allow-missing-timestamp", alias = "accept-untimed")]
     pub accept_untimed: bool,
@@ -85,6 +93,14 @@ pub enum ReceiveCommand {
         #[arg(value_name = "BUILD")]
         build_id: i64,
     },
+    /// Delete the logs, files and payloads of old builds
+    #[command(after_help = "Example:\n  surehook receive prune --older-than 30d\n\n\
+        Their results and delivery ids are kept, so a duplicate still starts no build.")]
+    Prune {
+        /// Minimum time since a build ended, such as 30d
+        #[arg(long, value_name = "TIME", value_parser = parse_age)]
+        older_than: Duration,
+    },
     /// Requeue a build that was running when its receiver's data directory was lost
     #[command(after_help = "Example:\n  surehook receive requeue 17\n\n\
         Such a build blocks later builds of its repository. The receiver logs these builds when it starts.")]
@@ -104,6 +120,7 @@ pub(super) async fn run(globals: Globals, args: ReceiveArgs, out: Out) -> Result
         Some(ReceiveCommand::Log { build_id }) => {
             with_receiver_app(&globals, async |app| log(app, build_id, out).await).await?;
         }
+        Some(ReceiveCommand::Prune { older_than }) => return prune(&globals, older_than, out).await,
         Some(ReceiveCommand::Requeue { build_id }) => {
             let local = builds::local_receiver(&data_dir(&globals))?;
             let requeued =
@@ -117,11 +134,7 @@ pub(super) async fn run(globals: Globals, args: ReceiveArgs, out: Out) -> Result
 /// Runs the receiver until a signal arrives. Running builds outlive it.
 async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliError> {
     start_logs(&globals)?;
-    let secret = args.secret.read().await?.ok_or_else(|| {
-        CliError::new("The receiver needs the secret of its endpoint.", "Pass --secret-file or set SUREHOOK_SECRET.")
-    })?;
-    let secret = Secret::parse(secret.expose_secret())
-        .map_err(|error| CliError::new(format!("Invalid secret: {error}."), "Use the endpoint's secret."))?;
+    let secrets = read_secrets(args.secret, args.secret_next_file).await?;
     let Some(exec) = args.exec else {
         return Err(CliError::new("No build command was given.", "Pass --exec 'COMMAND'."));
     };
@@ -137,7 +150,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         listener,
         database: connected.database.clone(),
         data_dir: data_dir(&globals),
-        secrets: secret.into(),
+        secrets,
         exec,
         jobs: args.jobs.into(),
         accept_untimed: args.accept_untimed,
@@ -149,16 +162,17 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         })?,
     };
     let shutdown = CancellationToken::new();
-    let receiver = match Receiver::start_filtered(settings, args.filter.into_filter(), shutdown.clone()).await {
-        Ok(receiver) => receiver,
-        Err(error) => {
-            connected.close().await;
-            return Err(CliError::new(
-                format!("{}.", error_chain(&error)),
-                "Choose another data directory with --data, or correct that and try again.",
-            ));
-        }
-    };
+    let receiver =
+        match Receiver::start_with(settings, args.filter.into_filter(), args.prune_after, shutdown.clone()).await {
+            Ok(receiver) => receiver,
+            Err(error) => {
+                connected.close().await;
+                return Err(CliError::new(
+                    format!("{}.", error_chain(&error)),
+                    "Choose another data directory with --data, or correct that and try again.",
+                ));
+            }
+        };
     println!("surehook receives on http://{}", receiver.address());
     let mut ending = std::pin::pin!(receiver.join());
     let ended = tokio::select! {
@@ -181,6 +195,36 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
         )
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn read_secrets(primary: SecretArgs, next_file: Option<PathBuf>) -> Result<Secrets, CliError> {
+    let parse = |name: &str, text: SecretString| {
+        Secret::parse(text.expose_secret())
+            .map_err(|error| CliError::new(format!("Invalid {name}: {error}."), "Use the endpoint's secret."))
+    };
+    let primary = primary.read().await?.ok_or_else(|| {
+        CliError::new("The receiver needs the secret of its endpoint.", "Pass --secret-file or set SUREHOOK_SECRET.")
+    })?;
+    let next = match next_file {
+        Some(file) => Some(parse("second secret", read_secret_file(file).await?)?),
+        None => None,
+    };
+    Ok(Secrets { primary: parse("secret", primary)?, next })
+}
+
+fn parse_age(text: &str) -> Result<Duration, String> {
+    parse_duration_ms(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
+}
+
+async fn prune(globals: &Globals, age: Duration, out: Out) -> Result<ExitCode, CliError> {
+    let data = data_dir(globals);
+    let local = builds::local_receiver(&data).map_err(|error| error.hint("Pass the receiver's --data."))?;
+    let result = with_receiver_app(globals, async |app| Ok(builds::prune(app, &data, local, age).await?)).await?;
+    for failure in &result.failures {
+        warn(failure);
+    }
+    out.one(&result, || format!("Pruned {}.", count(result.pruned, "build", "builds")))?;
+    Ok(if result.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 async fn list(app: &App, limit: i64, out: Out) -> Result<(), CliError> {

@@ -7,6 +7,7 @@
 mod directory;
 mod http;
 mod leftovers;
+pub(crate) mod prune;
 mod push;
 pub mod runner;
 pub mod store;
@@ -30,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::directory::{Locking, create_private, lock_file};
+use self::prune::Pruner;
 use self::runner::RunnerCommand;
 use crate::model::filter::RefFilter;
 
@@ -128,13 +130,15 @@ impl Receiver {
     /// Migrates the database and starts accepting deliveries. Cancelling `shutdown` finishes in-flight requests and
     /// stops the receiver. Running builds continue.
     pub async fn start(settings: ReceiverSettings, shutdown: CancellationToken) -> Result<Self, ReceiverError> {
-        Self::start_filtered(settings, RefFilter::default(), shutdown).await
+        Self::start_with(settings, RefFilter::default(), None, shutdown).await
     }
 
-    /// Like [`Self::start`], but pushes to refs that do not pass `filter` are acknowledged without a build.
-    pub(crate) async fn start_filtered(
+    /// Like [`Self::start`], but pushes to refs that do not pass `filter` are acknowledged without a build, and
+    /// builds are pruned `prune_after` their end.
+    pub(crate) async fn start_with(
         settings: ReceiverSettings,
         filter: RefFilter,
+        prune_after: Option<Duration>,
         shutdown: CancellationToken,
     ) -> Result<Self, ReceiverError> {
         let address = settings.listener.local_addr().map_err(ReceiverError::Address)?;
@@ -169,6 +173,13 @@ impl Receiver {
         let shutdown = shared.shutdown.clone();
         let mut tasks = JoinSet::new();
         tasks.spawn(http::serve(settings.listener, Arc::clone(&shared)));
+        if let Some(age) = prune_after {
+            let pruner = Pruner { database: shared.database.clone(), data_dir: settings.data_dir, receiver_id, age };
+            let shutdown = shutdown.clone();
+            tasks.spawn(async move {
+                shutdown.run_until_cancelled(pruner.run_periodically()).await;
+            });
+        }
         tasks.spawn(supervisor::supervise(shared));
         Ok(Self { address, tasks, shutdown })
     }

@@ -17,6 +17,7 @@ use uuid::Uuid;
 pub const INBOX: &[Migration] = &[
     Migration { name: "20261202_inbox", sql: include_str!("../../migrations/20261202_inbox.sql") },
     Migration { name: "20261226_inbox_comments", sql: include_str!("../../migrations/20261226_inbox_comments.sql") },
+    Migration { name: "20261226_inbox_pruning", sql: include_str!("../../migrations/20261226_inbox_pruning.sql") },
 ];
 
 /// A verified delivery. Text fields must not contain NUL.
@@ -282,6 +283,25 @@ pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<C
     Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
 }
 
+/// The receiver's first build above `after` that ended at least `age` ago and is not pruned.
+pub(super) async fn next_prunable(
+    database: &Database,
+    receiver_id: Uuid,
+    age: Duration,
+    after: i64,
+) -> Result<Option<i64>, DatabaseError> {
+    let sql = "SELECT min(build_id) FROM inbox_builds
+                WHERE receiver_id = $1 AND build_id > $2 AND finished_at IS NOT NULL AND pruned_at IS NULL
+                  AND now() - finished_at >= make_interval(secs => $3)";
+    Ok(database.session().await?.query_one(sql, &[&receiver_id, &after, &age.as_secs_f64()]).await?.get(0))
+}
+
+/// Deletes a build's payload. Returns 0 if it was already pruned, and otherwise 1.
+pub(super) async fn mark_pruned(database: &Database, build_id: i64) -> Result<u64, DatabaseError> {
+    let sql = "UPDATE inbox_builds SET payload = '', pruned_at = now() WHERE build_id = $1 AND pruned_at IS NULL";
+    database.session().await?.execute(sql, &[&build_id]).await
+}
+
 /// A build and its outcome.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 pub struct Build {
@@ -322,13 +342,14 @@ pub struct Build {
     pub duration_ms: Option<i64>,
     /// An explanation of the outcome.
     pub note: Option<String>,
-    /// The path of its log on the receiver's machine, once it has started.
+    /// The path of its log on the receiver's machine, from its start until it is pruned.
     #[schema(value_type = Option<String>)]
     pub log: Option<PathBuf>,
 }
 
 const BUILD_COLUMNS: &str = "build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref, \
-     before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note, folder";
+     before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note, \
+     CASE WHEN pruned_at IS NULL THEN folder END";
 
 impl Build {
     fn read(row: &Row) -> Self {
