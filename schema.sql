@@ -42,6 +42,7 @@
 --  26. crates/surehook-outbox/migrations/20261226_comments.sql
 --  27. crates/surehook-outbox/migrations/20261226_decisions.sql
 --  28. crates/surehook-outbox/migrations/20261226_history.sql
+--  29. crates/surehook-outbox/migrations/20261226_encryption.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -72,7 +73,7 @@ CREATE TABLE endpoints (
     -- Custom request headers, by name. Validated when saved, and never override the webhook's own.
     headers jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The primary secret: X-Signature and webhook-signature are made with it.
-    secret text NOT NULL,
+    secret text,
     -- During a rotation: a second secret, whose webhook-signature is sent too.
     secret_next text,
     -- active, paused (deliveries are queued but not sent) or removed.
@@ -126,7 +127,13 @@ CREATE TABLE endpoints (
     slow_response_at timestamp with time zone,
     -- Settings for the application's router, such as filters and templates. NULL: the endpoint needs no router.
     routing jsonb,
+    -- The master key of ciphertext, or none.
+    key_id text NOT NULL DEFAULT 'none'::text,
+    -- The encrypted url, url_credentials, headers, secret and secret_next. If it is set, those columns are empty or
+    -- masked.
+    ciphertext text,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
+    CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
         AND array_position(accept_statuses, NULL::integer) IS NULL),
     CONSTRAINT endpoints_adaptive_timeout_ms_check CHECK (adaptive_timeout_ms >= 100 AND adaptive_timeout_ms <= 120000),
@@ -143,6 +150,10 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_name_check CHECK (name ~ '^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text),
     CONSTRAINT endpoints_on_dead_check CHECK (on_dead = ANY (ARRAY['skip'::text, 'block'::text])),
     CONSTRAINT endpoints_one_scope CHECK (aggregate_id IS NULL OR aggregate_group IS NULL),
+    CONSTRAINT endpoints_plain_or_encrypted CHECK (key_id = 'none'::text AND secret IS NOT NULL AND ciphertext IS NULL
+        OR key_id <> 'none'::text AND ciphertext IS NOT NULL AND secret IS NULL AND secret_next IS NULL
+        AND headers = '{}'::jsonb AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)$'::text
+        AND COALESCE(url_credentials, '***'::text) = '***'::text),
     CONSTRAINT endpoints_rate_max_per_s_check CHECK (rate_max_per_s >= 1 AND rate_max_per_s <= 100000),
     CONSTRAINT endpoints_retry_max_delay_ms_check CHECK (retry_max_delay_ms >= 10 AND retry_max_delay_ms <= 86400000),
     CONSTRAINT endpoints_routing_check CHECK (jsonb_typeof(routing) = 'object'::text),
@@ -581,6 +592,18 @@ CREATE TRIGGER outbox_lanes_gone AFTER DELETE ON outbox_lanes REFERENCING OLD TA
 CREATE TRIGGER outbox_lanes_set_turn BEFORE INSERT OR UPDATE ON outbox_lanes FOR EACH ROW
     WHEN (new.turn <> ((new.last_seq + new.done_seq + new.epoch) / 32)) EXECUTE FUNCTION outbox_set_lane_turn();
 ALTER TABLE outbox_lanes REPLICA IDENTITY FULL;
+
+-- Identifies the key that encrypts all secrets. Every row with a secret refers to it, so none can be written with
+-- another key or be missed by a rotation.
+CREATE TABLE outbox_master_key (
+    -- Limits the table to one row.
+    singleton boolean NOT NULL DEFAULT true,
+    -- A fingerprint of the key, or none if secrets are not encrypted.
+    key_id text NOT NULL,
+    CONSTRAINT outbox_master_key_pkey PRIMARY KEY (singleton),
+    CONSTRAINT outbox_master_key_key_id_key UNIQUE (key_id),
+    CONSTRAINT outbox_master_key_singleton_check CHECK (singleton)
+);
 
 -- The retention state of individual partitions.
 CREATE TABLE outbox_partition_notes (
@@ -1418,6 +1441,8 @@ END $function$;
 --   8. crates/surehook/migrations/20261226_audit_log.sql
 --   9. crates/surehook/migrations/20261226_search.sql
 --  10. crates/surehook/migrations/20261226_remotes.sql
+--  11. crates/surehook/migrations/20261226_dashboard_sessions.sql
+--  12. crates/surehook/migrations/20261226_remote_encryption.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1478,6 +1503,33 @@ CREATE TABLE audit_log (
 );
 CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
 
+-- Unused one-time sign-in links.
+CREATE TABLE dashboard_links (
+    -- SHA-256 of the code in the link.
+    code_hash bytea NOT NULL,
+    -- When the link stops working. A later link deletes the row.
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT dashboard_links_pkey PRIMARY KEY (code_hash),
+    CONSTRAINT dashboard_links_code_hash_check CHECK (length(code_hash) = 32)
+);
+
+-- Browsers that are signed in to the dashboard.
+CREATE TABLE dashboard_sessions (
+    -- SHA-256 of the cookie's value.
+    secret_hash bytea NOT NULL,
+    -- The token whose permissions apply. NULL: an administrator who used a sign-in link.
+    token_id uuid,
+    -- The result of the last action, then its warnings. The next page shows and clears them.
+    notices text[] NOT NULL DEFAULT '{}'::text[],
+    -- When the session ends. A later sign-in deletes the row.
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT dashboard_sessions_pkey PRIMARY KEY (secret_hash),
+    CONSTRAINT dashboard_sessions_token_id_fkey FOREIGN KEY (token_id) REFERENCES tokens(token_id) ON DELETE CASCADE,
+    CONSTRAINT dashboard_sessions_secret_hash_check CHECK (length(secret_hash) = 32)
+);
+CREATE INDEX dashboard_sessions_expiry ON dashboard_sessions (expires_at);
+CREATE INDEX dashboard_sessions_token ON dashboard_sessions (token_id, expires_at);
+
 -- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
 -- for at least a day.
 CREATE TABLE pushes (
@@ -1509,9 +1561,12 @@ CREATE TABLE remote_secrets (
     kind text NOT NULL,
     -- The value.
     secret text NOT NULL,
+    -- The master key that encrypts secret, or none.
+    key_id text NOT NULL DEFAULT 'none'::text,
     CONSTRAINT remote_secrets_pkey PRIMARY KEY (repository_id, kind),
     CONSTRAINT remote_secrets_repository_id_fkey FOREIGN KEY (repository_id)
         REFERENCES remotes(repository_id) ON DELETE CASCADE,
+    CONSTRAINT remote_secrets_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT remote_secrets_kind_check CHECK (kind = ANY (ARRAY['credential'::text, 'hook'::text])),
     CONSTRAINT remote_secrets_secret_check CHECK (secret <> ''::text)
 );
@@ -1817,6 +1872,7 @@ END $function$;
 -- Migrations, in application order:
 --   1. crates/surehook/migrations/20261202_inbox.sql
 --   2. crates/surehook/migrations/20261226_inbox_comments.sql
+--   3. crates/surehook/migrations/20261226_inbox_pruning.sql
 
 -- Accepted webhooks and their builds. Builds of one repository run sequentially, in order of arrival.
 CREATE TABLE inbox_builds (
@@ -1868,6 +1924,8 @@ CREATE TABLE inbox_builds (
     timed_out boolean NOT NULL DEFAULT false,
     -- An explanation of the outcome.
     note text,
+    -- When the build's directory and payload were deleted.
+    pruned_at timestamp with time zone,
     CONSTRAINT inbox_builds_pkey PRIMARY KEY (build_id),
     CONSTRAINT inbox_builds_run_key_key UNIQUE (run_key),
     CONSTRAINT inbox_builds_webhook_id_key UNIQUE (webhook_id),
@@ -1903,4 +1961,6 @@ END),
 );
 CREATE INDEX inbox_builds_open ON inbox_builds (repository_key, build_id) INCLUDE (state)
     WHERE state = ANY (ARRAY['queued'::text, 'running'::text]);
+CREATE INDEX inbox_builds_prunable ON inbox_builds (receiver_id, build_id) WHERE finished_at IS NOT NULL
+    AND pruned_at IS NULL;
 CREATE INDEX inbox_builds_running ON inbox_builds (receiver_id, build_id) WHERE state = 'running'::text;

@@ -1,9 +1,11 @@
 //! The connection options of an [`Outbox`].
 
+use std::path::PathBuf;
+
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::{Error, Outbox};
-use crate::store::{ConnectionSettings, Database, DatabaseError, Pooler, Schema};
+use crate::store::{ConnectionSettings, Database, DatabaseError, MasterKeys, Pooler, Schema};
 
 const APPLICATION_NAME: &str = "surehook-outbox";
 const POOL_SIZE_DEFAULT: usize = 4;
@@ -19,11 +21,18 @@ pub struct OutboxBuilder {
     schema: Option<String>,
     pooler: Pooler,
     pool_size: usize,
+    master_key_file: Option<PathBuf>,
 }
 
 impl OutboxBuilder {
     pub(super) fn new(url: &str) -> Self {
-        Self { url: url.into(), schema: None, pooler: Pooler::None, pool_size: POOL_SIZE_DEFAULT }
+        Self {
+            url: url.into(),
+            schema: None,
+            pooler: Pooler::None,
+            pool_size: POOL_SIZE_DEFAULT,
+            master_key_file: None,
+        }
     }
 
     /// Keeps the outbox in this schema, which [`Outbox::migrate`] creates. It becomes the search path of the outbox's own
@@ -42,6 +51,11 @@ impl OutboxBuilder {
         Self { pool_size, ..self }
     }
 
+    /// Reads the [`MasterKeys`] for a database that `surehook key encrypt` has encrypted. Publishing needs no key.
+    pub fn master_key_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { master_key_file: Some(path.into()), ..self }
+    }
+
     /// Connects. Fails if an option is invalid, the server is unavailable, or an undeclared transaction pooler is detected.
     pub async fn connect(self) -> Result<Outbox, Error> {
         if self.pool_size < POOL_SIZE_MIN {
@@ -51,6 +65,10 @@ impl OutboxBuilder {
             ConnectionSettings::with_environment(self.url.expose_secret()).map_err(DatabaseError::from)?;
         if let Some(name) = self.schema {
             settings = settings.in_schema(name.parse::<Schema>().map_err(|error| Error::invalid("schema", error))?);
+        }
+        if let Some(path) = self.master_key_file {
+            let keys = MasterKeys::read(path).map_err(|error| Error::invalid("master_key_file", error))?;
+            settings = settings.with_master_keys(keys);
         }
         let database = Database::connect_with(self.pooler, settings, APPLICATION_NAME, self.pool_size)?;
         database.refuse_unknown_pooler().await?;

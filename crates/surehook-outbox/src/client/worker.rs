@@ -9,7 +9,7 @@ use super::Error;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
-use crate::store::{Database, endpoints};
+use crate::store::{Database, encryption, endpoints};
 use crate::supervision::liveness;
 use crate::supervision::loops::{Loops, Pulse};
 use crate::worker::subscriber::Subscriber;
@@ -70,7 +70,7 @@ impl WorkerBuilder {
 
     /// Starts the worker in the background, where it retries through database outages.
     ///
-    /// Fails if an option is invalid, the outbox's tables cannot be read, or a handler has no subscriber.
+    /// Fails if an option is invalid, the outbox's tables cannot be read or decrypted, or a handler has no subscriber.
     pub async fn start(self) -> Result<WorkerHandle, Error> {
         self.validate().await?;
         let Self { database, settings, retention } = self;
@@ -102,6 +102,7 @@ impl WorkerBuilder {
                 "must be at least 1; use without_retention to keep everything",
             ));
         }
+        encryption::require_key(&self.database.session().await?).await?;
         let endpoints = endpoints::list(&self.database, false).await?;
         for name in self.settings.subscribers.names() {
             if !endpoints.iter().any(|endpoint| subscriber_name(&endpoint.url) == Some(name)) {

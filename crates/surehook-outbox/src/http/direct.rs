@@ -9,10 +9,10 @@ use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
 use super::{Sender, Sent};
-use crate::model::credentials;
 use crate::model::delivery::Delivery;
 use crate::model::retry::{Answer, Conflict, Policy};
 use crate::model::target::Target;
+use crate::model::{credentials, mask};
 
 /// The destination of a direct message.
 #[derive(Clone)]
@@ -31,7 +31,7 @@ pub struct Direct {
 
 impl std::fmt::Debug for Direct {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let url = credentials::redact(&self.url);
+        let url = mask::url(&credentials::redact(&self.url));
         f.debug_struct("Direct").field("url", &url).field("format", &self.format).finish_non_exhaustive()
     }
 }

@@ -57,9 +57,12 @@ impl Sender {
         let may_have_arrived = delivery.replay || details.is_duplicate || details.was_resent;
         let head = Head { may_have_arrived, ..Head::default() };
         let verdict = retry::judge_for(target, head, sent.answer, || 0.0);
+        let redactor = target.redactor(delivery);
+        let response_headers =
+            displayed(&details.headers).into_iter().map(|(name, value)| (name, redactor.text(value)));
         Exchange {
             request,
-            response_headers: displayed(&details.headers),
+            response_headers: response_headers.collect(),
             response_truncated: details.is_truncated,
             accepted: verdict.next == Next::Published,
             sent,

@@ -152,9 +152,10 @@ impl Sender {
             self.pool.give_back(&route.origin, connection).await;
         }
         let is_duplicate = head.status == StatusCode::CONFLICT && is_marked_duplicate(&head.headers, &body);
-        let mut sent = Sent::from_response(head.status, retry_after, body, started);
+        let redactor = target.redactor(delivery);
+        let mut sent = Sent::from_response(head.status, retry_after, redactor.bytes(body), started);
         if let Some(location) = redirect::location(head.status, &head.headers) {
-            sent.error = sent.error.map(|error| format!("{error} (Location: {location})"));
+            sent.error = sent.error.map(|error| format!("{error} (Location: {})", redactor.text(location)));
         }
         let details = Details { is_duplicate, headers: head.headers, is_truncated: !is_whole, ..details };
         (sent, details)

@@ -12,9 +12,9 @@ use url::{Host, Url};
 use uuid::Uuid;
 
 use crate::model::address::is_public;
-use crate::model::credentials;
 use crate::model::sql_enum::impl_sql_enum;
 use crate::model::target::NATIVE;
+use crate::model::{credentials, mask};
 
 /// The URL prefix of an in-process subscriber's endpoint. Its name follows.
 pub const SUBSCRIBER_SCHEME: &str = "subscriber:";
@@ -257,7 +257,7 @@ fn check_name(name: &str) -> Result<(), InvalidSetting> {
 pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
     let url = url.trim();
-    let shown = credentials::redact(url);
+    let shown = mask::url(&credentials::redact(url));
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
         return Err(fault("it contains white space or control characters".into()));
     }
@@ -293,6 +293,12 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
         ))),
         _ => Ok(parsed),
     }
+}
+
+pub(crate) fn generate_secret() -> Result<SecretString, String> {
+    let mut bytes = [0_u8; 32];
+    getrandom::fill(&mut bytes).map_err(|error| format!("cannot generate a random secret: {error}"))?;
+    Ok(Secret::generate(bytes).expose_text().into())
 }
 
 fn check_secret(setting: &'static str, secret: &SecretString) -> Result<(), InvalidSetting> {

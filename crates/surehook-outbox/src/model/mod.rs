@@ -5,6 +5,7 @@ pub mod clock;
 pub(crate) mod credentials;
 pub mod delivery;
 pub mod endpoint;
+pub mod mask;
 pub mod pace;
 pub mod retry;
 pub mod routing;

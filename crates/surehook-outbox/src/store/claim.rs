@@ -10,6 +10,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ_NATIVE, SCENE};
+use super::encryption::EndpointSecrets;
 use super::{DatabaseError, Session, Sql, column};
 pub use crate::compat::in_claim::*;
 use crate::model::clock::milliseconds;
@@ -75,19 +76,35 @@ pub struct EndpointSeen {
 
 /// Returns the active endpoints that have work or are listed in `known`.
 pub async fn scene(session: &Session, known: &[Uuid]) -> Result<Scene, DatabaseError> {
+    let (scene, decrypted) = readable_scene(session, known).await?;
+    decrypted.map(|()| scene)
+}
+
+/// Like [`scene`], but omits the endpoints that cannot be decrypted, and returns one of their errors separately.
+pub(crate) async fn readable_scene(
+    session: &Session,
+    known: &[Uuid],
+) -> Result<(Scene, Result<(), DatabaseError>), DatabaseError> {
     let rows = session.query(SCENE, &[&known]).await?;
-    let endpoints = rows.iter().map(|row| EndpointSeen {
-        target: target(row),
-        version: row.get("updated_at"),
-        due_since: row.get("due_since"),
-        has_suspect: row.get("has_suspect"),
-    });
-    Ok(Scene { now: rows.first().map(|row| row.get("now")), endpoints: endpoints.collect() })
+    let (mut endpoints, mut decrypted) = (Vec::with_capacity(rows.len()), Ok(()));
+    for row in &rows {
+        match EndpointSecrets::from_row(session, row) {
+            Ok(secrets) => endpoints.push(EndpointSeen {
+                target: target(row, secrets),
+                version: row.get("updated_at"),
+                due_since: row.get("due_since"),
+                has_suspect: row.get("has_suspect"),
+            }),
+            Err(error) => decrypted = Err(error),
+        }
+    }
+    Ok((Scene { now: rows.first().map(|row| row.get("now")), endpoints }, decrypted))
 }
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
 pub async fn target_of(session: &Session, endpoint_id: Uuid) -> Result<Option<Target>, DatabaseError> {
-    Ok(session.query_opt(super::claim_statements::TARGET, &[&endpoint_id]).await?.as_ref().map(target))
+    let row = session.query_opt(super::claim_statements::TARGET, &[&endpoint_id]).await?;
+    row.map(|row| Ok(target(&row, EndpointSecrets::from_row(session, &row)?))).transpose()
 }
 
 /// How many lanes to take from an endpoint.
@@ -299,7 +316,8 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
     })
 }
 
-fn target(row: &Row) -> Target {
+fn target(row: &Row, secrets: EndpointSecrets) -> Target {
+    let EndpointSecrets { url, url_credentials, headers, secret, secret_next } = secrets;
     let milliseconds = |name: &str| Duration::from_millis(u64::try_from(row.get::<_, i32>(name)).unwrap_or(0));
     let count = |name: &str| u32::try_from(row.get::<_, i32>(name)).unwrap_or(0);
     let format: String = row.get("format");
@@ -308,13 +326,13 @@ fn target(row: &Row) -> Target {
         "strike" => Conflict::Strike,
         _ => Conflict::SuccessIfMayHaveArrived,
     };
-    let secrets = std::iter::once(row.get::<_, String>("secret")).chain(row.get::<_, Option<String>>("secret_next"));
+    let secrets = secret.into_iter().chain(secret_next);
     Target {
         endpoint_id: row.get("endpoint_id"),
         name: row.get("name"),
-        url: row.get("url"),
+        url,
         secrets: secrets.map(|text| Secret::parse(&text).map_err(|error| error.to_string())).collect(),
-        headers: delivery::parse_headers(row.get("headers")),
+        headers: delivery::parse_headers(&headers),
         format,
         allow_private: row.get("allow_private"),
         timeout: milliseconds("timeout_ms"),
@@ -330,7 +348,7 @@ fn target(row: &Row) -> Target {
             conflict,
         },
         route: Prepared::with(Options {
-            credentials: row.get::<_, Option<&str>>("url_credentials").map(Into::into),
+            credentials: url_credentials.map(Into::into),
             ca_certificates: row.get::<_, Option<&str>>("ca_certificates").map(Into::into),
             accept_statuses: super::options::accept_statuses(row),
             signature_prefix: row.get("signature_prefix"),

@@ -31,7 +31,7 @@ macro_rules! target_columns {
 macro_rules! option_columns {
     () => {
         concat!(
-            "e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix, ",
+            "e.key_id, e.ciphertext, e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix, ",
             timeout_is_adaptive!(),
             " AS adaptive_timeout"
         )

@@ -210,7 +210,7 @@ impl Database {
         if self.types.is_none() {
             object = pool::configure(object, self.settings().schema(), self.answers_within).await?;
         }
-        Ok(Session::new(object, self.types.clone()))
+        Ok(Session::new(object, self.types.clone()).with_keys(self.settings().master_keys().cloned()))
     }
 
     /// How long to wait for an expected response.

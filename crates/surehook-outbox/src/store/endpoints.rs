@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use secrecy::{ExposeSecret, SecretString};
-use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
+use super::encryption::{Cipher, EndpointSecrets};
 use super::upkeep::{self, Cancelled};
 use super::{Database, DatabaseError, Sql};
 use crate::model::credentials;
-use crate::model::endpoint::{Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check};
+use crate::model::endpoint::{
+    Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check, generate_secret,
+};
 use crate::model::target::NATIVE;
 
 /// An endpoint to add. Unset settings take their defaults.
@@ -81,6 +83,7 @@ pub struct Removed {
 const COLUMNS: &str = "endpoint_id, name, url, aggregate_id, aggregate_group, event_types, format, headers::text AS headers, \
      secret, secret_next, state, state_reason, ordered, on_dead, conflict, allow_private, timeout_ms, retry_max_delay_ms, \
      max_attempts, max_unanswered, count_every_silence, max_age_s, in_flight_max, rate_max_per_s, created_at, updated_at, \
+     key_id, ciphertext, url_credentials, \
      (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = endpoints.endpoint_id) AS last_success_at";
 
 /// Adds an endpoint, which receives events from now on. The result includes its secret, which may have been generated.
@@ -91,7 +94,7 @@ pub async fn add(database: &Database, new: NewEndpoint) -> Result<Endpoint, Endp
 
 /// Like [`add`], within a transaction that the caller commits.
 pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
-    let secret = new.secret.map_or_else(generate_secret, Ok)?;
+    let secret = new.secret.map_or_else(generate_secret, Ok).map_err(DatabaseError::Unsuitable)?;
     let now = client.query_one("SELECT clock_timestamp()", &[]).await?.get(0);
     let endpoint = Endpoint {
         endpoint_id: Uuid::new_v4(),
@@ -160,7 +163,7 @@ pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<Endpoin
             &[&with_removed],
         )
         .await?;
-    rows.iter().map(from_row).collect()
+    rows.iter().map(|row| from_row(&session, row)).collect()
 }
 
 /// Changes settings and returns the updated endpoint. Workers apply them from their next claim; deliveries in flight
@@ -211,7 +214,7 @@ async fn set_state(
     );
     let row = transaction.query_one(&sql, &[&endpoint.endpoint_id, &state.as_str(), &reason]).await?;
     transaction.commit().await?;
-    Ok(from_row(&row)?)
+    Ok(from_row(&session, &row)?)
 }
 
 /// Removes an endpoint and cancels its pending deliveries. Responses to requests in flight are discarded. The endpoint,
@@ -240,7 +243,7 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<Removed, En
         }
         tokio::time::sleep(CANCEL_RETRIES.1).await;
     }
-    Ok(Removed { endpoint: from_row(&row)?, cancelled })
+    Ok(Removed { endpoint: from_row(&session, &row)?, cancelled })
 }
 
 /// The number of attempts to cancel lanes that other transactions have locked, and the delay between attempts.
@@ -255,7 +258,7 @@ pub(super) async fn find_in(client: &impl Sql, name_or_id: &str, for_update: boo
          ORDER BY (name = $1 AND state <> 'removed') DESC LIMIT 1 {lock}"
     );
     let row = client.query_opt(&sql, &[&name_or_id, &id]).await?;
-    Ok(from_row(&row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
+    Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
 }
 
 /// Applies, checks and stores a change. Credentials are stored apart from the URL, which is displayed in many places.
@@ -263,36 +266,39 @@ async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange)
     let (sets_url, sets_timeout) = (change.url.is_some(), change.timeout_ms.is_some());
     change.apply(&mut endpoint);
     check(&mut endpoint)?;
-    let (url, credentials) = credentials::split(&endpoint.url);
+    let mut secrets = secrets_of(&endpoint);
+    if !sets_url && secrets.url_credentials.is_none() {
+        secrets.url_credentials = EndpointSecrets::read(client, endpoint.endpoint_id).await?.url_credentials;
+    }
+    let cipher = Cipher::current(client).await?;
+    let (stored, ciphertext) = secrets.into_stored(&cipher, endpoint.endpoint_id)?;
     let sql = format!(
         "INSERT INTO endpoints (endpoint_id, name, url, aggregate_id, aggregate_group, event_types, format, headers, secret, secret_next,
                 ordered, on_dead, conflict, allow_private, timeout_ms, retry_max_delay_ms, max_attempts, max_unanswered,
-                count_every_silence, max_age_s, in_flight_max, rate_max_per_s, url_credentials, timeout_fixed)
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24)
+                count_every_silence, max_age_s, in_flight_max, rate_max_per_s, url_credentials, timeout_fixed, key_id, ciphertext)
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24, $25, $26)
          ON CONFLICT (endpoint_id) DO UPDATE
             SET (url, aggregate_id, aggregate_group, event_types, headers, secret, secret_next, ordered, on_dead, conflict, allow_private,
                  timeout_ms, retry_max_delay_ms, max_attempts, max_unanswered, count_every_silence, max_age_s, in_flight_max, rate_max_per_s, updated_at)
               = ($3, $4, $5, $6, $8::text::jsonb, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, clock_timestamp()),
-                url_credentials = coalesce($23, CASE WHEN NOT $25 THEN endpoints.url_credentials END),
+                url_credentials = $23, key_id = $25, ciphertext = $26,
                 timeout_fixed = endpoints.timeout_fixed OR $24
          RETURNING {COLUMNS}"
     );
-    let headers = serde_json::to_string(&endpoint.headers)
-        .unwrap_or_else(|error| unreachable!("a map of text to text is always JSON: {error}"));
     let row = client
         .query_one(
             &sql,
             &[
                 &endpoint.endpoint_id,
                 &endpoint.name,
-                &url,
+                &stored.url,
                 &endpoint.aggregate_id,
                 &endpoint.aggregate_group,
                 &endpoint.event_types,
                 &endpoint.format,
-                &headers,
-                &endpoint.secret.expose_secret(),
-                &endpoint.secret_next.as_ref().map(ExposeSecret::expose_secret),
+                &stored.headers,
+                &stored.secret,
+                &stored.secret_next,
                 &endpoint.ordered,
                 &endpoint.on_dead.as_str(),
                 &endpoint.conflict.as_str(),
@@ -305,14 +311,15 @@ async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange)
                 &endpoint.max_age_s,
                 &endpoint.in_flight_max,
                 &endpoint.rate_max_per_s,
-                &credentials.as_ref().map(ExposeSecret::expose_secret),
+                &stored.url_credentials,
                 &sets_timeout,
-                &sets_url,
+                &cipher.key_id(),
+                &ciphertext,
             ],
         )
         .await;
     match row {
-        Ok(row) => Ok(from_row(&row)?),
+        Ok(row) => Ok(from_row(client, &row)?),
         Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => {
             Err(EndpointError::NameTaken(endpoint.name.clone()))
         }
@@ -320,23 +327,33 @@ async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange)
     }
 }
 
-fn from_row(row: &Row) -> Result<Endpoint, DatabaseError> {
-    let secret = |column: &str| -> Result<Option<SecretString>, DatabaseError> {
-        Ok(row.try_get::<_, Option<String>>(column)?.map(SecretString::from))
-    };
+fn secrets_of(endpoint: &Endpoint) -> EndpointSecrets {
+    let expose = |secret: &SecretString| secret.expose_secret().to_owned();
+    let (url, credentials) = credentials::split(&endpoint.url);
+    EndpointSecrets {
+        url,
+        url_credentials: credentials.as_ref().map(expose),
+        headers: serde_json::json!(endpoint.headers).to_string(),
+        secret: Some(expose(&endpoint.secret)),
+        secret_next: endpoint.secret_next.as_ref().map(expose),
+    }
+}
+
+fn from_row(client: &impl Sql, row: &Row) -> Result<Endpoint, DatabaseError> {
+    let EndpointSecrets { url, headers, secret, secret_next, .. } = EndpointSecrets::from_row(client, row)?;
     Ok(Endpoint {
         endpoint_id: row.try_get("endpoint_id")?,
         name: row.try_get("name")?,
-        url: row.try_get("url")?,
+        url,
         aggregate_id: row.try_get("aggregate_id")?,
         aggregate_group: row.try_get("aggregate_group")?,
         event_types: row.try_get("event_types")?,
         format: row.try_get("format")?,
-        headers: serde_json::from_str(row.try_get("headers")?).map_err(|error| {
+        headers: serde_json::from_str(&headers).map_err(|error| {
             DatabaseError::Unsuitable(format!("cannot parse the endpoint's stored headers: {error}"))
         })?,
-        secret: secret("secret")?.unwrap_or_default(),
-        secret_next: secret("secret_next")?,
+        secret: secret.unwrap_or_default().into(),
+        secret_next: secret_next.map(SecretString::from),
         state: row.try_get("state")?,
         state_reason: row.try_get("state_reason")?,
         ordered: row.try_get("ordered")?,
@@ -355,11 +372,4 @@ fn from_row(row: &Row) -> Result<Endpoint, DatabaseError> {
         created_at: row.try_get("created_at")?,
         updated_at: row.try_get("updated_at")?,
     })
-}
-
-fn generate_secret() -> Result<SecretString, DatabaseError> {
-    let mut bytes = [0_u8; 32];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| DatabaseError::Unsuitable(format!("cannot generate a random secret: {error}")))?;
-    Ok(Secret::generate(bytes).expose_text().into())
 }

@@ -74,6 +74,7 @@ pub const OUTBOX: &[Migration] = &[
     Migration { name: "20261226_comments", sql: include_str!("../../migrations/20261226_comments.sql") },
     Migration { name: "20261226_decisions", sql: include_str!("../../migrations/20261226_decisions.sql") },
     Migration { name: "20261226_history", sql: include_str!("../../migrations/20261226_history.sql") },
+    Migration { name: "20261226_encryption", sql: include_str!("../../migrations/20261226_encryption.sql") },
 ];
 
 /// From this migration on, `functions.sql` applies.

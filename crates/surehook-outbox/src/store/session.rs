@@ -11,6 +11,7 @@ use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
 use super::DatabaseError;
 use super::guarantees::{self, Autocommit};
+use super::master_keys::MasterKeys;
 use super::pool::Object;
 use super::pooler::ParameterTypes;
 
@@ -27,6 +28,7 @@ pub struct Session {
     object: Object,
     types: Option<ParameterTypes>,
     autocommit: Autocommit,
+    keys: Option<MasterKeys>,
     /// Declared last, so that the connection returns to the pool first.
     _quota: Option<OwnedSemaphorePermit>,
 }
@@ -36,6 +38,7 @@ pub struct Session {
 pub struct Transaction<'a> {
     driver: deadpool_postgres::Transaction<'a>,
     types: Option<&'a ParameterTypes>,
+    keys: Option<&'a MasterKeys>,
 }
 
 /// Runs statements on a [`Session`], a [`Transaction`], or the application's own tokio-postgres client or transaction.
@@ -67,18 +70,31 @@ pub trait Sql: sealed::Spoken + Sync {
 
 impl<Speaker: sealed::Spoken + Sync> Sql for Speaker {}
 
+/// A connection that the application manages has no keys.
+pub(super) fn master_keys(client: &impl Sql) -> Option<&MasterKeys> {
+    sealed::Spoken::master_keys(client)
+}
+
 mod sealed {
-    use super::Line;
+    use super::{Line, MasterKeys};
 
     pub trait Spoken {
         fn line(&self) -> Line<'_>;
+
+        fn master_keys(&self) -> Option<&MasterKeys> {
+            None
+        }
     }
 }
 
 impl Session {
     pub(super) fn new(object: Object, types: Option<ParameterTypes>) -> Self {
         let autocommit = Autocommit::new(types.as_ref().and_then(|types| types.schema.clone()));
-        Self { object, types, autocommit, _quota: None }
+        Self { object, types, autocommit, keys: None, _quota: None }
+    }
+
+    pub(super) fn with_keys(self, keys: Option<MasterKeys>) -> Self {
+        Self { keys, ..self }
     }
 
     pub(super) fn holding(self, quota: Option<OwnedSemaphorePermit>) -> Self {
@@ -97,7 +113,7 @@ impl Session {
         if let Some(types) = &self.types {
             guarantees::apply_to_transaction(driver.client(), types.schema.as_ref()).await?;
         }
-        Ok(Transaction { driver, types: self.types.as_ref() })
+        Ok(Transaction { driver, types: self.types.as_ref(), keys: self.keys.as_ref() })
     }
 }
 
@@ -114,6 +130,10 @@ impl Transaction<'_> {
 }
 
 impl sealed::Spoken for Session {
+    fn master_keys(&self) -> Option<&MasterKeys> {
+        self.keys.as_ref()
+    }
+
     fn line(&self) -> Line<'_> {
         let client = &self.object.client;
         let autocommit = self.is_pooled().then_some(&self.autocommit);
@@ -122,6 +142,10 @@ impl sealed::Spoken for Session {
 }
 
 impl sealed::Spoken for Transaction<'_> {
+    fn master_keys(&self) -> Option<&MasterKeys> {
+        self.keys
+    }
+
     fn line(&self) -> Line<'_> {
         Line {
             client: self.driver.client(),

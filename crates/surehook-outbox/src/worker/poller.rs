@@ -77,7 +77,7 @@ impl Poller {
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut failures = 0u32;
-    let mut tracker = shared.settings.pulse.track_failures("scout");
+    let mut tracker = shared.settings.pulse.track_failures("scout").reporting_unusable_data();
     while !shared.stops.soft.is_cancelled() {
         shared.watched.poller.works();
         // Registered before polling, so that a request made meanwhile is not missed.
@@ -117,7 +117,8 @@ async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
     let mut known = shared.limiter.used_within(REMEMBER);
     known.truncate(REMEMBERED_MAX);
     let session = shared.database.worker_session().await?;
-    let seen = claim::scene(&session, &known).await?;
+    // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
+    let (seen, decrypted) = claim::readable_scene(&session, &known).await?;
     drop(session);
     if let Some(now) = seen.now {
         shared.clock.set(now);
@@ -137,5 +138,5 @@ async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
         workload.endpoints.insert(endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
     }
     shared.poller.workload.send_replace(Arc::new(workload));
-    Ok(())
+    decrypted
 }

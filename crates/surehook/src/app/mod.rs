@@ -13,6 +13,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod deliveries;
 pub(crate) mod diagnosis;
 pub(crate) mod doctor;
+pub(crate) mod encryption;
 pub(crate) mod endpoints;
 mod error;
 pub(crate) mod events;

@@ -32,7 +32,16 @@ pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
     connected.close().await;
     out.with_warnings(&created?, |manifest| {
         let repositories = count(manifest.repositories, "repository", "repositories");
-        format!("Backed up the database and {repositories} ({} bytes) to {}.", manifest.bytes, args.directory.display())
+        let key = manifest
+            .master_key_id
+            .as_ref()
+            .map(|id| format!("\nIts secrets need master key {id}, which it does not contain."))
+            .unwrap_or_default();
+        format!(
+            "Backed up the database and {repositories} ({} bytes) to {}.{key}",
+            manifest.bytes,
+            args.directory.display()
+        )
     })?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,15 +1,15 @@
 //! Connects to the database that the global options select, and migrates it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use surehook_outbox::error_chain;
-use surehook_outbox::store::ConnectionSettings;
+use surehook_outbox::store::{ConnectionSettings, MasterKeys};
 use surehook_outbox::{Database, Pooler, Sessions};
 
 use super::installation::IfMissing;
 use super::{CliError, Globals};
-use crate::app::App;
 use crate::app::migrations::{self, AppliedMigrations};
+use crate::app::{App, AppError, encryption};
 use crate::config::file::DatabaseConfig;
 use crate::postgres::{Embedded, Role};
 
@@ -27,12 +27,15 @@ pub struct Connected {
 /// The pool size of a short command.
 const SESSIONS_MAX: usize = 3;
 
-/// Connects to the selected database and applies pending migrations.
+/// Connects to the selected database and applies pending migrations. Fails if its master key is missing.
 pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
-    open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await
+    let connected =
+        open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await?;
+    let checked = encryption::require_key(&connected.database).await;
+    connected.close_on_error(checked).await
 }
 
-/// Like [`connect`], but fails without creating anything where there is no installation.
+/// Like [`connect`], but needs no master key, and fails without creating anything where there is no installation.
 pub(super) async fn connect_existing(globals: &Globals) -> Result<Connected, CliError> {
     open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Fail).await
 }
@@ -44,7 +47,9 @@ pub async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
 
 /// Connects a process that runs a worker.
 pub(super) async fn connect_service(globals: &Globals, config: &DatabaseConfig) -> Result<Connected, CliError> {
-    connect_with(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max)).await
+    let connected = connect_with(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max)).await?;
+    let activated = encryption::activate(&connected.database).await;
+    connected.close_on_error(activated).await
 }
 
 /// The connection pooler. The command line and the environment override the configuration file.
@@ -102,6 +107,9 @@ async fn open(
         if is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await? {
             if_missing.report(&data.display())?;
         }
+        if is_new && database.settings().master_keys().is_some() {
+            encryption::activate(database).await?;
+        }
         Ok::<_, CliError>(migrated)
     };
     match migrate.await {
@@ -120,6 +128,8 @@ async fn open_pool(
     config: &DatabaseConfig,
     sessions: Sessions,
 ) -> Result<Connected, CliError> {
+    let key_file = globals.master_key_file.as_deref().filter(|_| role == Role::Surehook);
+    let keys = key_file.map(read_master_keys).transpose()?;
     let (mut settings, url, pooler, embedded) = match &globals.database_url {
         Some(url) => (ConnectionSettings::with_environment(url)?, url.clone(), pooler(globals, config), None),
         None => {
@@ -136,8 +146,23 @@ async fn open_pool(
     if let Some(schema) = &globals.schema {
         settings = settings.in_schema(schema.clone());
     }
+    if let Some(keys) = keys {
+        settings = settings.with_master_keys(keys);
+    }
     let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
     Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded })
+}
+
+fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
+    MasterKeys::read(path).map_err(|error| {
+        let name = path.to_string_lossy();
+        // A key in place of the path must not reach the log.
+        let name = if name.trim_end().ends_with('=') { "(the setting must be a path, not the key)" } else { &*name };
+        CliError::new(
+            format!("Cannot read the master key file {name}: {error}."),
+            "Check SUREHOOK_MASTER_KEY_FILE or --master-key-file. See docs/encryption.md.",
+        )
+    })
 }
 
 /// A failure is only logged, because the next command adopts the server.
@@ -156,6 +181,12 @@ impl Connected {
     /// A separate pool for the same database.
     pub(super) fn another(&self, sessions_max: usize) -> Result<Database, CliError> {
         Ok(Database::connect_with(self.database.pooler(), self.database.settings().clone(), "surehook", sessions_max)?)
+    }
+
+    async fn close_on_error(self, result: Result<(), AppError>) -> Result<Self, CliError> {
+        let Err(error) = result else { return Ok(self) };
+        self.close().await;
+        Err(error.into())
     }
 
     /// Closes the pool, and stops the embedded server unless another process uses it.

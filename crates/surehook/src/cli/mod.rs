@@ -24,6 +24,7 @@ mod ids;
 pub mod import;
 mod installation;
 pub mod job;
+mod key;
 mod migrate;
 mod output;
 mod receive;
@@ -105,6 +106,9 @@ pub struct Globals {
     /// PostgreSQL schema for surehook's tables and functions, created if missing [default: the search path]
     #[arg(long, global = true, value_name = "NAME", env = "SUREHOOK_SCHEMA")]
     pub schema: Option<Schema>,
+    /// File with the key that encrypts stored secrets; see `surehook key`
+    #[arg(long, global = true, value_name = "FILE", env = "SUREHOOK_MASTER_KEY_FILE")]
+    pub master_key_file: Option<PathBuf>,
     /// Run the command through this server's API, with the token in SUREHOOK_TOKEN or --server-token-file
     #[arg(long, global = true, value_name = "URL", env = "SUREHOOK_SERVER", hide_env_values = true)]
     pub server: Option<String>,
@@ -173,6 +177,9 @@ pub enum Command {
     /// Manage access tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Manage the master key that encrypts stored secrets
+    #[command(subcommand)]
+    Key(key::KeyCommand),
     /// Manage webhook endpoints
     #[command(subcommand)]
     Endpoint(Box<endpoint::EndpointCommand>),
@@ -304,6 +311,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Backup(args) => backup::backup(&globals, args, out).await,
         Command::Restore(args) => backup::restore(&globals, args, out).await,
         Command::Repo(command) => repo::run(&globals, command, out).await,
+        Command::Key(command) => key::run(&globals, command, out).await,
         Command::Token(command) => token::run(&globals, command, out).await,
         Command::Endpoint(command) => endpoint::run(&globals, *command, out).await,
         Command::Event(command) => event::run(&globals, command, out).await,

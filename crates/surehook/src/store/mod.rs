@@ -49,6 +49,10 @@ pub const REPOSITORIES: &[Migration] = &[
         name: "20261226_dashboard_sessions",
         sql: include_str!("../../migrations/20261226_dashboard_sessions.sql"),
     },
+    Migration {
+        name: "20261226_remote_encryption",
+        sql: include_str!("../../migrations/20261226_remote_encryption.sql"),
+    },
 ];
 
 /// The tables of a server or worker.

@@ -15,7 +15,9 @@ pub enum Style {
 
 /// Starts logging with `filter`, or `info` by default. Later calls have no effect. Fails if the filter is invalid.
 pub fn start(style: Style, filter: Option<&str>) -> Result<(), String> {
-    let filter = EnvFilter::try_new(filter.unwrap_or("info")).map_err(|error| error.to_string())?;
+    // At the debug level, the driver logs the parameters of every statement, including secrets.
+    let directives = format!("{},tokio_postgres::query=off", filter.unwrap_or("info"));
+    let filter = EnvFilter::try_new(directives).map_err(|error| error.to_string())?;
     // A full disk or a closed pipe must not stop the process.
     let lines = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
     let lines = lines.with_writer(|| LogWriter(std::io::stderr())).with_target(false);

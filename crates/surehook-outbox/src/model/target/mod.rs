@@ -1,6 +1,7 @@
 //! An endpoint's destination, secrets and limits, in the form that the worker uses.
 
 mod event_headers;
+mod redactor;
 pub(crate) mod route;
 
 use std::sync::{Arc, OnceLock};
@@ -10,6 +11,7 @@ use secrecy::SecretString;
 use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
+use self::redactor::Redactor;
 use self::route::Route;
 use crate::model::retry::Policy;
 
@@ -52,11 +54,11 @@ pub struct Target {
 
 /// A cache of the request parts that depend only on the target.
 #[derive(Clone, Debug, Default)]
-pub struct Prepared(OnceLock<Result<Route, String>>, Options);
+pub struct Prepared(OnceLock<Result<Route, String>>, Options, OnceLock<Redactor>);
 
 impl Prepared {
     pub(crate) fn with(options: Options) -> Self {
-        Self(OnceLock::new(), options)
+        Self(OnceLock::new(), options, OnceLock::new())
     }
 }
 

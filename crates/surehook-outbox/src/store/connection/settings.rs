@@ -14,6 +14,7 @@ use super::parameters::{KNOWN, Parameters, SettingsError};
 use super::tls::{self, TlsMode, TlsSettings};
 use super::{files, syntax};
 use crate::store::Schema;
+use crate::store::master_keys::MasterKeys;
 
 /// These differ from libpq's defaults, with which a service would wait hours for an unreachable server.
 const DEFAULTS: [(&str, &str); 4] =
@@ -55,6 +56,7 @@ const UNSUPPORTED: [(&str, &[&str], &str); 7] = [
 pub struct ConnectionSettings {
     parameters: Parameters,
     schema: Option<Schema>,
+    master_keys: Option<MasterKeys>,
     /// The driver's settings that all servers share.
     pub(super) driver: Config,
     pub(super) servers: Vec<Server>,
@@ -114,6 +116,17 @@ impl ConnectionSettings {
     /// The schema given to [`Self::in_schema`]. Without one, the server's search path applies.
     pub fn schema(&self) -> Option<&Schema> {
         self.schema.as_ref()
+    }
+
+    /// Supplies the keys for a database whose secrets are [encrypted](crate::store::encryption).
+    #[must_use]
+    pub fn with_master_keys(self, keys: MasterKeys) -> Self {
+        Self { master_keys: Some(keys), ..self }
+    }
+
+    /// The keys given to [`Self::with_master_keys`].
+    pub fn master_keys(&self) -> Option<&MasterKeys> {
+        self.master_keys.as_ref()
     }
 
     /// The role that connects.
@@ -197,6 +210,7 @@ impl ConnectionSettings {
             timeout: timeout_s.map_or(Duration::MAX, |seconds| Duration::from_secs(seconds.into())),
             parameters,
             schema: None,
+            master_keys: None,
         })
     }
 }

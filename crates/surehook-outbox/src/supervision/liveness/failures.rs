@@ -16,7 +16,7 @@ pub struct Failure {
     pub name: &'static str,
     /// The server's message and the remedy. Connection errors are not quoted, because they name hosts and files.
     pub cause: String,
-    /// Whether the server was reachable and rejected a statement.
+    /// Whether the server was reachable, but rejected a statement or returned unusable data.
     pub(crate) is_rejection: bool,
 }
 
@@ -31,6 +31,7 @@ pub(crate) struct Failures(Arc<Mutex<Vec<Weak<Slot>>>>);
 pub(crate) struct Tracker {
     name: &'static str,
     failing_since: Option<Instant>,
+    reports_unusable_data: bool,
     slot: Arc<Slot>,
 }
 
@@ -40,7 +41,7 @@ impl Failures {
         let mut slots = lock(&self.0);
         slots.retain(|slot| slot.strong_count() > 0);
         slots.push(Arc::downgrade(&slot));
-        Tracker { name, failing_since: None, slot }
+        Tracker { name, failing_since: None, reports_unusable_data: false, slot }
     }
 
     pub(crate) fn current(&self) -> Vec<Failure> {
@@ -53,6 +54,11 @@ impl Failures {
 }
 
 impl Tracker {
+    /// Treats [`DatabaseError::Unsuitable`] as a rejection, for a loop that cannot work around it.
+    pub(crate) fn reporting_unusable_data(self) -> Self {
+        Self { reports_unusable_data: true, ..self }
+    }
+
     /// Records a result and passes it on.
     pub(crate) fn record<T>(&mut self, result: Result<T, DatabaseError>) -> Result<T, DatabaseError> {
         match &result {
@@ -65,8 +71,11 @@ impl Tracker {
 
     fn record_failure(&mut self, error: &DatabaseError) {
         let is_connection_error = |state: &str| state.starts_with("08") || state.starts_with("57P");
-        let is_rejection = !matches!(error, DatabaseError::Session(_))
-            && error.sqlstate().is_some_and(|state| !is_connection_error(state));
+        let is_rejection = match error {
+            DatabaseError::Session(_) => false,
+            DatabaseError::Unsuitable(_) => self.reports_unusable_data,
+            _ => error.sqlstate().is_some_and(|state| !is_connection_error(state)),
+        };
         if self.failing_since.get_or_insert_with(Instant::now).elapsed() < REPORT_AFTER {
             return;
         }

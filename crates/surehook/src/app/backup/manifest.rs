@@ -34,6 +34,9 @@ pub(crate) struct BackupManifest {
     pub(crate) omitted: Vec<String>,
     /// The only schema in the dump. Null if the dump holds the whole database.
     pub(crate) schema: Option<String>,
+    /// The key that encrypts the secrets in the dump. The key itself is not in the backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) master_key_id: Option<String>,
 }
 
 impl BackupManifest {

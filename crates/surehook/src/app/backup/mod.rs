@@ -11,6 +11,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use surehook_outbox::store::encryption;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, Pooler, error_chain};
 use utoipa::ToSchema;
@@ -66,6 +67,7 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
     let expected = coverage::hosted(database).await?;
     let database_time = database_time(database).await?;
     let server = database.major_version().await?;
+    let master_key_id = encryption::key_id(&database.session().await?).await?;
     let client = dump::dump_with(database.settings(), server, &to.join(DUMP)).await.map_err(program_error)?;
     let mut warnings = Vec::new();
     if client != server {
@@ -84,8 +86,17 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
     let omitted = coverage::omitted(database, expected, &copy).await?;
     let surehook = env!("CARGO_PKG_VERSION").to_owned();
     let schema = database.settings().schema().map(ToString::to_string);
-    let manifest =
-        BackupManifest { format: FORMAT, surehook, database_time, repositories, files, bytes, omitted, schema };
+    let manifest = BackupManifest {
+        format: FORMAT,
+        surehook,
+        database_time,
+        repositories,
+        files,
+        bytes,
+        omitted,
+        schema,
+        master_key_id,
+    };
     manifest.write(to).map_err(|error| file_error(to, &error))?;
     Ok(WithWarnings { value: manifest, warnings })
 }

@@ -8,7 +8,7 @@ use surehook_outbox::Database;
 use surehook_outbox::store::{Schema, diagnostics, migrate, repeats};
 
 use super::{BackupManifest, BackupRequest, DUMP, REPOSITORIES, file_error, program_error, require_direct_connection};
-use crate::app::{AppError, WithWarnings};
+use crate::app::{AppError, WithWarnings, encryption};
 use crate::git::owner::hand_over;
 use crate::postgres::dump;
 use crate::repository::backup::copy_storage;
@@ -36,7 +36,7 @@ impl Restore {
     }
 
     /// Restores into a database that has not been migrated. The slow steps come first, and can be repeated if they fail.
-    pub(crate) async fn run(self, database: &Database) -> Result<WithWarnings<BackupManifest>, AppError> {
+    pub(crate) async fn run(mut self, database: &Database) -> Result<WithWarnings<BackupManifest>, AppError> {
         require_direct_connection(database.pooler())?;
         database.refuse_unknown_pooler().await?;
         let version = database.major_version().await?;
@@ -55,6 +55,9 @@ impl Restore {
         diagnostics::flush_commits(database).await?;
         crate::store::prepare(database).await?;
         repeats::note_database_restored(database).await?;
+        if let Err(error) = encryption::require_key(database).await {
+            self.manifest.warnings.push(format!("{error} {}", error.hint.as_deref().unwrap_or_default()));
+        }
         Ok(self.manifest)
     }
 

@@ -5,7 +5,7 @@ use url::Url;
 use utoipa::ToSchema;
 
 use super::Action;
-use crate::app::mask::Mask;
+use crate::app::mask::{HIDDEN, Mask};
 
 /// The reason why an attempt failed.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -83,7 +83,9 @@ impl Cause {
     fn new_url(&self, current: &str) -> Option<String> {
         let old = Url::parse(current).ok()?;
         let new = old.join(self.location.as_deref()?).ok()?;
-        let is_public = |url: &Url| url.query().is_none() && Mask::Hide.url(url.as_str()) == url.as_str();
+        let is_public = |url: &Url| {
+            url.query().is_none() && !url.path().contains(HIDDEN) && Mask::Hide.url(url.as_str()) == url.as_str()
+        };
         let is_safe = is_public(&old) && is_public(&new) && ["https", old.scheme()].contains(&new.scheme());
         (matches!(self.status_code, Some(301 | 308)) && is_safe && new != old).then(|| new.into())
     }

@@ -135,7 +135,7 @@ pub(super) async fn of_dead_letter(
         .or_else(|| Some(Cause::new(letter.last_status_code, letter.last_error.as_deref()?, letter.attempts > 0)));
     if let Some(facts) = facts {
         diagnosis.suggest_fixes(facts);
-        if facts.delivery.webhook_url != letter.url {
+        if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(super::mask::HIDDEN) {
             diagnosis.notes.push(format!("The endpoint's URL has since changed to {}", facts.delivery.webhook_url));
             diagnosis.actions.retain(|action| !matches!(action, Action::SetUrl { .. }));
         }

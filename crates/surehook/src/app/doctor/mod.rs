@@ -7,6 +7,7 @@ mod imported;
 mod locks;
 mod remotes;
 mod retention;
+mod secrets;
 mod storage;
 mod watches;
 
@@ -56,6 +57,7 @@ pub(crate) async fn check(app: &App) -> DoctorReport {
     };
     let groups = [
         database::check(&app.database, &health).await,
+        Ok(secrets::check(app).await),
         deliveries::check(&app.database, &health).await,
         retention::check(&app.database).await,
         alerts::check(&app.database, health.now).await,

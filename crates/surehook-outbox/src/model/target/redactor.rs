@@ -1,0 +1,92 @@
+//! Removes an endpoint's credentials from its responses. Error pages and redirects often repeat parts of the request, and
+//! responses are stored, logged and displayed.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+
+use secrecy::{ExposeSecret as _, SecretString};
+
+use super::Target;
+use crate::model::credentials;
+use crate::model::delivery::{Delivery, parse_headers};
+use crate::model::mask::{self, HIDDEN};
+
+/// Shorter values would match ordinary text.
+const SECRET_BYTES_MIN: usize = 8;
+
+/// The values to hide, longest first, because one may contain another.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Redactor(Vec<SecretString>);
+
+impl Target {
+    pub(crate) fn redactor(&self, delivery: &Delivery) -> Cow<'_, Redactor> {
+        let mut redactor = Cow::Borrowed(self.route.2.get_or_init(|| Redactor::new(self)));
+        if delivery.headers.contains(":path") {
+            for (_, path) in parse_headers(&delivery.headers).iter().filter(|(name, _)| name == ":path") {
+                redactor.to_mut().add(mask::hidden_parts(&format!("{}{path}", self.url.trim_end_matches('/'))));
+            }
+        }
+        redactor
+    }
+}
+
+impl Redactor {
+    fn new(target: &Target) -> Self {
+        let mut redactor = Self::default();
+        let (url, in_url) = credentials::split(&target.url);
+        redactor.add(mask::hidden_parts(&url));
+        redactor.add(target.secrets.iter().flatten().map(surehook_webhook::Secret::expose_text));
+        for (_, value) in target.headers.iter().filter(|(name, _)| !mask::is_public_header(name)) {
+            // The last word is the token of a scheme such as Bearer.
+            redactor.add(value.rsplit(' ').take(1).chain([value.as_str()]));
+        }
+        if let Some(userinfo) = in_url.as_ref().or(target.options().credentials.as_ref()) {
+            redactor.add(userinfo.expose_secret().splitn(2, ':'));
+            redactor.add(credentials::basic_auth(userinfo).strip_prefix("Basic "));
+        }
+        redactor
+    }
+
+    /// Also adds the forms in which URLs and JSON repeat a value.
+    fn add<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
+        for value in values {
+            let decoded = percent_encoding::percent_decode_str(value).decode_utf8_lossy().into_owned();
+            let encoded: String = url::form_urlencoded::byte_serialize(value.as_bytes()).collect();
+            if decoded.len() >= SECRET_BYTES_MIN {
+                let forms =
+                    std::collections::BTreeSet::from([value.to_owned(), decoded, encoded, value.replace('/', "\\/")]);
+                self.0.extend(forms.into_iter().map(SecretString::from));
+            }
+        }
+        self.0.sort_by_key(|secret| Reverse(secret.expose_secret().len()));
+    }
+
+    pub(crate) fn text(&self, text: String) -> String {
+        self.0.iter().fold(text, |text, secret| {
+            if text.contains(secret.expose_secret()) { text.replace(secret.expose_secret(), HIDDEN) } else { text }
+        })
+    }
+
+    /// Keeps bytes that are not UTF-8.
+    pub(crate) fn bytes(&self, bytes: Vec<u8>) -> Vec<u8> {
+        let mixed = match String::from_utf8(bytes) {
+            Ok(text) => return self.text(text).into_bytes(),
+            Err(error) => error.into_bytes(),
+        };
+        let chunks = mixed.utf8_chunks();
+        chunks.flat_map(|chunk| [self.text(chunk.valid().to_owned()).as_bytes(), chunk.invalid()].concat()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_credentials_are_hidden() {
+        let mut redactor = Redactor::default();
+        redactor.add(mask::hidden_parts("https://ci.test/generic-webhook-trigger?job=app&token=abcd%2Fefgh"));
+        let redacted = redactor.bytes(b"\xff/generic-webhook-trigger?job=app&token=abcd%2Fefgh: abcd/efgh".to_vec());
+        assert_eq!(redacted, b"\xff/generic-webhook-trigger?job=app&token=***: ***");
+    }
+}

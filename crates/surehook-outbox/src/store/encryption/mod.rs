@@ -1,0 +1,23 @@
+//! Encryption of stored secrets with a master key.
+//!
+//! The database records which key is in use, and a foreign key ties every secret to that record. A process therefore
+//! cannot store a secret unencrypted or with another key, whatever its configuration.
+
+mod cipher;
+mod endpoint;
+mod rekey;
+
+pub use self::cipher::Cipher;
+pub(super) use self::endpoint::EndpointSecrets;
+pub use self::rekey::{IfUnreadable, Rekey};
+use super::{DatabaseError, Sql};
+
+/// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.
+pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> {
+    Ok(client.query_one("SELECT nullif(key_id, 'none') FROM outbox_master_key", &[]).await?.try_get(0)?)
+}
+
+/// Fails if the database's secrets are encrypted with a key that this connection does not have.
+pub async fn require_key(client: &impl Sql) -> Result<(), DatabaseError> {
+    key_id(client).await?.map_or(Ok(()), |id| Cipher::with_key(client, &id).map(drop))
+}

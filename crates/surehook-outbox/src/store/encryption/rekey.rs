@@ -1,0 +1,103 @@
+//! Changes the master key of a running installation in one transaction.
+
+use secrecy::ExposeSecret as _;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::cipher::{Cipher, NO_KEY};
+use super::endpoint::{COLUMNS, EndpointSecrets};
+use crate::model::endpoint::generate_secret;
+use crate::model::mask;
+use crate::store::{DatabaseError, Transaction, column};
+
+/// The treatment of a secret that cannot be decrypted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IfUnreadable {
+    /// Fail, so that the transaction changes nothing.
+    Fail,
+    /// Discard it, and pause its endpoint.
+    Discard,
+}
+
+/// An uncommitted change of the master key. The commit fails unless every other table with secrets is converted too.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Rekey {
+    cipher: Cipher,
+    /// The names of the HTTP endpoints that lost their secrets.
+    pub discarded: Vec<String>,
+}
+
+impl Rekey {
+    /// Encrypts all endpoints with the key `key_id`, or decrypts them if it is `None`. Publishing and delivery continue
+    /// meanwhile. May be repeated.
+    pub async fn begin(
+        transaction: &Transaction<'_>,
+        key_id: Option<&str>,
+        if_unreadable: IfUnreadable,
+    ) -> Result<Self, DatabaseError> {
+        let cipher = Cipher::with_key(transaction, key_id.unwrap_or(NO_KEY))?;
+        let lock = format!("SELECT name, {COLUMNS} FROM endpoints ORDER BY endpoint_id FOR NO KEY UPDATE");
+        transaction.batch_execute("SET CONSTRAINTS ALL DEFERRED").await?;
+        // Updates lock their endpoint and then the key. The second read finds endpoints that were added in between.
+        transaction.query(&lock, &[]).await?;
+        transaction.execute("UPDATE outbox_master_key SET key_id = $1", &[&cipher.key_id()]).await?;
+        let mut rekey = Self { cipher, discarded: Vec::new() };
+        for row in transaction.query(&lock, &[]).await? {
+            let secrets = match EndpointSecrets::from_row(transaction, &row) {
+                Err(_) if if_unreadable == IfUnreadable::Discard => rekey.discard(transaction, &row).await?,
+                secrets => secrets?,
+            };
+            let endpoint_id: Uuid = row.try_get("endpoint_id")?;
+            rekey.write(transaction, endpoint_id, secrets).await?;
+        }
+        if key_id.is_some() {
+            mask_dead_letters(transaction).await?;
+        }
+        Ok(rekey)
+    }
+
+    /// The new `updated_at` makes every worker read the endpoint again before its next claim.
+    async fn write(
+        &self,
+        transaction: &Transaction<'_>,
+        id: Uuid,
+        secrets: EndpointSecrets,
+    ) -> Result<(), DatabaseError> {
+        let sql =
+            "UPDATE endpoints SET (key_id, ciphertext, url, url_credentials, headers, secret, secret_next, updated_at)
+                                      = ($2, $3, $4, $5, $6::text::jsonb, $7, $8, clock_timestamp())
+                    WHERE endpoint_id = $1";
+        let (EndpointSecrets { url, url_credentials, headers, secret, secret_next }, ciphertext) =
+            secrets.into_stored(&self.cipher, id)?;
+        let key_id = self.cipher.key_id();
+        transaction
+            .execute(sql, &[&id, &key_id, &ciphertext, &url, &url_credentials, &headers, &secret, &secret_next])
+            .await?;
+        Ok(())
+    }
+
+    /// Pauses the endpoint, whose receiver would reject the replacement secret.
+    async fn discard(&mut self, transaction: &Transaction<'_>, row: &Row) -> Result<EndpointSecrets, DatabaseError> {
+        let sql =
+            "UPDATE endpoints SET state = 'paused', state_reason = 'its URL, headers and secret could not be decrypted'
+                    WHERE endpoint_id = $1 AND state <> 'removed' AND url LIKE 'http%'";
+        let endpoint_id: Uuid = row.try_get("endpoint_id")?;
+        if transaction.execute(sql, &[&endpoint_id]).await? > 0 {
+            self.discarded.push(row.try_get("name")?);
+        }
+        let secret = generate_secret().map_err(DatabaseError::Unsuitable)?.expose_secret().to_owned();
+        Ok(EndpointSecrets { secret: Some(secret), ..EndpointSecrets::empty(row.try_get("url")?) })
+    }
+}
+
+/// A dead letter has a copy of its endpoint's URL, which is only displayed.
+async fn mask_dead_letters(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
+    let rows = transaction.query("SELECT DISTINCT url FROM outbox_dlq", &[]).await?;
+    let urls = column(&rows, |row| row.get::<_, String>(0));
+    let masked = column(&urls, |url| mask::origin_only(url));
+    let sql = "UPDATE outbox_dlq AS q SET url = m.masked FROM unnest($1::text[], $2::text[]) AS m (url, masked)
+                WHERE q.url = m.url AND q.url <> m.masked";
+    transaction.execute(sql, &[&urls, &masked]).await.map(drop)
+}
