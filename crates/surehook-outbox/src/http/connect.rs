@@ -3,6 +3,7 @@
 //! The check happens at connect time, so that DNS cannot return one address to the check and another to the socket.
 
 use std::future::Future;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -13,7 +14,9 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-use crate::model::address;
+use super::proxy;
+use crate::model::ranges::AddressRanges;
+use crate::model::target::route::Origin;
 
 /// How long one address is tried alone before the next joins the race (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -36,7 +39,9 @@ pub enum ConnectError {
     #[error("cannot resolve {0}: no addresses found")]
     NoAddress(String),
     /// The address is not public, and the endpoint was not added with `--allow-private`.
-    #[error("{host} resolves to {address}, which is not a public address; the endpoint needs --allow-private true")]
+    #[error(
+        "{host} resolves to {address}, which is not a public address; the endpoint needs --allow-private true, or an --allow-range that contains it"
+    )]
     NotPublic {
         /// The host name.
         host: String,
@@ -70,34 +75,72 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let allow_private = self.allow_private;
-        Box::pin(async move { connect(&uri, allow_private).await.map(TokioIo::new) })
+        let ranges = (!self.allow_private).then(AddressRanges::default);
+        Box::pin(async move { connect(&uri, ranges.as_ref()).await.map(TokioIo::new) })
     }
 }
 
-async fn connect(uri: &Uri, allow_private: bool) -> Result<TcpStream, ConnectError> {
-    let host = uri.host().ok_or(ConnectError::NoHost)?.trim_start_matches('[').trim_end_matches(']');
-    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-    let found = tokio::net::lookup_host((host, port)).await.map(Iterator::collect);
-    connect_to_one(host, found, allow_private).await
+/// Connects to an endpoint, through the proxy if there is one for it.
+pub(super) async fn open(origin: Origin) -> Result<TokioIo<TcpStream>, Box<dyn std::error::Error + Send + Sync>> {
+    let ranges = (!origin.allow_private).then_some(&origin.allowed_ranges);
+    let (host, port) = host_and_port(&origin.uri)?;
+    let stream = match proxy::select(&origin.uri) {
+        None => connect(&origin.uri, ranges).await?,
+        // With nothing to check, the proxy resolves the name, which this machine may be unable to do.
+        Some(via) if origin.allow_private => proxy::tunnel(&via, format!("{host}:{port}"))
+            .await
+            .map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?,
+        Some(via) => {
+            let addresses = permitted(host, resolve(host, port).await, ranges)?;
+            race(host, addresses, |address| proxy::tunnel(&via, address.to_string())).await?
+        }
+    };
+    Ok(TokioIo::new(stream))
 }
 
-/// Returns the first successful connection to any of the resolved addresses.
-async fn connect_to_one(
+async fn connect(uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, ConnectError> {
+    let (host, port) = host_and_port(uri)?;
+    let addresses = permitted(host, resolve(host, port).await, ranges)?;
+    race(host, addresses, TcpStream::connect).await
+}
+
+fn host_and_port(uri: &Uri) -> Result<(&str, u16), ConnectError> {
+    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    Ok((uri.host().ok_or(ConnectError::NoHost)?, port))
+}
+
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await.map(Iterator::collect)
+}
+
+/// Returns the resolved addresses if each is public or in `ranges`. `None` permits every address.
+fn permitted(
     host: &str,
-    found: std::io::Result<Vec<SocketAddr>>,
-    allow_private: bool,
-) -> Result<TcpStream, ConnectError> {
+    found: io::Result<Vec<SocketAddr>>,
+    ranges: Option<&AddressRanges>,
+) -> Result<Vec<SocketAddr>, ConnectError> {
     let addresses = found.map_err(|source| ConnectError::Lookup { host: host.to_owned(), source })?;
     // One private address rejects the host, so that the result does not depend on which address wins.
-    if let Some(private) = addresses.iter().find(|address| !allow_private && !address::is_public(address.ip())) {
+    if let Some(private) = ranges.and_then(|ranges| addresses.iter().find(|address| !ranges.permits(address.ip()))) {
         return Err(ConnectError::NotPublic { host: host.to_owned(), address: private.ip() });
     }
+    Ok(addresses)
+}
+
+/// Returns the first successful connection to any of the addresses.
+async fn race<Dialing: Future<Output = io::Result<TcpStream>>>(
+    host: &str,
+    addresses: Vec<SocketAddr>,
+    dial: impl Fn(SocketAddr) -> Dialing,
+) -> Result<TcpStream, ConnectError> {
     let mut waiting = interleave_families(addresses).into_iter();
     let mut racing = FuturesUnordered::new();
     let mut last = ConnectError::NoAddress(host.to_owned());
     loop {
-        racing.extend(waiting.next().map(|address| async move { (address, TcpStream::connect(address).await) }));
+        if let Some(address) = waiting.next() {
+            let dialing = dial(address);
+            racing.push(async move { (address, dialing.await) });
+        }
         let finished = tokio::select! {
             finished = racing.next() => finished,
             () = tokio::time::sleep(ATTEMPT_DELAY), if waiting.len() > 0 => continue,
@@ -127,6 +170,23 @@ mod tests {
     use std::io::{Error, ErrorKind};
 
     use super::*;
+
+    async fn connect_to_one(
+        host: &str,
+        found: io::Result<Vec<SocketAddr>>,
+        allow_private: bool,
+    ) -> Result<TcpStream, ConnectError> {
+        let ranges = (!allow_private).then(AddressRanges::default);
+        race(host, permitted(host, found, ranges.as_ref())?, TcpStream::connect).await
+    }
+
+    #[test]
+    fn one_address_outside_the_ranges_rejects_the_host() {
+        let ranges = AddressRanges::parse(&["10.1.0.0/16"]).unwrap();
+        let (inside, outside) = (SocketAddr::from(([10, 1, 0, 1], 80)), SocketAddr::from(([10, 2, 0, 1], 80)));
+        assert!(permitted("ci", Ok(vec![inside]), Some(&ranges)).is_ok());
+        assert!(permitted("ci", Ok(vec![inside, outside]), Some(&ranges)).is_err());
+    }
 
     #[test]
     fn address_families_alternate() {

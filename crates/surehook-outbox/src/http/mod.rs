@@ -7,6 +7,7 @@ mod connect;
 pub mod direct;
 mod inspect;
 mod pool;
+mod proxy;
 mod redirect;
 mod traffic;
 
@@ -28,6 +29,7 @@ use crate::model::target::Target;
 pub use crate::compat::in_http::*;
 pub use connect::{ConnectError, Connector};
 pub use inspect::{Exchange, SentRequest};
+pub use proxy::Proxy;
 
 /// The maximum number of response body bytes that are read and stored.
 pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;

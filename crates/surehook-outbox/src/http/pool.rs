@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout_at;
 use tower::Service;
 
-use super::connect::Connector;
+use super::connect;
 use super::traffic::{Observed, Traffic};
 use crate::model::target::route::Origin;
 use crate::tls;
@@ -141,8 +141,8 @@ impl Pool {
     }
 
     async fn connect(&self, origin: &Origin) -> Result<Box<Connection>, BoxError> {
-        let mut connector =
-            HttpsConnector::from((Connector { allow_private: origin.allow_private }, self.tls_for(origin)?));
+        let open = tower::service_fn(|_: Uri| connect::open(origin.clone()));
+        let mut connector = HttpsConnector::from((open, self.tls_for(origin)?));
         let stream = TokioIo::new(Service::<Uri>::call(&mut connector, origin.uri.clone()).await?);
         let traffic = Traffic::default();
         let (sender, driver) = http1::Builder::new()

@@ -11,7 +11,7 @@ use surehook_webhook::secret::Secret;
 use url::{Host, Url};
 use uuid::Uuid;
 
-use crate::model::address::is_public;
+use crate::model::ranges::AddressRanges;
 use crate::model::sql_enum::impl_sql_enum;
 use crate::model::target::NATIVE;
 use crate::model::{credentials, mask};
@@ -197,8 +197,12 @@ pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> Inva
 
 /// Validates everything that needs no database, and normalizes the URL.
 pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
+    check_with_ranges(endpoint, &AddressRanges::default())
+}
+
+pub(crate) fn check_with_ranges(endpoint: &mut Endpoint, ranges: &AddressRanges) -> Result<(), InvalidSetting> {
     check_name(&endpoint.name)?;
-    endpoint.url = check_url(&endpoint.url, endpoint.allow_private)?.into();
+    endpoint.url = parse_url(&endpoint.url, endpoint.allow_private, ranges)?.into();
     if subscriber_name(&endpoint.url).is_some() && endpoint.format != NATIVE {
         return Err(invalid("format", "in-process subscribers support only the native format"));
     }
@@ -255,6 +259,10 @@ fn check_name(name: &str) -> Result<(), InvalidSetting> {
 /// Validates and normalizes a webhook URL, including numeric address forms (`0x7f.1`, `127.1`, `2130706433`). The
 /// addresses of a host name are checked later, on every connect.
 pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
+    parse_url(url, allow_private, &AddressRanges::default())
+}
+
+fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
     let url = url.trim();
     let shown = mask::url(&credentials::redact(url));
@@ -280,16 +288,18 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
     }
     let private = match parsed.host() {
         None => return Err(fault(format!("{shown:?} has no host"))),
-        Some(Host::Ipv4(address)) => (!is_public(address.into())).then(|| address.to_string()),
-        Some(Host::Ipv6(address)) => (!is_public(address.into())).then(|| address.to_string()),
+        Some(Host::Ipv4(address)) => (!ranges.permits(address.into())).then(|| address.to_string()),
+        Some(Host::Ipv6(address)) => (!ranges.permits(address.into())).then(|| address.to_string()),
         Some(Host::Domain(name)) => {
             let name = name.trim_end_matches('.').to_ascii_lowercase();
-            (name == "localhost" || name.ends_with(".localhost")).then_some(name)
+            let is_loopback = name == "localhost" || name.ends_with(".localhost");
+            (is_loopback && !ranges.contains(std::net::Ipv4Addr::LOCALHOST.into())).then_some(name)
         }
     };
     match private {
         Some(host) if !allow_private => Err(fault(format!(
-            "{host} is not a public address; use --allow-private to allow loopback and private addresses"
+            "{host} is not a public address; use --allow-private to allow loopback and private addresses, or \
+             --allow-range for one network"
         ))),
         _ => Ok(parsed),
     }

@@ -7,6 +7,7 @@ pub mod delivery;
 pub mod endpoint;
 pub mod mask;
 pub mod pace;
+pub mod ranges;
 pub mod retry;
 pub mod routing;
 pub(crate) mod sql_enum;

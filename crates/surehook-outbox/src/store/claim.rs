@@ -350,6 +350,7 @@ fn target(row: &Row, secrets: EndpointSecrets) -> Target {
         route: Prepared::with(Options {
             credentials: url_credentials.map(Into::into),
             ca_certificates: row.get::<_, Option<&str>>("ca_certificates").map(Into::into),
+            allowed_ranges: super::options::allowed_ranges(row),
             accept_statuses: super::options::accept_statuses(row),
             signature_prefix: row.get("signature_prefix"),
             adaptive_timeout: row.get("adaptive_timeout"),

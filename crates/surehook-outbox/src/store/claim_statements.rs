@@ -31,7 +31,8 @@ macro_rules! target_columns {
 macro_rules! option_columns {
     () => {
         concat!(
-            "e.key_id, e.ciphertext, e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix, ",
+            "e.key_id, e.ciphertext, e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix,
+             e.allowed_ranges::text[] AS allowed_ranges, ",
             timeout_is_adaptive!(),
             " AS adaptive_timeout"
         )

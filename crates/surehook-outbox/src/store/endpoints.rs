@@ -9,12 +9,15 @@ use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use super::encryption::{Cipher, EndpointSecrets};
+use super::options::{self, DeliveryOptionsChange};
 use super::upkeep::{self, Cancelled};
 use super::{Database, DatabaseError, Sql};
 use crate::model::credentials;
 use crate::model::endpoint::{
-    Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check, generate_secret,
+    Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check_with_ranges,
+    generate_secret,
 };
+use crate::model::ranges::AddressRanges;
 use crate::model::target::NATIVE;
 
 /// An endpoint to add. Unset settings take their defaults.
@@ -94,6 +97,22 @@ pub async fn add(database: &Database, new: NewEndpoint) -> Result<Endpoint, Endp
 
 /// Like [`add`], within a transaction that the caller commits.
 pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, EndpointError> {
+    insert(client, new, &AddressRanges::default()).await
+}
+
+/// Like [`add_in`], and also sets the delivery options. The URL may be an address in their allowed ranges.
+pub async fn add_with_options(
+    transaction: &impl Sql,
+    new: NewEndpoint,
+    change: &DeliveryOptionsChange,
+) -> Result<Endpoint, EndpointError> {
+    let ranges = change.ranges()?.unwrap_or_default();
+    let endpoint = insert(transaction, new, &ranges).await?;
+    options::set(transaction, endpoint.endpoint_id, change).await?;
+    Ok(endpoint)
+}
+
+async fn insert(client: &impl Sql, new: NewEndpoint, ranges: &AddressRanges) -> Result<Endpoint, EndpointError> {
     let secret = new.secret.map_or_else(generate_secret, Ok).map_err(DatabaseError::Unsuitable)?;
     let now = client.query_one("SELECT clock_timestamp()", &[]).await?.get(0);
     let endpoint = Endpoint {
@@ -126,7 +145,7 @@ pub async fn add_in(client: &impl Sql, new: NewEndpoint) -> Result<Endpoint, End
         updated_at: now,
     };
     let change = EndpointChange { url: Some(new.url), scope: Some(new.scope), secret: Some(secret), ..new.settings };
-    save(client, endpoint, change).await
+    save(client, endpoint, change, ranges).await
 }
 
 /// Creates the endpoint of an in-process subscriber if it is missing. Its events are queued until a worker with that
@@ -184,7 +203,9 @@ pub async fn set_in(
     name_or_id: &str,
     change: EndpointChange,
 ) -> Result<Endpoint, EndpointError> {
-    save(transaction, find_in(transaction, name_or_id, true).await?, change).await
+    let endpoint = find_in(transaction, name_or_id, true).await?;
+    let ranges = options::stored_ranges(transaction, endpoint.endpoint_id).await?;
+    save(transaction, endpoint, change, &ranges).await
 }
 
 /// Pauses deliveries to an endpoint. Updates one row, whatever the size of the backlog. May be repeated.
@@ -262,10 +283,15 @@ pub(super) async fn find_in(client: &impl Sql, name_or_id: &str, for_update: boo
 }
 
 /// Applies, checks and stores a change. Credentials are stored apart from the URL, which is displayed in many places.
-async fn save(client: &impl Sql, mut endpoint: Endpoint, change: EndpointChange) -> Result<Endpoint, EndpointError> {
+async fn save(
+    client: &impl Sql,
+    mut endpoint: Endpoint,
+    change: EndpointChange,
+    ranges: &AddressRanges,
+) -> Result<Endpoint, EndpointError> {
     let (sets_url, sets_timeout) = (change.url.is_some(), change.timeout_ms.is_some());
     change.apply(&mut endpoint);
-    check(&mut endpoint)?;
+    check_with_ranges(&mut endpoint, ranges)?;
     let mut secrets = secrets_of(&endpoint);
     if !sets_url && secrets.url_credentials.is_none() {
         secrets.url_credentials = EndpointSecrets::read(client, endpoint.endpoint_id).await?.url_credentials;

@@ -75,6 +75,7 @@ pub const OUTBOX: &[Migration] = &[
     Migration { name: "20261226_decisions", sql: include_str!("../../migrations/20261226_decisions.sql") },
     Migration { name: "20261226_history", sql: include_str!("../../migrations/20261226_history.sql") },
     Migration { name: "20261226_encryption", sql: include_str!("../../migrations/20261226_encryption.sql") },
+    Migration { name: "20261226_allowed_ranges", sql: include_str!("../../migrations/20261226_allowed_ranges.sql") },
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -9,6 +9,7 @@ pub(crate) mod contention;
 pub mod database;
 pub mod diagnostics;
 pub mod encryption;
+pub mod endpoint_gauges;
 pub mod endpoints;
 pub mod enqueue;
 mod error;

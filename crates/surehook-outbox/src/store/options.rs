@@ -1,4 +1,5 @@
-//! The delivery options of an endpoint: trusted certificates, accepted statuses, signature prefix and adaptive timeout.
+//! The delivery options of an endpoint: trusted certificates, allowed ranges, accepted statuses, signature prefix and
+//! adaptive timeout.
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use super::endpoints::EndpointError;
 use super::{DatabaseError, Session, Sql};
 use crate::model::clock::milliseconds;
 use crate::model::endpoint::invalid;
+use crate::model::ranges::AddressRanges;
 use crate::tls;
 
 /// The most PEM text that an endpoint can store, in bytes.
@@ -21,6 +23,8 @@ pub const CA_BYTES_MAX: usize = 1024 * 1024;
 pub struct DeliveryOptions {
     /// The subjects of the certificates that are trusted in addition to the system roots.
     pub ca_subjects: Vec<String>,
+    /// Private networks that the URL may resolve to without `allow_private`.
+    pub allowed_ranges: Vec<String>,
     /// Statuses that count as success in addition to 2xx.
     pub accept_statuses: Vec<u16>,
     /// Text sent before the digest in `X-Signature`.
@@ -39,12 +43,21 @@ pub struct DeliveryOptions {
 pub struct DeliveryOptionsChange {
     /// PEM text. Only its certificates are stored, never a private key.
     pub ca_certificates: Option<Option<String>>,
+    /// Addresses or CIDR ranges. To change the URL to a literal address in them, set them first.
+    pub allowed_ranges: Option<Vec<String>>,
     /// Statuses from 200 to 599.
     pub accept_statuses: Option<Vec<u16>>,
     /// `sha256=` is the only prefix.
     pub signature_prefix: Option<Option<String>>,
     /// Returns to the default timeout, which adapts.
     pub reset_timeout: bool,
+}
+
+impl DeliveryOptionsChange {
+    pub(super) fn ranges(&self) -> Result<Option<AddressRanges>, EndpointError> {
+        let ranges = self.allowed_ranges.as_deref().map(AddressRanges::parse).transpose();
+        ranges.map_err(|problem| invalid("allowed_ranges", problem).into())
+    }
 }
 
 /// Reads the options of an endpoint.
@@ -55,7 +68,8 @@ pub async fn get(client: &impl Sql, endpoint_id: Uuid) -> Result<DeliveryOptions
 /// Reads the options of these endpoints, in the same order. Unknown ids are left out.
 pub async fn get_many(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<DeliveryOptions>, DatabaseError> {
     let sql = concat!(
-        "SELECT ca_certificates, accept_statuses, signature_prefix, url_credentials IS NOT NULL AS basic_auth, ",
+        "SELECT ca_certificates, accept_statuses, signature_prefix, url_credentials IS NOT NULL AS basic_auth,
+                allowed_ranges::text[] AS allowed_ranges, ",
         timeout_is_adaptive!(),
         " AS adaptive, ",
         timeout_ms!(),
@@ -67,6 +81,7 @@ pub async fn get_many(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<De
 fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
     Ok(DeliveryOptions {
         ca_subjects: row.try_get::<_, Option<&str>>("ca_certificates")?.map(tls::subjects).unwrap_or_default(),
+        allowed_ranges: row.try_get("allowed_ranges")?,
         accept_statuses: accept_statuses(row),
         signature_prefix: row.try_get("signature_prefix")?,
         basic_auth: row.try_get("basic_auth")?,
@@ -93,9 +108,11 @@ pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsC
     if prefix.is_some_and(|prefix| prefix != "sha256=") {
         return Err(invalid("signature_prefix", "the only supported prefix is sha256=").into());
     }
+    let ranges = change.ranges()?.as_ref().map(AddressRanges::to_strings);
     let sql = "UPDATE endpoints
                   SET ca_certificates = CASE WHEN $2 THEN $3 ELSE ca_certificates END,
                       accept_statuses = coalesce($4, accept_statuses),
+                      allowed_ranges = coalesce($8::text[]::cidr[], allowed_ranges),
                       signature_prefix = CASE WHEN $5 THEN $6 ELSE signature_prefix END,
                       timeout_fixed = timeout_fixed AND NOT $7,
                       timeout_ms = CASE WHEN $7 THEN 10000 ELSE timeout_ms END,
@@ -104,12 +121,25 @@ pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsC
                 WHERE endpoint_id = $1";
     let (sets_pem, sets_prefix) = (change.ca_certificates.is_some(), change.signature_prefix.is_some());
     match client
-        .execute(sql, &[&endpoint_id, &sets_pem, &pem, &statuses, &sets_prefix, &prefix, &change.reset_timeout])
+        .execute(
+            sql,
+            &[&endpoint_id, &sets_pem, &pem, &statuses, &sets_prefix, &prefix, &change.reset_timeout, &ranges],
+        )
         .await?
     {
         0 => Err(EndpointError::NotFound(endpoint_id.to_string())),
         _ => Ok(()),
     }
+}
+
+pub(super) async fn stored_ranges(client: &impl Sql, endpoint_id: Uuid) -> Result<AddressRanges, DatabaseError> {
+    let sql = "SELECT allowed_ranges::text[] AS allowed_ranges FROM endpoints WHERE endpoint_id = $1";
+    Ok(allowed_ranges(&client.query_one(sql, &[&endpoint_id]).await?))
+}
+
+/// A list that was made invalid through SQL allows nothing.
+pub(super) fn allowed_ranges(row: &Row) -> AddressRanges {
+    AddressRanges::parse(&row.try_get::<_, Vec<&str>>("allowed_ranges").unwrap_or_default()).unwrap_or_default()
 }
 
 pub(super) fn accept_statuses(row: &Row) -> Vec<u16> {

@@ -67,6 +67,7 @@ impl Prepared {
 pub(crate) struct Options {
     pub(crate) credentials: Option<SecretString>,
     pub(crate) ca_certificates: Option<Arc<str>>,
+    pub(crate) allowed_ranges: super::ranges::AddressRanges,
     pub(crate) accept_statuses: Vec<u16>,
     pub(crate) signature_prefix: Option<String>,
     pub(crate) adaptive_timeout: bool,

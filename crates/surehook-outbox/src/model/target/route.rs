@@ -11,6 +11,7 @@ use surehook_webhook::{Forge, envelope};
 use super::{PAGERDUTY, Target, event_headers};
 use crate::model::credentials;
 use crate::model::delivery::{Delivery, parse_headers};
+use crate::model::ranges::AddressRanges;
 
 /// Sent with every delivery.
 const USER_AGENT: &str = concat!("surehook/", env!("CARGO_PKG_VERSION"));
@@ -42,6 +43,7 @@ pub(crate) struct Origin {
     pub(crate) uri: Uri,
     /// Allows private and loopback addresses.
     pub(crate) allow_private: bool,
+    pub(crate) allowed_ranges: AddressRanges,
     /// PEM certificates trusted in addition to the system's. Endpoints that differ here never share a connection.
     pub(crate) ca_certificates: Option<Arc<str>>,
 }
@@ -100,6 +102,7 @@ impl Route {
             origin: Origin {
                 uri: origin.map_err(|error| format!("invalid URL: {error}"))?,
                 allow_private: target.allow_private,
+                allowed_ranges: options.allowed_ranges.clone(),
                 ca_certificates: options.ca_certificates.clone(),
             },
             path: Uri::from(path),
