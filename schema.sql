@@ -43,6 +43,7 @@
 --  27. crates/surehook-outbox/migrations/20261226_decisions.sql
 --  28. crates/surehook-outbox/migrations/20261226_history.sql
 --  29. crates/surehook-outbox/migrations/20261226_encryption.sql
+--  30. crates/surehook-outbox/migrations/20261226_allowed_ranges.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -132,12 +133,15 @@ CREATE TABLE endpoints (
     -- The encrypted url, url_credentials, headers, secret and secret_next. If it is set, those columns are empty or
     -- masked.
     ciphertext text,
+    -- Private networks that the URL may resolve to although allow_private is false.
+    allowed_ranges cidr[] NOT NULL DEFAULT '{}'::cidr[],
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
         AND array_position(accept_statuses, NULL::integer) IS NULL),
     CONSTRAINT endpoints_adaptive_timeout_ms_check CHECK (adaptive_timeout_ms >= 100 AND adaptive_timeout_ms <= 120000),
     CONSTRAINT endpoints_aggregate_group_check CHECK (aggregate_group <> ''::text),
+    CONSTRAINT endpoints_allowed_ranges_check CHECK (array_position(allowed_ranges, NULL::cidr) IS NULL),
     CONSTRAINT endpoints_ca_certificates_check CHECK (ca_certificates <> ''::text),
     CONSTRAINT endpoints_conflict_check CHECK (conflict = ANY (ARRAY['auto'::text, 'success'::text, 'strike'::text])),
     CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
@@ -1443,6 +1447,7 @@ END $function$;
 --  10. crates/surehook/migrations/20261226_remotes.sql
 --  11. crates/surehook/migrations/20261226_dashboard_sessions.sql
 --  12. crates/surehook/migrations/20261226_remote_encryption.sql
+--  13. crates/surehook/migrations/20261226_access.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1675,6 +1680,10 @@ CREATE TABLE repositories (
     detected_url text,
     -- Its id on the forge, as last reported by a hook. forge_id overrides it.
     detected_forge_id bigint,
+    -- Whether clones and fetches need no token.
+    public_read boolean NOT NULL DEFAULT false,
+    -- Patterns of the branches that a push can neither rewrite nor delete.
+    protected_branches text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
     CONSTRAINT repositories_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
     CONSTRAINT repositories_watch_id_fkey FOREIGN KEY (watch_id) REFERENCES watches(watch_id) ON DELETE SET NULL,
@@ -1777,6 +1786,8 @@ CREATE TABLE tokens (
     last_used_at timestamp with time zone,
     -- When the token was revoked. NULL if it was not.
     revoked_at timestamp with time zone,
+    -- The token is rejected from this time on. Null: it never expires.
+    expires_at timestamp with time zone,
     CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
     CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)

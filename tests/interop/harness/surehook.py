@@ -67,5 +67,5 @@ def start(log: Path, *options: str) -> Iterator[Surehook]:
         surehook = Surehook([Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
         command = [*surehook.command, "serve", f"--listen=127.0.0.1:{surehook.port}", *options]
         with server(command, surehook.port, log):
-            wait_for("surehook to start", lambda: f"http://127.0.0.1:{surehook.port}" in log.read_text())
+            wait_for("surehook to start", lambda: f"://127.0.0.1:{surehook.port}" in log.read_text())
             yield surehook

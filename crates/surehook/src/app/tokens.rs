@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{App, AppError, time};
+use crate::config::input;
 use crate::store::scopes;
 use crate::store::tokens::{self, NewToken, Revoked, Token, TokenError};
 
@@ -22,6 +23,8 @@ pub(crate) struct CreateToken {
     pub(crate) push: Vec<String>,
     /// The repositories that it can only read.
     pub(crate) read: Vec<String>,
+    /// A future time at which it stops working. By default it never expires.
+    pub(crate) expires_at: Option<Timestamp>,
 }
 
 /// A token's metadata, without its value.
@@ -39,9 +42,17 @@ pub(crate) struct TokenView {
     pub(crate) created_at: Timestamp,
     /// Updated at most once a minute.
     pub(crate) last_used_at: Option<Timestamp>,
+    /// Null if it never expires.
+    pub(crate) expires_at: Option<Timestamp>,
     pub(crate) revoked_at: Option<Timestamp>,
     /// The database's time when this was read.
     pub(crate) as_of: Timestamp,
+}
+
+impl TokenView {
+    pub(crate) fn is_expired(&self) -> bool {
+        self.expires_at.is_some_and(|expiry| expiry <= self.as_of)
+    }
 }
 
 /// A token that was just created.
@@ -66,19 +77,34 @@ pub(crate) struct RevokedToken {
 /// Creates a token.
 pub(crate) async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
     let details = json!(request);
-    let CreateToken { note, is_admin, push, read } = request;
-    let change = tokens::create(&app.database, NewToken { note, is_admin, push, read });
+    let CreateToken { note, is_admin, push, read, expires_at } = request;
+    if let Some(expiry) = expires_at
+        && expiry <= time::now(app).await?
+    {
+        return Err(
+            AppError::invalid(format!("The expiry {expiry} is not in the future.")).hint("Choose a later time.")
+        );
+    }
+    let change = tokens::create_expiring(&app.database, NewToken { note, is_admin, push, read }, expires_at);
     let (stored, token) = app.audited_creation("token.create", details, change, |(stored, _)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.
     let unmatched = scopes::unmatched_grants(&app.database, stored.token_id).await.unwrap_or_default();
     let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
-    Ok(CreatedToken { metadata: view(stored.created_at, stored), token, warnings })
+    Ok(CreatedToken { metadata: view(stored.created_at, stored, expires_at), token, warnings })
+}
+
+/// Parses a lifetime such as `90d`, or a date.
+pub(crate) fn parse_expiry(text: &str, now: Timestamp) -> Result<Timestamp, AppError> {
+    let after_lifetime = || now.checked_add(input::duration(text)?).map_err(|_| "it is too long".to_owned());
+    input::timestamp(text).map_or_else(after_lifetime, Ok).map_err(|reason: String| {
+        AppError::invalid(format!("Invalid expiry {text:?}: {reason}.")).hint("For example: 90d or 2030-01-31")
+    })
 }
 
 /// Lists tokens, newest first.
 pub(crate) async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenView>, AppError> {
-    let (tokens, now) = (tokens::list(&app.database, include_revoked).await?, time::now(app).await?);
-    Ok(tokens.into_iter().map(|token| view(now, token)).collect())
+    let (tokens, now) = (tokens::list_with_expiry(&app.database, include_revoked).await?, time::now(app).await?);
+    Ok(tokens.into_iter().map(|(token, expires_at)| view(now, token, expires_at)).collect())
 }
 
 /// Revokes a token. Idempotent.
@@ -93,9 +119,9 @@ pub(crate) async fn revoke(app: &App, token_id: Uuid) -> Result<RevokedToken, Ap
     app.audited("token.revoke", token_id, json!({}), change).await
 }
 
-fn view(as_of: Timestamp, token: Token) -> TokenView {
+fn view(as_of: Timestamp, token: Token, expires_at: Option<Timestamp>) -> TokenView {
     let Token { token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at } = token;
-    TokenView { token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at, as_of }
+    TokenView { token_id, note, is_admin, push, read, created_at, last_used_at, expires_at, revoked_at, as_of }
 }
 
 impl From<TokenError> for AppError {

@@ -1,5 +1,7 @@
 //! The commit phase of a capture: attributes a batch to its pushes, and commits it between the two marks on disk.
 
+use std::collections::BTreeSet;
+
 use surehook_outbox::crash::point;
 use surehook_outbox::store::Transaction;
 
@@ -66,7 +68,8 @@ impl Run<'_> {
                 let ids =
                     event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
                 tracing::info!(
-                    repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids, "push recorded"
+                    repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids,
+                    pusher = pushers(&steps).as_deref(), "push recorded"
                 );
                 Ok(Some((event_ids.len(), high_water)))
             }
@@ -93,6 +96,12 @@ impl Run<'_> {
         };
         Step { push, seq: prepared.seq, place: transition.place }
     }
+}
+
+/// The known pushers of a batch, which can span several pushes.
+fn pushers(steps: &[Step<'_>]) -> Option<String> {
+    let names: BTreeSet<&str> = steps.iter().filter_map(|step| Some(step.push.pusher?.name.as_str())).collect();
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
 /// The updates that fit into one transaction, at least one. Each event repeats the options of its push.

@@ -26,6 +26,7 @@ mod installation;
 pub mod job;
 mod key;
 mod migrate;
+mod network;
 mod output;
 mod receive;
 pub mod replay;
@@ -47,6 +48,7 @@ use tokio::task::JoinSet;
 
 pub use connect::{Connected, connect, connect_receive};
 pub use failure::CliError;
+pub use network::NetworkArgs;
 pub use receive::{ReceiveArgs, ReceiveCommand};
 
 pub use services::{DemoArgs, ServeArgs, WorkerArgs};

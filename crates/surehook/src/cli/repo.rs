@@ -72,9 +72,10 @@ pub enum RepoCommand {
         /// Repository name
         name: String,
     },
-    /// Change a repository's default branch, or the URLs and id that its payloads report
+    /// Change a repository's default branch, its access rules, or the URLs and id that its payloads report
     #[command(after_help = "Examples:\n  \
         surehook repo set team/app --default-branch develop\n  \
+        surehook repo set team/app --public-read --protect main --protect 'release/*'\n  \
         surehook repo set team/app --web-url https://git.example.com/team/app --forge-id 42\n\n\
         An empty value (--web-url '') restores the default. Changes apply to later events.")]
     Set(SetArgs),
@@ -151,6 +152,12 @@ pub struct SetArgs {
     /// Its numeric id on the forge; Woodpecker matches on this [default: assigned by surehook]
     #[arg(long, value_name = "NUMBER", group = "change", value_parser = parse_forge_id)]
     pub forge_id: Option<i64>,
+    /// Whether anyone can clone and fetch it without a token
+    #[arg(long, value_name = "BOOL", group = "change", num_args = 0..=1, default_missing_value = "true")]
+    pub public_read: Option<bool>,
+    /// Refuse force pushes and deletions of these branches; * is a wildcard. May be repeated, and replaces the list
+    #[arg(long, value_name = "BRANCH", group = "change", value_delimiter = ',')]
+    pub protect: Option<Vec<String>>,
 }
 
 /// Empty input gives 0, which restores the default.
@@ -187,8 +194,18 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
             let (details, now) = (client.show_repository(&name).await?, client.now().await?);
             out.one(&details, || text::details(&details, now))
         }
-        RepoCommand::Set(SetArgs { name, default_branch, web_url, clone_url, ssh_url, forge_id }) => {
-            let request = UpdateRepository { default_branch, web_url, clone_url, ssh_url, forge_id };
+        RepoCommand::Set(args) => {
+            let SetArgs { name, default_branch, web_url, clone_url, ssh_url, forge_id, public_read, protect } = args;
+            let protected_branches = protect.map(|patterns| if patterns == [""] { Vec::new() } else { patterns });
+            let request = UpdateRepository {
+                default_branch,
+                web_url,
+                clone_url,
+                ssh_url,
+                forge_id,
+                public_read,
+                protected_branches,
+            };
             let (details, now) = (client.update_repository(&name, request).await?, client.now().await?);
             out.one(&details, || text::details(&details, now))
         }

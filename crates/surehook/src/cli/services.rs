@@ -9,6 +9,7 @@ use futures_util::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connect::{connect_service, data_dir};
+use super::network::{NetworkArgs, use_proxy};
 use super::{CliError, Connected, Globals, LogFormat};
 use crate::config::file::{self, Config};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
@@ -36,6 +37,9 @@ pub struct ServeArgs {
     /// TOML configuration file; see docs/configuration.md
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// TLS and the metrics listener.
+    #[command(flatten)]
+    pub network: NetworkArgs,
 }
 
 /// Options of `worker`.
@@ -54,6 +58,9 @@ pub struct WorkerArgs {
     /// TOML configuration file; see docs/configuration.md
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// TLS and the metrics listener.
+    #[command(flatten)]
+    pub network: NetworkArgs,
 }
 
 /// Options of `demo`.
@@ -69,7 +76,8 @@ pub struct DemoArgs {
 
 pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode, CliError> {
     start_logs(&globals)?;
-    let mut config = settings(args.config.as_deref(), args.retention_days)?;
+    let mut config = settings(args.config.as_deref(), args.retention_days, args.network)?;
+    let scheme = config.http.scheme();
     if let Some(url) = args.public_url.filter(|url| !url.is_empty()) {
         config.public_url = url;
     }
@@ -91,7 +99,7 @@ pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode,
             return Err(error.into());
         }
     };
-    println!("surehook serves on http://{}", server.address);
+    println!("surehook serves on {scheme}://{}", server.address);
     Ok(until_stopped(server, connected, signals).await)
 }
 
@@ -103,7 +111,8 @@ pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCod
         ));
     }
     start_logs(&globals)?;
-    let config = settings(args.config.as_deref(), args.retention_days)?;
+    let config = settings(args.config.as_deref(), args.retention_days, args.network)?;
+    let scheme = config.http.scheme();
     let signals = Signals::for_service()?;
     let connected = connect_service(&globals, &config.database).await?;
     let watchdog = match watchdog(&connected, &config) {
@@ -113,6 +122,7 @@ pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCod
             return Err(error);
         }
     };
+    let routes = if config.metrics.listen.is_empty() { "/healthz and /metrics" } else { "/healthz" };
     let server = match Server::start_worker(args.listen, connected.database.clone(), config, watchdog).await {
         Ok(server) => server,
         Err(error) => {
@@ -121,7 +131,7 @@ pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCod
         }
     };
     match args.listen {
-        Some(_) => println!("surehook delivers; /healthz and /metrics on http://{}", server.address),
+        Some(_) => println!("surehook delivers; {routes} on {scheme}://{}", server.address),
         None => println!("surehook delivers"),
     }
     Ok(until_stopped(server, connected, signals).await)
@@ -217,9 +227,11 @@ fn start_logs_with(globals: &Globals, filter: Option<String>) -> Result<(), CliE
     })
 }
 
-/// Reads the configuration file and applies the options that override it.
-fn settings(path: Option<&Path>, retention_days: Option<u16>) -> Result<Config, CliError> {
+/// Reads the configuration file and applies the options that override it, and its outbound proxy.
+fn settings(path: Option<&Path>, retention_days: Option<u16>, network: NetworkArgs) -> Result<Config, CliError> {
     let mut config = read_config(path)?;
+    network.apply(&mut config);
+    use_proxy(&config.outbound)?;
     if let Some(days) = retention_days {
         config.retention.published_days = days;
     }
@@ -235,9 +247,13 @@ impl From<ServeError> for CliError {
         match error {
             ServeError::Database(error) => error.into(),
             ServeError::Storage(error) => error.into(),
-            ServeError::Listen { .. } => {
-                Self::new(format!("{error}."), "Choose another address with --listen; port 0 picks a free port.")
+            ServeError::Listen { ref source, .. } if source.kind() == std::io::ErrorKind::InvalidData => {
+                Self::new(format!("{error}."), "See docs/network.md#tls.")
             }
+            ServeError::Listen { .. } => Self::new(
+                format!("{error}."),
+                "Choose another address with --listen or --metrics-listen; port 0 picks a free port.",
+            ),
             ServeError::Git(_) => Self::new(
                 format!("{}.", error_chain(&error)),
                 "Install git (Debian, Ubuntu: apt-get install git), or correct SUREHOOK_GIT or git.program.",

@@ -9,7 +9,7 @@ use super::client::with_client;
 use super::output::{Out, cell, properties, table, warn, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
-use crate::app::tokens::{CreateToken, CreatedToken, TokenView};
+use crate::app::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
 
 /// Access tokens.
 #[derive(Debug, Subcommand)]
@@ -18,7 +18,7 @@ pub enum TokenCommand {
     #[command(after_help = "Examples:\n  \
         surehook token create --push team/app --note laptop\n  \
         surehook token create --read 'team/*' --push team/docs\n  \
-        surehook token create --admin\n\n\
+        surehook token create --admin --expires 90d\n\n\
         Use the token as the Git password, with any user name.")]
     Create {
         /// Allow pushing to and reading a repository, GROUP/* or *. May be repeated
@@ -33,6 +33,9 @@ pub enum TokenCommand {
         /// A description, which webhooks show as the pusher
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
+        /// Its lifetime or expiry date, such as 90d or 2030-01-31 [default: never]
+        #[arg(long, value_name = "WHEN")]
+        expires: Option<String>,
     },
     /// List tokens, newest first
     #[command(after_help = "Example:\n  surehook token list --revoked --json")]
@@ -52,8 +55,13 @@ pub enum TokenCommand {
 
 pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<ExitCode, CliError> {
     with_client(globals, async |client| match command {
-        TokenCommand::Create { push, read, admin, note } => {
-            print_created(&client.create_token(CreateToken { note, is_admin: admin, push, read }).await?, out)
+        TokenCommand::Create { push, read, admin, note, expires } => {
+            let expires_at = match expires {
+                Some(text) => Some(parse_expiry(&text, client.now().await?)?),
+                None => None,
+            };
+            let request = CreateToken { note, is_admin: admin, push, read, expires_at };
+            print_created(&client.create_token(request).await?, out)
         }
         TokenCommand::List { revoked } => print_list(&client.list_tokens(revoked).await?, out),
         TokenCommand::Revoke { token_id } => {
@@ -74,6 +82,7 @@ fn print_created(created: &CreatedToken, out: Out) -> Result<(), CliError> {
             ("token", token.clone()),
             ("id", metadata.token_id.to_string()),
             ("permissions", permissions(metadata)),
+            ("expires", expiry(metadata)),
             ("note", metadata.note.clone().unwrap_or_default()),
         ]);
         format!("{rows}\n\nThe token is shown only once. Use it as the Git password, with any user name.")
@@ -82,7 +91,7 @@ fn print_created(created: &CreatedToken, out: Out) -> Result<(), CliError> {
 
 fn print_list(tokens: &[TokenView], out: Out) -> Result<(), CliError> {
     out.list(tokens, "There are no tokens. To create one, see: surehook token create --help", || {
-        let mut table = table(&["ID", "PERMISSIONS", "NOTE", "CREATED", "LAST USED", "REVOKED"]);
+        let mut table = table(&["ID", "PERMISSIONS", "NOTE", "CREATED", "LAST USED", "EXPIRES", "REVOKED"]);
         for token in tokens {
             table.add_row([
                 token.token_id.to_string(),
@@ -90,11 +99,17 @@ fn print_list(tokens: &[TokenView], out: Out) -> Result<(), CliError> {
                 cell(token.note.as_deref().unwrap_or("-"), 40),
                 when(token.created_at, token.as_of),
                 when_or(token.last_used_at, token.as_of, "never"),
+                expiry(token),
                 when_or(token.revoked_at, token.as_of, "-"),
             ]);
         }
         table
     })
+}
+
+fn expiry(token: &TokenView) -> String {
+    let time = when_or(token.expires_at, token.as_of, "never");
+    if token.is_expired() { format!("expired {time}") } else { time }
 }
 
 fn permissions(token: &TokenView) -> String {

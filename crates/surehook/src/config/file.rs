@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use surehook_outbox::Pooler;
 use surehook_outbox::maintenance::retention::RetentionSettings;
 
+pub use super::network::{HttpConfig, MetricsConfig, OutboundConfig};
 pub use super::watchdog::WatchdogConfig;
 use crate::model::alert::kind_names;
 
@@ -18,6 +19,12 @@ use crate::model::alert::kind_names;
 pub struct Config {
     /// The base URL at which clients reach this server, for the URLs in payloads. Empty: the listen address.
     pub public_url: String,
+    /// The listener for Git, the API and the dashboard.
+    pub http: HttpConfig,
+    /// Prometheus metrics.
+    pub metrics: MetricsConfig,
+    /// Outgoing webhook connections.
+    pub outbound: OutboundConfig,
     /// The delivery workers.
     pub worker: WorkerConfig,
     /// Git over HTTP.
@@ -319,6 +326,7 @@ pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
     config.public_url =
         super::urls::public_url(&config.public_url).map_err(|reason| wrong(format!("public_url: {reason}")))?;
     check(&config).map_err(|message| wrong(message.to_owned()))?;
+    super::network::check(&config.http, &config.metrics, &config.outbound).map_err(wrong)?;
     Ok(config)
 }
 

@@ -4,6 +4,7 @@
 
 pub mod file;
 pub(crate) mod input;
+pub(crate) mod network;
 pub(crate) mod urls;
 mod watchdog;
 

@@ -7,11 +7,11 @@ use gix::url::Scheme;
 const URL_BYTES_MAX: usize = 2048;
 
 /// The base URL of a server that listens on `address` and has no `public_url` setting.
-pub(crate) fn default_public_url(address: SocketAddr) -> String {
+pub(crate) fn default_public_url(scheme: &str, address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
-        format!("http://{}:{}", super::node_name(), address.port())
+        format!("{scheme}://{}:{}", super::node_name(), address.port())
     } else {
-        format!("http://{address}")
+        format!("{scheme}://{address}")
     }
 }
 

@@ -45,7 +45,7 @@ pub struct WatchdogConfig {
 /// A string that `Debug` output omits.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(transparent)]
-pub struct Hidden(String);
+pub struct Hidden(pub(super) String);
 
 impl std::fmt::Debug for Hidden {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -25,6 +25,11 @@ pub trait GitBackend: Send + Sync + 'static {
         Box::pin(async { Ok(false) })
     }
 
+    /// The branches that a push can neither rewrite nor delete, as names in which `*` matches any text.
+    fn protected_branches<'a>(&'a self, _granted: &'a Granted) -> BoxFuture<'a, Result<Vec<String>, Refusal>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Called before Git may update refs, to capture earlier updates first. May be cancelled and repeated.
     fn prepare_push<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<(), Refusal>>;
 

@@ -18,6 +18,7 @@ pub mod owner;
 pub mod pktline;
 pub mod presence;
 pub(crate) mod process;
+pub(crate) mod protection;
 pub mod push_answer;
 pub mod push_request;
 pub(crate) mod ref_lock;

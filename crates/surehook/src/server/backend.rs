@@ -22,6 +22,7 @@ use crate::git::{ref_lock, stale};
 use crate::repository::hosted::Storage;
 use crate::repository::maintenance::GiveWay;
 use crate::store::repositories::{self, Repository, RepositoryState};
+use crate::store::repository_access;
 use crate::store::tokens::{self, Verdict};
 use crate::store::{pushes, remotes};
 use crate::web::dashboard;
@@ -59,23 +60,43 @@ impl Backend {
         access: Access,
         credentials: Option<Credentials>,
     ) -> Result<Granted, Refusal> {
+        // Git sends an empty password for a URL with only a user name.
+        let credentials = credentials.filter(|given| !given.password.expose_secret().is_empty());
+        let Some(credentials) = credentials else {
+            return self.authorize_public(name, access, Refusal::Unauthenticated).await;
+        };
         let wanted = match access {
             Access::Read => tokens::Access::Read,
             Access::Push => tokens::Access::Push,
         };
-        let credentials = credentials.ok_or(Refusal::Unauthenticated)?;
         let token = credentials.password.expose_secret();
         let verdict =
             tokens::authorize(&self.database, token, name.as_str(), wanted).await.map_err(database_unavailable)?;
         let pusher = match verdict {
             Verdict::Granted { token_id, note, .. } => note.unwrap_or_else(|| format!("token {token_id}")),
             Verdict::Unknown => return Err(Refusal::Unauthenticated),
-            Verdict::Forbidden => return Err(Refusal::Forbidden),
+            Verdict::Forbidden => return self.authorize_public(name, access, Refusal::Forbidden).await,
         };
         let found = repositories::find_by_name(&self.database, name.as_str()).await.map_err(database_unavailable)?;
         let repository = self.on_disk(found.ok_or(Refusal::NotFound)?, name, access)?;
         self.verify_identity(&repository).await?;
         Ok(Granted { repository, pusher: Some(pusher) })
+    }
+
+    /// Allows reading a public repository. Private and missing ones get the same `refusal`, so names stay hidden.
+    async fn authorize_public(&self, name: &RepoName, access: Access, refusal: Refusal) -> Result<Granted, Refusal> {
+        if access == Access::Push {
+            return Err(refusal);
+        }
+        let found = repositories::find_by_name(&self.database, name.as_str()).await.map_err(database_unavailable)?;
+        let Some(found) = found else { return Err(refusal) };
+        let settings = repository_access::read(&self.database, found.repository_id).await;
+        if !settings.map_err(database_unavailable)?.public_read {
+            return Err(refusal);
+        }
+        let repository = self.on_disk(found, name, access)?;
+        self.verify_identity(&repository).await?;
+        Ok(Granted { repository, pusher: None })
     }
 
     fn on_disk(&self, found: Repository, name: &RepoName, access: Access) -> Result<RepositoryOnDisk, Refusal> {
@@ -158,6 +179,13 @@ impl GitBackend for Backend {
         Box::pin(async move {
             let session = self.database.session().await.map_err(database_unavailable)?;
             remotes::is_mirror(&session, granted.repository.id).await.map_err(database_unavailable)
+        })
+    }
+
+    fn protected_branches<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<Vec<String>, Refusal>> {
+        Box::pin(async move {
+            let settings = repository_access::read(&self.database, granted.repository.id).await;
+            Ok(settings.map_err(database_unavailable)?.protected_branches)
         })
     }
 

@@ -10,6 +10,7 @@ mod backend;
 mod drift;
 mod follow;
 mod hook_socket;
+mod listeners;
 mod loops;
 mod scan;
 mod statistics;
@@ -26,12 +27,12 @@ use std::time::Duration;
 use axum::Router;
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::{Database, DatabaseError, KeptWorker, Loops, Pulse, Subscribers, Wake, WorkerSettings};
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::drift::Drift;
+use self::listeners::Listeners;
 use self::loops::Supervisor;
 use self::scan::Scan;
 pub use self::watchdog::WatchdogSettings;
@@ -39,7 +40,6 @@ use self::watchdog::WatchdogThread;
 use crate::capture::announce::Announcer;
 use crate::config::file::Config;
 use crate::git::command::{Git, GitError, GitSettings};
-use crate::listener;
 use crate::payload::facts::Limits;
 use crate::payload::subject::subject_of;
 use crate::repository::hosted::{HostingError, Storage};
@@ -47,7 +47,7 @@ use crate::repository::maintenance::{GiveWay, Upkeep};
 use crate::store;
 use crate::telemetry::metrics::Metrics;
 use crate::web::git::{GitHttpSettings, GitService};
-use crate::web::health::{self, Health};
+use crate::web::health::Health;
 
 /// The settings of a server.
 #[derive(Debug)]
@@ -158,15 +158,15 @@ impl Engine {
         Ok(Self { workers, wake, metrics, supervisor, pulse, watchdog, ready: Arc::new(AtomicBool::new(false)) })
     }
 
-    fn router(&self, database: &Database, storage: Option<&Storage>, config: &Config) -> Router {
-        health::router(Health {
+    fn health(&self, database: &Database, config: &Config) -> Health {
+        Health {
             database: database.clone(),
             metrics: self.metrics.clone(),
             loops: self.supervisor.loops.clone(),
             pulse: self.pulse.clone(),
             ready: Arc::clone(&self.ready),
-        })
-        .merge(web::router(database, storage, config, &self.supervisor))
+            endpoints_max: config.metrics.endpoints_max,
+        }
     }
 
     async fn stop(&self, now: bool) {
@@ -203,9 +203,9 @@ impl Server {
                 "completed interrupted repository operations"
             );
         }
-        let listener = bind(listen).await?;
+        let listeners = Listeners::bind(Some(listen), &config).await?;
         let public_url = match config.public_url.as_str() {
-            "" => crate::config::urls::default_public_url(listener.local_addr().unwrap_or(listen)),
+            "" => crate::config::urls::default_public_url(config.http.scheme(), listeners.address()),
             configured => configured.to_owned(),
         };
         store::identity::record_public_url(&database, storage.storage_id, &public_url).await?;
@@ -233,8 +233,8 @@ impl Server {
         let scan = Scan { announcer, storage: storage.clone(), database: database.clone(), drift, pulse };
         engine.supervisor.start_following(&config, &scan, give_way, &engine.metrics);
         engine.supervisor.start_storage(&config, scan, maintenance);
-        let router = engine.router(&database, Some(&storage), &config).merge(service.router());
-        let server = Self::listen(listener, database, engine, Some(service), Some(router), config.grace())?;
+        let router = web::router(&database, Some(&storage), &config, &engine.supervisor).merge(service.router());
+        let server = Self::listen(listeners, database, engine, Some(service), router, &config);
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
         Ok(server)
     }
@@ -247,46 +247,26 @@ impl Server {
         watchdog: Option<WatchdogSettings>,
     ) -> Result<Self, ServeError> {
         store::prepare(&database).await?;
-        let listener = match listen {
-            Some(address) => Some(bind(address).await?),
-            None => None,
-        };
+        let listeners = Listeners::bind(listen, &config).await?;
         let engine = Engine::start(&database, &config, watchdog)?;
-        let router = listener.is_some().then(|| engine.router(&database, None, &config));
-        let server = match listener {
-            Some(listener) => Self::listen(listener, database, engine, None, router, config.grace())?,
-            None => {
-                engine.ready.store(true, Ordering::SeqCst);
-                let address = SocketAddr::from(([0, 0, 0, 0], 0));
-                let closing = CancellationToken::new();
-                Self { address, database, engine, git: None, http: None, closing, grace: config.grace() }
-            }
-        };
+        let router = listen.map(|_| web::router(&database, None, &config, &engine.supervisor)).unwrap_or_default();
+        let server = Self::listen(listeners, database, engine, None, router, &config);
         tracing::info!(workers = server.engine.workers.len(), "delivering");
         Ok(server)
     }
 
     fn listen(
-        listener: TcpListener,
+        listeners: Listeners,
         database: Database,
         engine: Engine,
         git: Option<GitService>,
-        router: Option<Router>,
-        grace: Duration,
-    ) -> Result<Self, ServeError> {
-        let unknown = SocketAddr::from(([0, 0, 0, 0], 0));
-        let address = listener.local_addr().map_err(|source| ServeError::Listen { address: unknown, source })?;
-        let closing = CancellationToken::new();
-        let router = router.unwrap_or_default();
-        // The socket stays bound while a failed listener restarts, so no other process can take the port.
-        let kept = listener.into_std().map_err(|source| ServeError::Listen { address, source })?;
-        let (loops, stop) = (engine.supervisor.loops.clone(), closing.clone());
-        let http = tokio::spawn(async move {
-            let begin = |_| serve_http(kept.try_clone(), router.clone(), stop.clone());
-            loops.keep("listener", None, stop.clone(), begin).await;
-        });
+        router: Router,
+        config: &Config,
+    ) -> Self {
+        let (address, closing) = (listeners.address(), CancellationToken::new());
+        let http = tokio::spawn(listeners.serve(router, engine.health(&database, config), closing.clone()));
         engine.ready.store(true, Ordering::SeqCst);
-        Ok(Self { address, database, engine, git, http: Some(http), closing, grace })
+        Self { address, database, engine, git, http: Some(http), closing, grace: config.grace() }
     }
 
     /// Shuts down gracefully: gives work in flight the grace period, joins every task and closes the pool. Idempotent.
@@ -328,14 +308,6 @@ impl Server {
     }
 }
 
-async fn serve_http(listener: std::io::Result<std::net::TcpListener>, router: Router, closing: CancellationToken) {
-    match listener.and_then(TcpListener::from_std) {
-        // `close_http` enforces the deadline.
-        Ok(listener) => listener::serve(listener, router, closing, Duration::MAX).await,
-        Err(error) => tracing::error!(%error, "the listener cannot be used"),
-    }
-}
-
 fn maintenance(
     database: &Database,
     storage: &Storage,
@@ -354,10 +326,6 @@ fn maintenance(
         give_way,
         observer: Arc::new(move |task, ended| observed.observe_upkeep(task, ended)),
     }
-}
-
-async fn bind(address: SocketAddr) -> Result<TcpListener, ServeError> {
-    TcpListener::bind(address).await.map_err(|source| ServeError::Listen { address, source })
 }
 
 fn git_settings(config: &Config) -> GitHttpSettings {

@@ -3,7 +3,7 @@
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::tokens::{GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, RECORD_USE, hash, is_well_formed};
+use super::tokens::{GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, IS_VALID, RECORD_USE, hash, is_well_formed};
 
 /// Identifies a token.
 #[derive(Clone, Copy)]
@@ -25,7 +25,7 @@ pub(crate) struct Readable {
     pub(crate) names: Vec<String>,
 }
 
-/// Returns `None` for an unknown or revoked token. Updates `last_used_at` at most once a minute.
+/// Returns `None` for an unknown, expired or revoked token. Updates `last_used_at` at most once a minute.
 pub(crate) async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<TokenAccess>, DatabaseError> {
     let (token_hash, token_id) = match key {
         TokenKey::Value(text) if !is_well_formed(text) => return Ok(None),
@@ -41,7 +41,7 @@ pub(crate) async fn find(database: &Database, key: TokenKey<'_>) -> Result<Optio
                  WHERE NOT t.is_admin AND r.state NOT IN ('deleted', 'detached')
                    AND EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id AND {GRANT_COVERS_REPOSITORY})
                 ) AS readable
-          WHERE (t.token_hash = $1 OR t.token_id = $2) AND t.revoked_at IS NULL"
+          WHERE (t.token_hash = $1 OR t.token_id = $2) AND {IS_VALID}"
     );
     let session = database.session().await?;
     let Some(row) = session.query_opt(&sql, &[&token_hash, &token_id]).await? else { return Ok(None) };

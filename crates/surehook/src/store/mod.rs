@@ -15,6 +15,7 @@ pub(crate) mod push_search;
 pub mod pushes;
 pub(crate) mod remotes;
 pub mod repositories;
+pub(crate) mod repository_access;
 pub(crate) mod routes;
 pub(crate) mod scopes;
 pub(crate) mod sequence;
@@ -53,6 +54,7 @@ pub const REPOSITORIES: &[Migration] = &[
         name: "20261226_remote_encryption",
         sql: include_str!("../../migrations/20261226_remote_encryption.sql"),
     },
+    Migration { name: "20261226_access", sql: include_str!("../../migrations/20261226_access.sql") },
 ];
 
 /// The tables of a server or worker.

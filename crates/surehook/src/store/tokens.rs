@@ -36,7 +36,7 @@ pub enum Verdict {
         /// Whether the token has every permission.
         is_admin: bool,
     },
-    /// The token is unknown or revoked (401).
+    /// The token is unknown, expired or revoked (401).
     Unknown,
     /// The token is valid but lacks this permission (403).
     Forbidden,
@@ -107,6 +107,14 @@ pub enum Revoked {
 
 /// Creates a token and returns its value, which cannot be retrieved later. On error nothing is stored.
 pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String), TokenError> {
+    create_expiring(database, new, None).await
+}
+
+pub(crate) async fn create_expiring(
+    database: &Database,
+    new: NewToken,
+    expires_at: Option<Timestamp>,
+) -> Result<(Token, String), TokenError> {
     if !new.is_admin && new.push.is_empty() && new.read.is_empty() {
         return Err(TokenError::NoGrant);
     }
@@ -116,8 +124,9 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
     let transaction = session.transaction().await?;
     let row = transaction
         .query_one(
-            "INSERT INTO tokens (token_hash, note, is_admin) VALUES ($1, $2, $3) RETURNING token_id, created_at",
-            &[&hash(&text), &new.note, &new.is_admin],
+            "INSERT INTO tokens (token_hash, note, is_admin, expires_at) VALUES ($1, $2, $3, $4)
+             RETURNING token_id, created_at",
+            &[&hash(&text), &new.note, &new.is_admin, &expires_at],
         )
         .await?;
     let (token_id, created_at): (Uuid, Timestamp) = (row.try_get(0)?, row.try_get(1)?);
@@ -137,10 +146,17 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
 
 /// Lists tokens, newest first.
 pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>, DatabaseError> {
+    Ok(list_with_expiry(database, with_revoked).await?.into_iter().map(|(token, _)| token).collect())
+}
+
+pub(crate) async fn list_with_expiry(
+    database: &Database,
+    with_revoked: bool,
+) -> Result<Vec<(Token, Option<Timestamp>)>, DatabaseError> {
     let session = database.session().await?;
     let rows = session
         .query(
-            "SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at,
+            "SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at, t.expires_at,
                     ARRAY(SELECT g.repository FROM token_grants AS g WHERE g.token_id = t.token_id AND g.access = 'push' ORDER BY 1) AS push,
                     ARRAY(SELECT g.repository FROM token_grants AS g WHERE g.token_id = t.token_id AND g.access = 'read' ORDER BY 1) AS read
                FROM tokens AS t WHERE $1 OR t.revoked_at IS NULL ORDER BY t.created_at DESC, t.token_id LIMIT 10000",
@@ -149,7 +165,7 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
         .await?;
     rows.iter()
         .map(|row| {
-            Ok(Token {
+            let token = Token {
                 token_id: row.try_get("token_id")?,
                 note: row.try_get("note")?,
                 is_admin: row.try_get("is_admin")?,
@@ -158,7 +174,8 @@ pub async fn list(database: &Database, with_revoked: bool) -> Result<Vec<Token>,
                 created_at: row.try_get("created_at")?,
                 last_used_at: row.try_get("last_used_at")?,
                 revoked_at: row.try_get("revoked_at")?,
-            })
+            };
+            Ok((token, row.try_get("expires_at")?))
         })
         .collect()
 }
@@ -200,7 +217,7 @@ pub async fn authorize(
                     SELECT FROM token_grants AS g, (SELECT $2::text AS name) AS r
                      WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
                        AND {GRANT_COVERS_REPOSITORY}) AS granted
-           FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL"
+           FROM tokens AS t WHERE t.token_hash = $1 AND {IS_VALID}"
     );
     let row = session.query_opt(&sql, &[&hash(text), &repository, &access.as_str()]).await?;
     let Some(row) = row else { return Ok(Verdict::Unknown) };
@@ -216,6 +233,9 @@ pub async fn authorize(
 
 /// A condition on a grant `g` and a repository `r`.
 pub(super) const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name) OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1))))";
+/// A condition on a token `t`.
+pub(super) const IS_VALID: &str =
+    "(t.revoked_at IS NULL AND (t.expires_at IS NULL OR t.expires_at > clock_timestamp()))";
 /// A condition on a token `t`.
 pub(super) const IS_USE_OUTDATED: &str =
     "(t.last_used_at IS NULL OR t.last_used_at < clock_timestamp() - interval '1 minute')";

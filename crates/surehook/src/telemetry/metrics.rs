@@ -74,6 +74,7 @@ pub struct Metrics {
     restarts: IntCounterVec,
     listening: IntGauge,
     reconnects: IntCounter,
+    auth_failures: IntCounter,
     pulse: Pulse,
     watchdog: Counts,
     job_items: IntCounterVec,
@@ -123,7 +124,9 @@ impl Metrics {
             job_items.with_label_values(&[kind, ended]);
         }
         let polls = poll_counter()?;
+        let auth_failures = IntCounter::new("surehook_auth_failures_total", "Requests with invalid credentials.")?;
         let registry = Registry::new();
+        registry.register(Box::new(auth_failures.clone()))?;
         registry.register(Box::new(polls.clone()))?;
         registry.register(Box::new(restarts.clone()))?;
         registry.register(Box::new(listening.clone()))?;
@@ -143,6 +146,7 @@ impl Metrics {
             restarts,
             listening,
             reconnects,
+            auth_failures,
             pulse,
             watchdog: Counts::default(),
         })
@@ -157,6 +161,10 @@ impl Metrics {
     /// Counts a poll of a followed repository.
     pub(crate) fn observe_poll(&self, result: PollResult) {
         self.polls.with_label_values(&[result]).inc();
+    }
+
+    pub(crate) fn observe_auth_failure(&self) {
+        self.auth_failures.inc();
     }
 
     /// Counts a loop restart.

@@ -1,5 +1,6 @@
 //! Logs and metrics.
 
+pub(crate) mod endpoints;
 pub mod logs;
 pub mod metrics;
 pub(crate) mod remotes;

@@ -9,10 +9,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use surehook_outbox::store::{retention, upkeep};
+use surehook_outbox::store::{endpoint_gauges, retention, upkeep};
 use surehook_outbox::{Database, DatabaseError, Loops, Pulse};
 
 use crate::store::{alerts, remotes, watches};
+use crate::telemetry::endpoints;
 use crate::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
 
 /// Probes and scrapes must not hang when the database does.
@@ -28,16 +29,18 @@ pub(crate) struct Health {
     pub(crate) metrics: Metrics,
     pub(crate) loops: Loops,
     pub(crate) pulse: Pulse,
+    /// The most endpoints that get their own metrics.
+    pub(crate) endpoints_max: u16,
     /// False during shutdown.
     pub(crate) ready: Arc<AtomicBool>,
 }
 
-pub(crate) fn router(state: Health) -> Router {
-    Router::new()
-        .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
-        .route("/metrics", get(metrics))
-        .with_state(state)
+pub(crate) fn probe_router(state: Health) -> Router {
+    Router::new().route("/healthz", get(|| async { "ok\n" })).route("/readyz", get(ready)).with_state(state)
+}
+
+pub(crate) fn metrics_router(state: Health) -> Router {
+    Router::new().route("/metrics", get(metrics)).with_state(state)
 }
 
 /// Ready means: not shutting down, no essential loop is down, and the database responds and accepts the workers'
@@ -68,11 +71,13 @@ async fn metrics(State(health): State<Health>) -> Response {
         let lag_s = retention::standing(&session).await?.lag_s;
         let (gauges, bloat) = (upkeep::gauges(&session).await?, upkeep::bloat(&session, &BUSY_TABLES).await?);
         let sources = (watches::gauges(&session).await?, remotes::polls::gauges(&session).await?);
-        Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, sources))
+        let per_endpoint = endpoint_gauges::read(&session, health.endpoints_max).await?;
+        Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, sources, per_endpoint))
     };
     let text = match with_timeout(read).await {
-        Ok((gauges, bloat, alerts, retention, (watches, remotes))) => {
+        Ok((gauges, bloat, alerts, retention, (watches, remotes), per_endpoint)) => {
             let page = health.metrics.render(&gauges, &bloat, &alerts, &retention);
+            let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
             page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
         }
         Err(reason) => Err(reason),

@@ -1,6 +1,7 @@
 //! HTTP routes. Handlers translate between HTTP and the layers below, and contain no SQL.
 
 pub(crate) mod api;
+pub(crate) mod auth_failures;
 pub(crate) mod dashboard;
 pub mod git;
 pub(crate) mod health;

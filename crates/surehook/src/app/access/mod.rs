@@ -49,7 +49,7 @@ pub(crate) async fn authenticate(system: &App, token: &str) -> Result<Caller, Ap
     find_caller(system, TokenKey::Value(token)).await
 }
 
-/// Identifies the holder of a session that was started with this token, unless the token has been revoked since.
+/// Identifies the holder of a session that was started with this token, unless the token is no longer valid.
 pub(crate) async fn resume(system: &App, token_id: Uuid) -> Result<Caller, AppError> {
     find_caller(system, TokenKey::Id(token_id)).await
 }
@@ -118,7 +118,7 @@ pub(super) fn conceal(error: DatabaseError) -> AppError {
 async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError> {
     let found = access::find(&system.database, key).await.map_err(conceal)?;
     let TokenAccess { token_id, note, readable } = found.ok_or_else(|| {
-        AppError::unauthenticated("The token is unknown or has been revoked.")
+        AppError::unauthenticated("The token is unknown, has expired or has been revoked.")
             .hint("Check that it was copied completely, or create a new one on the server.")
     })?;
     let name = note.unwrap_or_else(|| format!("token {token_id}"));

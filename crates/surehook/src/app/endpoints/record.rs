@@ -102,6 +102,8 @@ impl From<Endpoint> for EndpointRecord {
 pub(crate) struct OptionsView {
     /// The certificates that are trusted in addition to the system roots.
     pub(crate) ca_subjects: Vec<String>,
+    /// Private networks that the URL may resolve to without `allow_private`.
+    pub(crate) allowed_ranges: Vec<String>,
     /// Statuses that count as success in addition to 2xx.
     pub(crate) accept_statuses: Vec<u16>,
     /// Text before the digest in `X-Signature`.
@@ -118,6 +120,7 @@ impl From<DeliveryOptions> for OptionsView {
     fn from(options: DeliveryOptions) -> Self {
         Self {
             ca_subjects: options.ca_subjects,
+            allowed_ranges: options.allowed_ranges,
             accept_statuses: options.accept_statuses,
             signature_prefix: options.signature_prefix,
             basic_auth: options.basic_auth,

@@ -72,8 +72,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    let endpoint = endpoints::add_in(&transaction, new).await?;
-    options::set(&transaction, endpoint.endpoint_id, &request.settings.options_change()).await?;
+    let endpoint = endpoints::add_with_options(&transaction, new, &request.settings.options_change()).await?;
     let warnings = configure::save(&transaction, &endpoint, &routing).await?;
     let job = match &backfill {
         Some(backfill) => Some(create_backfill_in(&transaction, &endpoint, backfill).await?),
@@ -109,11 +108,12 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointSettings) -> Resu
 
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
+    // The options come first, because the URL is checked against the allowed ranges.
+    options::set(&transaction, endpoint_id, &settings.options_change()).await?;
     let mut endpoint = endpoints::set_in(&transaction, &endpoint_id.to_string(), change).await?;
     if settings.end_rotation {
         endpoint = end_rotation(&transaction, endpoint).await?;
     }
-    options::set(&transaction, endpoint_id, &settings.options_change()).await?;
     let routing = settings.routing(Routing::load(&transaction, endpoint_id).await?)?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     transaction.commit().await?;

@@ -43,6 +43,8 @@ pub(crate) struct EndpointSettings {
     pub(crate) conflict: Option<String>,
     /// Whether the URL may resolve to a loopback or private address.
     pub(crate) allow_private: Option<bool>,
+    /// The only private addresses or CIDR ranges that it may resolve to. Turns `allow_private` off.
+    pub(crate) allowed_ranges: Option<Vec<String>>,
     /// The timeout of one attempt.
     pub(crate) timeout_ms: Option<i32>,
     /// The longest delay between attempts.
@@ -95,6 +97,7 @@ impl EndpointSettings {
             || self.end_rotation
             || self.headers.is_some()
             || self.allow_private.is_some()
+            || self.allowed_ranges.is_some()
             || self.accept_statuses.is_some()
     }
 
@@ -114,7 +117,7 @@ impl EndpointSettings {
             ordered: self.ordered,
             on_dead: self.on_dead.as_deref().map(parse_on_dead).transpose()?,
             conflict: self.conflict.as_deref().map(parse_conflict).transpose()?,
-            allow_private: self.allow_private,
+            allow_private: self.allow_private.or(self.has_ranges().then_some(false)),
             timeout_ms: self.timeout_ms,
             retry_max_delay_ms: self.retry_max_delay_ms,
             max_attempts: self.max_attempts,
@@ -129,6 +132,8 @@ impl EndpointSettings {
     pub(super) fn options_change(&self) -> DeliveryOptionsChange {
         let mut change = DeliveryOptionsChange::default();
         change.ca_certificates = self.ca_certificates.clone().map(Some).or(self.clear_ca_certificates.then_some(None));
+        // Allowing every address replaces the list, which would otherwise look like a restriction.
+        change.allowed_ranges = self.allowed_ranges.clone().or((self.allow_private == Some(true)).then(Vec::new));
         change.accept_statuses = self.accept_statuses.clone();
         change.signature_prefix = self.signature_prefix.as_deref().map(|prefix| match prefix {
             "" | "none" => None,
@@ -155,8 +160,13 @@ impl EndpointSettings {
         Ok(Routing { filter, template })
     }
 
+    fn has_ranges(&self) -> bool {
+        self.allowed_ranges.as_ref().is_some_and(|ranges| !ranges.is_empty())
+    }
+
     fn check_exclusions(&self) -> Result<(), AppError> {
         let exclusions = [
+            (self.allow_private == Some(true) && self.has_ranges(), "allow_private and allowed_ranges"),
             (self.repository.is_some() && self.aggregate_id.is_some(), "repository and aggregate_id"),
             (self.end_rotation && (self.secret.is_some() || self.secret_next.is_some()), "end_rotation and a secret"),
             (self.adaptive_timeout && self.timeout_ms.is_some(), "adaptive_timeout and timeout_ms"),

@@ -16,10 +16,14 @@ use super::{App, AppError, Page, PageRequest, WithWarnings};
 use crate::config::urls;
 use crate::git::backend::ObjectFormat;
 use crate::git::name::RepoName;
+use crate::git::protection;
 use crate::repository::hosted;
 use crate::store::identity::{self, Overrides, RepositoryIdentity};
 use crate::store::repositories::{self, Repository};
+use crate::store::repository_access::{self, AccessSettings};
 use crate::store::{lookup, remotes, scopes};
+
+const PROTECTED_PATTERNS_MAX: usize = 100;
 
 /// A new hosted repository.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -45,6 +49,10 @@ pub(crate) struct UpdateRepository {
     pub(crate) ssh_url: Option<String>,
     /// A positive number, or 0 to restore the default.
     pub(crate) forge_id: Option<i64>,
+    /// Whether clones and fetches need no token.
+    pub(crate) public_read: Option<bool>,
+    /// The branches that cannot be force-pushed or deleted; `*` matches any text. Replaces the list.
+    pub(crate) protected_branches: Option<Vec<String>>,
 }
 
 /// Creates an empty repository.
@@ -77,10 +85,21 @@ pub(crate) async fn show(app: &App, name: &str) -> Result<RepositoryDetails, App
     let Some(RepositoryIdentity { web_url, clone_url, ssh_url, forge_id, .. }) = identity else {
         return Err(unknown(app, name).await);
     };
+    let AccessSettings { public_read, protected_branches } =
+        repository_access::read(&app.database, repository.repository_id).await?;
     let default_branch = hosted::default_branch(&app.database, &repository).await?;
     let mirrors = remotes::mirrors_among(&app.database.session().await?, &[repository.repository_id]).await?;
     let summary = RepositorySummary::new(repository, &mirrors);
-    Ok(RepositoryDetails { summary, default_branch, web_url, clone_url, ssh_url, forge_id })
+    Ok(RepositoryDetails {
+        summary,
+        default_branch,
+        web_url,
+        clone_url,
+        ssh_url,
+        forge_id,
+        public_read,
+        protected_branches,
+    })
 }
 
 /// Applies to later events. Only a change of the default branch needs the storage.
@@ -96,11 +115,18 @@ pub(crate) async fn update(app: &App, name: &str, request: UpdateRepository) -> 
         forge_id: request.forge_id,
     };
     let repository = find(app, name).await?;
+    let protected = request.protected_branches.as_deref().map(parse_protected).transpose()?;
+    if protected.as_ref().is_some_and(|list| !list.is_empty()) && show(app, name).await?.summary.origin != "hosted" {
+        return Err(AppError::conflict(format!("Cannot protect branches of {name}: it is not a hosted repository."))
+            .hint("Protect them on the server that receives its pushes."));
+    }
     let change = async {
         if let Some(branch) = request.default_branch {
             app.open_storage().await?.set_default_branch(&repository, branch.trim()).await?;
         }
-        identity::update(&app.database, repository.repository_id, &overrides).await.map_err(AppError::from)
+        let id = repository.repository_id;
+        identity::update(&app.database, id, &overrides).await?;
+        repository_access::update(&app.database, id, request.public_read, protected).await.map_err(AppError::from)
     };
     app.audited("repository.update", &repository.name, details, change).await?;
     show(app, name).await
@@ -136,6 +162,17 @@ pub(super) fn parse_name(name: &str) -> Result<RepoName, AppError> {
     RepoName::parse(name).map_err(|error| {
         AppError::invalid(format!("{name:?} is not a valid repository name: {error}.")).hint("For example: team/app")
     })
+}
+
+fn parse_protected(patterns: &[String]) -> Result<Vec<String>, AppError> {
+    if patterns.len() > PROTECTED_PATTERNS_MAX {
+        return Err(AppError::invalid(format!("At most {PROTECTED_PATTERNS_MAX} branch patterns can be protected.")));
+    }
+    let invalid = |text: &str| {
+        AppError::invalid(format!("Invalid branch pattern {text:?}."))
+            .hint("Use one name, with * as the only wildcard.")
+    };
+    patterns.iter().map(|text| protection::parse_pattern(text).ok_or_else(|| invalid(text))).collect()
 }
 
 fn parse_url(

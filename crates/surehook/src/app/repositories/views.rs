@@ -56,6 +56,10 @@ pub(crate) struct RepositoryDetails {
     pub(crate) ssh_url: Option<String>,
     /// Its numeric id in forge payload formats.
     pub(crate) forge_id: i64,
+    /// Whether clones and fetches need no token.
+    pub(crate) public_read: bool,
+    /// Patterns of the branches that cannot be force-pushed or deleted.
+    pub(crate) protected_branches: Vec<String>,
 }
 
 /// A deleted repository that can still be restored.

@@ -12,6 +12,9 @@ use crate::cli::output::cell;
 
 #[derive(Debug, Default, Args)]
 pub(in crate::cli) struct DeliveryOptionArgs {
+    /// Allow only these private addresses, such as 10.1.0.0/16, instead of --allow-private. Replaces the list; none clears it
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    allow_range: Option<Vec<String>>,
     /// Also trust the certificates in this PEM file. Its contents are stored, not its path
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -35,6 +38,7 @@ impl DeliveryOptionArgs {
         if let Some(path) = &self.ca_file {
             settings.ca_certificates = Some(read_ca_file(path).await?);
         }
+        settings.allowed_ranges = self.allow_range.map(|ranges| if ranges == ["none"] { Vec::new() } else { ranges });
         settings.clear_ca_certificates = self.no_ca_file;
         let statuses = self.accept_status.iter().flat_map(|statuses| statuses.0.clone());
         settings.accept_statuses = (!self.accept_status.is_empty()).then(|| statuses.collect());
@@ -50,6 +54,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let timeout = format!("currently {} s, at most 60 s", f64::from(options.current_timeout_ms) / 1000.0);
     vec![
         ("adaptive timeout", if options.adaptive_timeout { timeout } else { String::new() }),
+        ("allowed ranges", options.allowed_ranges.join(", ")),
         ("accepted statuses", statuses.join(", ")),
         ("signature prefix", options.signature_prefix.clone().unwrap_or_default()),
         ("trusted certificates", cell(&options.ca_subjects.join("; "), 200)),

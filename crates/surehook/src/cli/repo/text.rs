@@ -68,6 +68,8 @@ pub(super) fn details(details: &RepositoryDetails, now: Timestamp) -> String {
         ("origin", summary.origin.clone()),
         ("path", cell(&summary.path, 300)),
         ("default branch", cell(details.default_branch.as_deref().unwrap_or("-"), 300)),
+        ("public read", if details.public_read { "yes" } else { "no" }.into()),
+        ("protected branches", details.protected_branches.join(", ")),
         ("web URL", details.web_url.clone()),
         ("clone URL", details.clone_url.clone()),
         ("SSH URL", details.ssh_url.clone().unwrap_or_else(|| "-".into())),

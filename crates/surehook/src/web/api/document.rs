@@ -9,7 +9,7 @@ use super::extract::{PageParameters, Paged, Query};
 use super::{PREFIX, Problem, problem};
 
 const ERRORS: [(&str, &str); 3] = [
-    ("401", "The token is missing, unknown or revoked."),
+    ("401", "The token is missing, unknown, expired or revoked."),
     ("4XX", "The request is invalid, forbidden, about an unknown record, or in conflict with the current state."),
     ("503", "The server is busy or stopping, or its database or storage is unavailable."),
 ];

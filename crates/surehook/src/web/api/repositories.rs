@@ -77,7 +77,7 @@ async fn show(Admin(app): Admin, Path(name): Path<String>) -> Reply<RepositoryDe
     ok(repositories::show(&app, &name).await?)
 }
 
-/// Change a repository's default branch, or the URLs and id that its payloads report
+/// Change a repository's default branch, its access rules, or the URLs and id that its payloads report
 #[utoipa::path(patch, path = "/repositories/{name}", params(("name" = String, Path)), request_body = UpdateRepository,
     responses((status = 200, body = RepositoryDetails)))]
 async fn update(

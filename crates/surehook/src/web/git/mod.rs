@@ -30,9 +30,11 @@ use crate::git::command::{Git, Phase, Service, ServiceCall};
 use crate::git::gate::Gate;
 use crate::git::lock::{self, Locked};
 use crate::git::process::GitProcess;
+use crate::git::protection;
 use crate::git::ref_lock::RefLock;
 use reply::Refused;
 use request::Caller;
+pub(super) use request::has_password;
 use route::{Kind, Route};
 pub use settings::GitHttpSettings;
 use slots::Slots;
@@ -142,7 +144,10 @@ impl GitService {
                 Err(error) => return Err(self.storage_error(granted, &error)),
             },
         };
-        let config = self.git_config(service, granted);
+        let mut config = self.git_config(service, granted);
+        if (service, phase) == (Service::ReceivePack, Phase::Request) {
+            config.extend(self.protect_branches(granted).await?);
+        }
         let protocol = caller.protocol_for(service);
         let pusher = granted.pusher.as_deref();
         let ref_lock = ref_lock.map(RefLock::share).transpose().map_err(|error| self.storage_error(granted, &error))?;
@@ -150,6 +155,18 @@ impl GitService {
         let locks = lock.filter(|_| phase == Phase::Request).into_iter().chain(ref_lock).collect();
         let call = ServiceCall { repository: path, protocol, pusher, config, locks };
         self.inner.git.serve(service, phase, call).map_err(|error| self.storage_error(granted, &error))
+    }
+
+    /// The Git setting that protects the repository's branches. A push is refused if they cannot be protected.
+    async fn protect_branches(&self, granted: &Granted) -> Result<Option<(&'static str, String)>, Refused> {
+        let (repository, patterns) = (&granted.repository, self.inner.backend.protected_branches(granted).await?);
+        if patterns.is_empty() || repository.origin == Origin::Imported {
+            return Ok(None);
+        }
+        protection::enforce(&self.inner.git, &repository.path, &patterns).await.map(Some).map_err(|error| {
+            tracing::error!(repository = %repository.name, %error, "cannot enforce protected branches");
+            Refused::busy(format!("the server cannot enforce protected branches, so nothing was pushed: {error}"))
+        })
     }
 
     async fn enter_gate(&self, granted: &Granted) -> Result<Gate, Refused> {

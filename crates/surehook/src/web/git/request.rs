@@ -5,7 +5,7 @@ use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use secrecy::SecretString;
+use secrecy::{ExposeSecret as _, SecretString};
 
 use super::reply::Refused;
 use crate::git::backend::Credentials;
@@ -56,6 +56,11 @@ pub(super) fn check_content_type(headers: &HeaderMap, service: Service) -> Resul
     if given == Some(expected.as_bytes()) { Ok(()) } else { Err(Refused::media_type(&expected)) }
 }
 
+/// Whether the request carries a bearer token or a non-empty password.
+pub(in crate::web) fn has_password(headers: &HeaderMap) -> bool {
+    credentials(headers).is_some_and(|given| !given.password.expose_secret().is_empty())
+}
+
 fn safe_protocol(value: &str) -> Option<String> {
     let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'=' | b':' | b'-' | b'.' | b'_');
     (!value.is_empty() && value.len() <= PROTOCOL_BYTES_MAX && value.bytes().all(is_safe)).then(|| value.to_owned())
@@ -78,7 +83,6 @@ fn credentials(headers: &HeaderMap) -> Option<Credentials> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use secrecy::ExposeSecret as _;
 
     fn read(value: &str) -> Option<(String, String)> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]);

@@ -24,7 +24,7 @@ async fn list(visit: Visit) -> Outcome {
             .show(ui::empty("No tokens", html! { p { "Create one for each person or system that needs access." } })));
     }
     let rows = html! { @for token in &tokens { (row(&visit, token)) } };
-    Ok(screen.show(ui::table("Tokens", &["Token", "Permissions", "Created", "Last used", "Access"], rows)))
+    Ok(screen.show(ui::table("Tokens", &["Token", "Permissions", "Created", "Last used", "Expires", "Access"], rows)))
 }
 
 async fn new(visit: Visit) -> Outcome {
@@ -35,6 +35,7 @@ async fn new(visit: Visit) -> Outcome {
     let fields = html! {
         (Field::new("note", "Name").hint("Shown as the pusher, and in the audit log.").required().input(""))
         div.fields { (grants("push", "Can push to")) (grants("read", "Can only read")) }
+        (Field::new("expires", "Expires").hint("A lifetime or a date. Leave empty for never.").example("90d").input(""))
         (Field::new("admin", "Administrator").hint("Has every permission, including this page.").checkbox(false))
         div.row { button.primary { "Create token" } a.button.quiet href="tokens" { "Cancel" } }
     };
@@ -49,6 +50,7 @@ async fn create(visit: Visit) -> Outcome {
         is_admin: form.has("admin"),
         push: form.lines("push"),
         read: form.lines("read"),
+        expires_at: form.optional("expires").map(|text| tokens::parse_expiry(&text, visit.session.now)).transpose()?,
     };
     let created = tokens::create(visit.admin()?, request).await?;
     Ok(Screen::new("Token created").show(html! {
@@ -78,6 +80,10 @@ fn row(visit: &Visit, token: &TokenView) -> Markup {
             }
             td { (ui::time(token.created_at)) }
             td { (ui::time_or(token.last_used_at, "Never")) }
+            td {
+                @if token.is_expired() { (ui::badge(Tone::Neutral, "Expired")) }
+                @else { (ui::time_or(token.expires_at, "Never")) }
+            }
             td {
                 @if token.revoked_at.is_some() {
                     (ui::badge(Tone::Neutral, "Revoked"))

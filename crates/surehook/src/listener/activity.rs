@@ -1,0 +1,69 @@
+//! Tracks which connections are idle, so that a full listener can close one.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+
+/// A client always gets this long to send its request.
+const IDLE_MIN: Duration = Duration::from_secs(1);
+
+/// The state of one connection. It is idle unless it has sent a whole request head and awaits or reads the response.
+pub(super) struct Activity {
+    state: Mutex<State>,
+    eviction: Notify,
+}
+
+struct State {
+    requests: usize,
+    idle_since: Instant,
+}
+
+/// Keeps a connection from being evicted until it is dropped.
+pub(super) struct InFlight(Arc<Activity>);
+
+pub(super) fn evict_longest_idle(activities: &[Weak<Activity>]) {
+    let open = activities.iter().filter_map(Weak::upgrade);
+    let idle = open.filter_map(|activity| Some((activity.evictable_since()?, activity)));
+    if let Some((_, activity)) = idle.min_by_key(|(since, _)| *since) {
+        activity.eviction.notify_one();
+    }
+}
+
+impl Activity {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self { state: Mutex::new(State { requests: 0, idle_since: Instant::now() }), eviction: Notify::new() })
+    }
+
+    pub(super) fn begin_request(self: &Arc<Self>) -> InFlight {
+        self.state().requests += 1;
+        InFlight(Arc::clone(self))
+    }
+
+    /// Completes when the connection must close.
+    pub(super) async fn evicted(&self) {
+        loop {
+            self.eviction.notified().await;
+            // A request may have arrived since the connection was chosen.
+            if self.evictable_since().is_some() {
+                return;
+            }
+        }
+    }
+
+    fn evictable_since(&self) -> Option<Instant> {
+        let state = self.state();
+        (state.requests == 0 && state.idle_since.elapsed() >= IDLE_MIN).then_some(state.idle_since)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let mut state = self.0.state();
+        *state = State { requests: state.requests - 1, idle_since: Instant::now() };
+    }
+}

@@ -1,0 +1,97 @@
+//! Serves one connection: the TLS handshake, then its requests.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use http::{Request, Response};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use rustix::net::sockopt::set_tcp_user_timeout;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use super::activity::{Activity, InFlight};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the usual client idle timeout of 90 s, so that the client closes first.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
+/// How long sent data may stay unacknowledged.
+const WRITE_TIMEOUT_MS: u32 = 300_000;
+
+/// The address at the other end of the connection. Every request has it as an extension.
+#[derive(Clone, Copy)]
+pub(crate) struct Peer(pub(crate) IpAddr);
+
+pub(super) struct Connection {
+    pub(super) peer: Peer,
+    pub(super) activity: Arc<Activity>,
+    pub(super) router: Router,
+    pub(super) closing: CancellationToken,
+}
+
+impl Connection {
+    pub(super) async fn serve(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
+        // Small responses must not wait for earlier acknowledgements.
+        let _ = stream.set_nodelay(true);
+        // Disconnects a client that stops reading.
+        let _ = set_tcp_user_timeout(&stream, WRITE_TIMEOUT_MS);
+        let ended = tokio::select! {
+            biased;
+            ended = self.negotiate(stream, tls) => ended,
+            () = self.activity.evicted() => Err(io::Error::other("it was idle at the connection limit")),
+        };
+        if let Err(error) = ended {
+            tracing::debug!(client = %self.peer.0, %error, "a connection ended early");
+        }
+    }
+
+    async fn negotiate(&self, stream: TcpStream, tls: Option<TlsAcceptor>) -> io::Result<()> {
+        let Some(tls) = tls else { return self.serve_requests(stream).await };
+        let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream));
+        let Some(stream) = self.closing.run_until_cancelled(handshake).await else { return Ok(()) };
+        self.serve_requests(stream??).await
+    }
+
+    async fn serve_requests(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> io::Result<()> {
+        let (peer, activity) = (self.peer, Arc::clone(&self.activity));
+        let router = TowerToHyperService::new(self.router.clone());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(peer);
+            let (in_flight, response) = (activity.begin_request(), router.call(request));
+            async move { Ok::<_, Infallible>(hold_until_sent(response.await?, in_flight)) }
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .serve_connection(TokioIo::new(stream), service);
+        let mut connection = std::pin::pin!(connection);
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            () = self.closing.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        };
+        ended.map_err(io::Error::other)
+    }
+}
+
+/// Makes the body own the guard. Unlike `map_frame`, `map_err` keeps the body's length.
+fn hold_until_sent(response: Response<Body>, in_flight: InFlight) -> Response<Body> {
+    let holder = move |error: axum::Error| {
+        let _held = &in_flight;
+        error
+    };
+    response.map(|body| Body::new(body.map_err(holder)))
+}
