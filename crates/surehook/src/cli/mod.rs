@@ -33,6 +33,7 @@ pub mod replay;
 pub mod repo;
 mod services;
 mod suggestions;
+mod tail;
 pub mod token;
 mod values;
 mod warnings;
@@ -200,6 +201,8 @@ pub enum Command {
     /// Manage background jobs: replays and backfills
     #[command(subcommand)]
     Job(job::JobCommand),
+    /// Print delivery attempts as they happen
+    Tail(tail::TailArgs),
     /// Inspect the log of administrative actions
     #[command(subcommand)]
     Audit(audit::AuditCommand),
@@ -321,6 +324,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Delivery(command) => delivery::run(&globals, command, out).await,
         Command::Dlq(command) => dlq::run(&globals, command, out).await,
         Command::Job(command) => job::run(&globals, command, out).await,
+        Command::Tail(args) => tail::run(&globals, args, out).await,
         Command::Audit(command) => audit::run(&globals, command, out).await,
         Command::ReceiveRunner(args) => Ok(runner::main(args)),
         Command::Ring(args) => Ok(import::ring(&args)),

@@ -1,6 +1,7 @@
 //! Prints results as text or JSON. No other command-line module writes to standard output.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read, Write};
+use std::ops::ControlFlow;
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
@@ -84,6 +85,15 @@ impl Out {
         }
     }
 
+    /// Prints one line of a stream. Breaks once the reader has closed the pipe.
+    pub(super) fn line<T: Serialize>(
+        self,
+        item: &T,
+        text: impl FnOnce() -> String,
+    ) -> Result<ControlFlow<()>, CliError> {
+        write_line(&if self.json { serde_json::json!(item).to_string() } else { text() })
+    }
+
     /// Prints a log file: byte for byte into a pipe or file, and with control characters escaped on a terminal.
     pub(super) fn copy(self, file: &mut std::fs::File) -> io::Result<()> {
         let mut stdout = io::stdout().lock();
@@ -126,13 +136,18 @@ fn copy_escaped(from: impl Read, mut to: impl Write) -> io::Result<()> {
 
 /// Writes a line to standard output. A closed pipe, as with `| head`, is not an error.
 fn print(text: &str) -> Result<(), CliError> {
+    write_line(text).map(drop)
+}
+
+fn write_line(text: &str) -> Result<ControlFlow<()>, CliError> {
     let text = terminal::escape(text);
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.write_all(b"\n")).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(CliError::new(format!("Cannot write to standard output: {error}."), "Check for a full disk."))
         }
-        _ => Ok(()),
+        Err(_) => Ok(ControlFlow::Break(())),
+        Ok(()) => Ok(ControlFlow::Continue(())),
     }
 }
 

@@ -182,7 +182,7 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
         RepoCommand::Import(args) => import::import(client.local()?, args, out).await,
         RepoCommand::Detach { name, force } => import::detach(client, &name, force, out).await,
         RepoCommand::Watch(args) => watch::watch(client.local()?, args, out).await,
-        RepoCommand::Watches => watch::list(client.local()?, out).await,
+        RepoCommand::Watches => watch::list(client, out).await,
         RepoCommand::Unwatch(args) => watch::unwatch(client.local()?, args, out).await,
         RepoCommand::Remote(command) => follow::execute(client, *command, out).await,
         RepoCommand::List => list(client, out).await,

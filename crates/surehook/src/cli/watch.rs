@@ -6,6 +6,7 @@ use clap::Args;
 use comfy_table::Table;
 
 use super::CliError;
+use super::client::Client;
 use super::output::{Out, cell, table};
 use crate::app::App;
 use crate::app::watches::{self, UnwatchDirectory, WatchDirectory, WatchView};
@@ -68,8 +69,8 @@ pub(super) async fn unwatch(app: &App, args: UnwatchArgs, out: Out) -> Result<()
     })
 }
 
-pub(super) async fn list(app: &App, out: Out) -> Result<(), CliError> {
-    let all = watches::list(app).await?;
+pub(super) async fn list(client: Client<'_>, out: Out) -> Result<(), CliError> {
+    let all = client.list_watches().await?;
     out.list(&all, "No directory is watched. Add one with: surehook repo watch DIR", || list_table(&all))
 }
 

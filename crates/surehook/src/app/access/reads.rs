@@ -1,15 +1,17 @@
 //! The use cases that are open to repository tokens: reading their repositories' events and delivery states.
 //!
 //! Records of other repositories appear not to exist. URLs, errors and response bodies describe the receivers, so only
-//! administrators see them.
+//! administrators see them. The list queries restrict themselves to `App::visible_aggregates`.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::Caller;
-use crate::app::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
+use crate::app::deliveries::{self, AttemptView, DeliveryDetail, DeliveryQuery, DeliveryView};
 use crate::app::events::{self, EventDetail, EventQuery, EventView};
+use crate::app::feed::{self, Feed, FeedQuery};
 use crate::app::mask::HIDDEN;
+use crate::app::pull::{self, PullQuery, PulledEvents};
 use crate::app::search::{self, SearchQuery};
 use crate::app::{AppError, Page, PageRequest, ids, time};
 
@@ -28,9 +30,7 @@ impl Caller {
 
     pub(crate) async fn events(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
         self.check_repository(query.repository.as_deref())?;
-        let mut page = events::list(&self.app, query, page).await?;
-        page.items.retain(|event| self.can_read(&event.aggregate_id));
-        Ok(page)
+        events::list(&self.app, query, page).await
     }
 
     pub(crate) async fn search(&self, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
@@ -52,9 +52,7 @@ impl Caller {
         page: PageRequest,
     ) -> Result<Page<DeliveryView>, AppError> {
         self.check_repository(query.repository.as_deref())?;
-        let mut page = deliveries::list(&self.app, query, page).await?;
-        page.items.retain(|delivery| self.can_read(&delivery.aggregate_id));
-        Ok(page.map(|delivery| self.redact(delivery)))
+        Ok(deliveries::list(&self.app, query, page).await?.map(|delivery| self.redact(delivery)))
     }
 
     pub(crate) async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
@@ -62,12 +60,20 @@ impl Caller {
         if !self.can_read(&delivery.aggregate_id) {
             return Err(deliveries::not_found(id));
         }
-        if !self.actor().is_admin {
-            for attempt in &mut attempt_list {
-                (attempt.error, attempt.response_body) = (None, None);
-            }
-        }
+        attempt_list.iter_mut().for_each(|attempt| self.redact_attempt(attempt));
         Ok(DeliveryDetail { delivery: self.redact(delivery), attempt_list })
+    }
+
+    pub(crate) async fn pull(&self, repository: &str, query: PullQuery) -> Result<PulledEvents, AppError> {
+        self.check_repository(Some(repository))?;
+        pull::events(&self.app, repository, query).await
+    }
+
+    pub(crate) async fn attempts(&self, query: FeedQuery, page: PageRequest) -> Result<Feed, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        let mut feed = feed::attempts(&self.app, query, page).await?;
+        feed.items.iter_mut().for_each(|item| self.redact_attempt(&mut item.attempt));
+        Ok(feed)
     }
 
     fn can_read(&self, aggregate_id: &str) -> bool {
@@ -81,6 +87,12 @@ impl Caller {
             return Ok(());
         }
         Err(AppError::not_found(format!("Repository {name} does not exist, or this token cannot read it.")))
+    }
+
+    fn redact_attempt(&self, attempt: &mut AttemptView) {
+        if !self.actor().is_admin {
+            (attempt.error, attempt.response_body) = (None, None);
+        }
     }
 
     fn redact(&self, delivery: DeliveryView) -> DeliveryView {

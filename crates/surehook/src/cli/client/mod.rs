@@ -59,9 +59,11 @@ pub(super) async fn all_pages<T>(
 
 /// Refuses a local-only command before it has any effect.
 pub(super) fn check_supported(cli: &Cli) -> Result<(), CliError> {
-    use Command::{Alert, Audit, Delivery, Dlq, Endpoint, Event, Job, Repo, Token};
+    use Command::{Alert, Audit, Delivery, Dlq, Endpoint, Event, Job, Repo, Tail, Token};
     match cli.command {
-        Alert(_) | Audit(_) | Delivery(_) | Dlq(_) | Endpoint(_) | Event(_) | Job(_) | Repo(_) | Token(_) => Ok(()),
+        Alert(_) | Audit(_) | Delivery(_) | Dlq(_) | Endpoint(_) | Event(_) | Job(_) | Repo(_) | Tail(_) | Token(_) => {
+            Ok(())
+        }
         _ => require_local(&cli.globals),
     }
 }

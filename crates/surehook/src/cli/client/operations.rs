@@ -20,6 +20,7 @@ use crate::app::endpoints::{
     SavedEndpoint,
 };
 use crate::app::events::{self, EventDetail, EventQuery, EventView};
+use crate::app::feed::{self, Feed, FeedQuery};
 use crate::app::jobs::{self, JobQuery, JobView, StartedJob};
 use crate::app::remotes::{
     self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
@@ -34,6 +35,7 @@ use crate::app::repositories::{
 };
 use crate::app::time::{self, TimeSpec};
 use crate::app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
+use crate::app::watches::{self, WatchView};
 use crate::app::{AppError, Page, PageRequest, WithWarnings, ids};
 use crate::web::api::identity::{Identity, ResolvedId};
 
@@ -85,6 +87,8 @@ operations! {
 
     fn list_deliveries(query: DeliveryQuery, page: PageRequest) -> Page<DeliveryView>
         = deliveries::list, GET["deliveries"].query(query).query(page);
+    fn attempts(query: FeedQuery, page: PageRequest) -> Feed
+        = feed::attempts, GET["attempts"].query(query).query(page);
     fn show_delivery(id: Uuid) -> DeliveryDetail
         = deliveries::show, GET["deliveries", id];
     fn explain_delivery(id: Uuid) -> DeliveryExplanation
@@ -178,6 +182,8 @@ operations! {
         = endpoints::list, GET["endpoints"].query(json!({ "removed": removed }));
     fn list_trash() -> Vec<TrashedRepository>
         = lifecycle::list_trash, GET["trash"];
+    fn list_watches() -> Vec<WatchView>
+        = watches::list, GET["watches"];
     fn list_tokens(revoked: bool) -> Vec<TokenView>
         = tokens::list, GET["tokens"].query(json!({ "revoked": revoked }));
 }

@@ -4,9 +4,10 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
-use super::extract::{Admin, Body, Paged, Path};
+use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::{Created, Reply, created, ok};
 use crate::app::Page;
+use crate::app::causes::{self, CauseGroup};
 use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
 use crate::app::jobs::StartedJob;
 use crate::app::replay::{self, BulkReplay, QueuedReplay, ReplayOptions, ReplayPreview};
@@ -15,6 +16,7 @@ use crate::web::WebState;
 pub(super) fn routes() -> OpenApiRouter<WebState> {
     OpenApiRouter::new()
         .routes(routes!(list))
+        .routes(routes!(list_causes))
         .routes(routes!(show))
         .routes(routes!(replay_one))
         .routes(routes!(dismiss_one))
@@ -28,6 +30,12 @@ pub(super) fn routes() -> OpenApiRouter<WebState> {
     responses((status = 200, body = Page<DeadLetterView>)))]
 async fn list(Admin(app): Admin, Paged(query, page): Paged<DeadLetterQuery>) -> Reply<Page<DeadLetterView>> {
     ok(dead_letters::list(&app, query, page).await?)
+}
+
+/// Group dead letters by endpoint and cause, largest group first
+#[utoipa::path(get, path = "/dead-letters/causes", responses((status = 200, body = Page<CauseGroup>)))]
+async fn list_causes(Admin(app): Admin, _: Query<NoFilter>) -> Reply<Page<CauseGroup>> {
+    ok(Page { items: causes::list(&app).await?, next_cursor: None })
 }
 
 /// Show a dead letter with its body, attempts and diagnosis

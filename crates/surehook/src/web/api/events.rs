@@ -5,15 +5,20 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
-use super::extract::{Admin, Body, Paged, Path};
+use super::extract::{Admin, Body, Paged, Path, Query};
 use super::{Created, Problem, Reply, created, ok};
 use crate::app::events::{EventDetail, EventQuery, EventView};
 use crate::app::publish::{PublishEvent, PublishedEvent};
+use crate::app::pull::{PullQuery, PulledEvents};
 use crate::app::{Caller, Page};
 use crate::web::WebState;
 
 pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show)).routes(routes!(publish))
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(show))
+        .routes(routes!(pull_events))
+        .routes(routes!(publish))
 }
 
 /// List events, newest first
@@ -30,6 +35,15 @@ async fn list(caller: Caller, Paged(query, page): Paged<EventQuery>) -> Reply<Pa
 #[utoipa::path(get, path = "/events/{id}", params(("id" = Uuid, Path)), responses((status = 200, body = EventDetail)))]
 async fn show(caller: Caller, Path(id): Path<Uuid>) -> Reply<EventDetail> {
     ok(caller.event(id).await?)
+}
+
+/// Pull a repository's events since a sequence number
+///
+/// Open to repository tokens.
+#[utoipa::path(get, path = "/repositories/{name}/events", params(("name" = String, Path), Query<PullQuery>),
+    responses((status = 200, body = PulledEvents)))]
+async fn pull_events(caller: Caller, Path(name): Path<String>, Query(query): Query<PullQuery>) -> Reply<PulledEvents> {
+    ok(caller.pull(&name, query).await?)
 }
 
 /// Publish an event

@@ -49,7 +49,7 @@ pub(super) struct PageParameters {
     /// The most items to return.
     #[schema(minimum = 1, maximum = 10000, default = 50)]
     limit: Option<u32>,
-    /// The previous page's `next_cursor`.
+    /// The cursor from the previous response.
     cursor: Option<String>,
 }
 
@@ -142,9 +142,13 @@ fn parse_query<T: DeserializeOwned>(query: &str) -> Result<T, Problem> {
 }
 
 async fn read_body(request: Request) -> Result<Bytes, Problem> {
-    match tokio::time::timeout(BODY_TIMEOUT, Limited::new(request.into_body(), BODY_BYTES_MAX).collect()).await {
+    let mut body = request.into_body();
+    match tokio::time::timeout(BODY_TIMEOUT, Limited::new(&mut body, BODY_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
+            // Many clients read the response only after they have sent everything, and would see a reset instead.
+            let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+            let _ = tokio::time::timeout(BODY_TIMEOUT, discard).await;
             Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, format!("The body is larger than {BODY_BYTES_MAX} bytes.")))
         }
         Ok(Err(error)) => Err(Problem::malformed(format!("Cannot read the body: {error}."))),

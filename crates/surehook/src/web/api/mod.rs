@@ -3,6 +3,7 @@
 //! The OpenAPI document is generated from the same routes. No route accepts a path on the server's file system.
 
 mod alerts;
+mod attempts;
 mod audit;
 mod dead_letters;
 mod deliveries;
@@ -16,6 +17,8 @@ mod problem;
 mod remotes;
 mod reply;
 mod repositories;
+mod search;
+mod statistics;
 mod tokens;
 mod watches;
 
@@ -37,6 +40,7 @@ pub(crate) const REVEAL_HEADER: &str = "surehook-reveal";
 pub(super) fn router() -> Router<WebState> {
     let nouns = OpenApiRouter::new()
         .merge(alerts::routes())
+        .merge(attempts::routes())
         .merge(audit::routes())
         .merge(dead_letters::routes())
         .merge(deliveries::routes())
@@ -46,6 +50,8 @@ pub(super) fn router() -> Router<WebState> {
         .merge(jobs::routes())
         .merge(remotes::routes())
         .merge(repositories::routes())
+        .merge(search::routes())
+        .merge(statistics::routes())
         .merge(tokens::routes())
         .merge(watches::routes());
     let (router, generated) = OpenApiRouter::with_openapi(document::base()).nest(PREFIX, nouns).split_for_parts();

@@ -1,0 +1,22 @@
+//! `/attempts`: the live feed of delivery attempts.
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::Paged;
+use super::{Reply, ok};
+use crate::app::Caller;
+use crate::app::feed::{Feed, FeedQuery};
+use crate::web::WebState;
+
+pub(super) fn routes() -> OpenApiRouter<WebState> {
+    OpenApiRouter::new().routes(routes!(list))
+}
+
+/// Poll for new attempts
+///
+/// Without a cursor, the feed starts now. Pass each response's `cursor` to the next request. Open to repository tokens.
+#[utoipa::path(get, path = "/attempts", params(Paged<FeedQuery>), responses((status = 200, body = Feed)))]
+async fn list(caller: Caller, Paged(query, page): Paged<FeedQuery>) -> Reply<Feed> {
+    ok(caller.attempts(query, page).await?)
+}

@@ -1,0 +1,26 @@
+//! `/overview` and `/statistics`: the current state and the recent history.
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::{Admin, Query};
+use super::{Reply, ok};
+use crate::app::overview::{self, Overview};
+use crate::app::statistics::{self, Statistics, StatisticsQuery};
+use crate::web::WebState;
+
+pub(super) fn routes() -> OpenApiRouter<WebState> {
+    OpenApiRouter::new().routes(routes!(summarize)).routes(routes!(show))
+}
+
+/// Show the open alerts, the backlog and each endpoint's health
+#[utoipa::path(get, path = "/overview", responses((status = 200, body = Overview)))]
+async fn summarize(Admin(app): Admin) -> Reply<Overview> {
+    ok(overview::show(&app).await?)
+}
+
+/// Show outcomes, response times and the backlog over time
+#[utoipa::path(get, path = "/statistics", params(Query<StatisticsQuery>), responses((status = 200, body = Statistics)))]
+async fn show(Admin(app): Admin, Query(query): Query<StatisticsQuery>) -> Reply<Statistics> {
+    ok(statistics::show(&app, query).await?)
+}
