@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop browser drill demo readme'
-long_steps='pooled slow properties kills drills naive newest interop-long first-run benches package'
+standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop api browser drill demo readme'
+long_steps='pooled slow properties kills drills naive newest interop-long schemathesis first-run benches package'
 
 prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
@@ -103,6 +103,11 @@ step_browser() {
     tests/browser/run
 }
 
+step_api() {
+    binaries
+    tests/interop/run api
+}
+
 step_drill() {
     binaries
     drill everything --duration 30s --settle 80s --forge github
@@ -190,6 +195,11 @@ step_newest() {
 step_interop_long() {
     binaries
     tests/interop/run long
+}
+
+step_schemathesis() {
+    binaries
+    tests/interop/run schemathesis
 }
 
 # ./run with its own build, which has the default features.
