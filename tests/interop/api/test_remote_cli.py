@@ -123,7 +123,7 @@ def test_the_server_and_token_are_checked(surehook, api, site, remote):
         refusing.bind(("127.0.0.1", 0))
         for message, variables in [
             ("A token is required", {"SUREHOOK_TOKEN": ""}),
-            ("unknown or has been revoked", {"SUREHOOK_TOKEN": "wrong"}),
+            ("The token is unknown", {"SUREHOOK_TOKEN": "wrong"}),
             ("requires an admin token", {"SUREHOOK_TOKEN": api.reader("*").token}),
             ("without credentials", {"SUREHOOK_SERVER": api.url.replace("//", f"//bot:{CREDENTIAL}@")}),
             ("not from surehook's API", {"SUREHOOK_SERVER": f"{api.url}/elsewhere"}),
