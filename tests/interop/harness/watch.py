@@ -19,15 +19,15 @@ from .web import Request, recorder
 class Watcher:
     """The periodic scan runs only at startup, so every later webhook proves that the change was detected directly."""
 
-    def __init__(self, data: Path, log: Path, requests: list[Request]) -> None:
-        self.data, self.log, self.requests = data, log, requests
+    def __init__(self, data: Path, log: Path, requests: list[Request], config: str = "") -> None:
+        self.data, self.log, self.requests, self.config = data, log, requests, config
         self.surehook = Surehook([Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
         self.process = ExitStack()
         self.taken: set[str] = set()
 
     def serve(self) -> None:
         config, port = self.log.with_suffix(".toml"), self.surehook.port
-        config.write_text("[scan]\nevery_s = 3600\n")
+        config.write_text("[scan]\nevery_s = 3600\n" + self.config)
         command = [*self.surehook.command, "serve", f"--listen=127.0.0.1:{port}", f"--config={config}"]
         self.pid = self.process.enter_context(server(command, port, self.log)).pid
         wait_for("surehook to start", lambda: f"http://127.0.0.1:{port}" in self.log.read_text())
@@ -76,11 +76,11 @@ class Watcher:
 
 
 @contextmanager
-def start(log: Path) -> Iterator[Watcher]:
+def start(log: Path, config: str = "") -> Iterator[Watcher]:
     with tempfile.TemporaryDirectory(prefix="surehook-watch.", dir="/var/tmp") as data, recorder() as (url, requests):
         # Under root, the embedded PostgreSQL runs as another user.
         Path(data).chmod(0o755)
-        watcher = Watcher(Path(data), log, requests)
+        watcher = Watcher(Path(data), log, requests, config)
         with watcher.process:
             watcher.serve()
             watcher.surehook("endpoint", "add", "all", "--repo=*", "--url", url, "--allow-private")

@@ -5,7 +5,8 @@ use crate::model::remote::PollError;
 const DETAIL_CHARS_MAX: usize = 400;
 
 /// Failures that a retry will not fix: the explanation, and lowercase phrases that identify it. The first match wins.
-const REJECTIONS: [(&str, &[&str]); 6] = [
+const REJECTIONS: [(&str, &[&str]); 7] = [
+    ("another account owns the path; add it to safe.directory with git config --system", &["dubious ownership"]),
     ("the SSH key cannot be loaded", &["load key"]),
     ("the SSH host key does not match the known hosts", &["host key verification failed"]),
     (

@@ -1,0 +1,266 @@
+"""Follows repositories on a second surehook and on the local disk."""
+
+import itertools
+import json
+import ssl
+import tempfile
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from harness import watch
+from harness.follow import catch_up, link_to, push_through_kills, send
+from harness.history import ZERO, Clone, Push
+from harness.processes import run, wait_for
+from harness.surehook import Repository, Surehook
+
+pytestmark = pytest.mark.follow
+NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="module")
+def follower(tmp_path_factory):
+    with watch.start(tmp_path_factory.mktemp("follower") / "log", "[follow]\nalert_after_s = 1\n") as running:
+        yield running
+
+
+class Upstream:
+    """A repository on the other surehook, with one commit, behind a faulty link."""
+
+    def __init__(self, surehook, follower, link, directory):
+        self.repository = Repository(surehook, f"upstream{next(NUMBERS)}")
+        self.name, self.follower, self.link = self.repository.full_name, follower, link
+        self.url, self.token_file = f"{link.url}/{self.name}.git", directory / "token"
+        self.clone = Clone(directory / "clone", self.repository.remote)
+        self.push()
+        self.new_token()
+
+    def new_token(self):
+        self.token = self.repository.surehook("token", "create", "--read", self.name)
+        self.token_file.write_text(self.token["token"] + "\n")
+
+    def follow(self, *options, interval="1d"):
+        options = [f"--token-file={self.token_file}", f"--interval={interval}", *options]
+        remote = self.follower.surehook("repo", "follow", self.url, *options)
+        wait_for("the first poll", lambda: self.repo("remotes")["last_poll_at"] != remote["last_poll_at"])
+        return remote
+
+    def repo(self, command, *options):
+        return self.follower.surehook("repo", command, self.name, *options)
+
+    def push(self):
+        self.clone.commit("Change", "file")
+        return self.clone.push("update")
+
+
+@pytest.fixture
+def upstream(surehook, follower, tmp_path):
+    with link_to(surehook.port) as link:
+        yield Upstream(surehook, follower, link, tmp_path)
+        for remote in follower.surehook("repo", "remotes"):
+            follower.surehook("repo", "delete", remote["name"], "--purge")
+
+
+def error_of(follower, *arguments):
+    return run(["sh", "-c", '"$@" 2>&1', "sh", *follower.surehook.command, "repo", *arguments], status=1)
+
+
+def alerts(follower):
+    return {alert["kind"]: alert for alert in follower.surehook("alert", "list") if alert["kind"].startswith("remote")}
+
+
+def test_chains_are_unbroken_despite_lost_webhooks_and_kills(upstream, follower):
+    remote = upstream.follow("--send-existing", interval="1s")
+    with link_to(follower.surehook.port) as webhooks:
+        # A 204 from the link keeps the upstream from retrying the dropped webhook.
+        webhooks.overrides = itertools.cycle([204, None])
+        url = webhooks.url + urlsplit(remote["hook_url"]).path
+        upstream.repository.add_endpoint(url, "github", secret=remote["hook_secret"])
+        push_through_kills(follower, remote, upstream.clone, upstream.link, upstream.token["token"], rounds=2)
+        upstream.repository.finished_deliveries(1)
+        assert set(webhooks.statuses) == {202, 204}
+
+
+def test_only_signed_webhooks_trigger_a_fetch(upstream, follower, surehook):
+    remote = upstream.follow()
+    secret = upstream.repo("set-remote", "--rotate-hook-secret")["hook_secret"]
+    path = urlsplit(remote["hook_url"]).path
+
+    def post(headers, body=b"{}", to=path):
+        return send(follower.surehook.port, "POST", to, body, headers)[0]
+
+    assert post({}) == post({"X-Hub-Signature-256": "sha256="}) == post({"X-Gitea-Signature": "0" * 64}) == 401
+    assert post({"X-Gitlab-Token": remote["hook_secret"]}) == 401
+    assert post({"X-Gitlab-Token": secret}, to=path[:-12] + "0" * 12) == 404
+    assert upstream.repo("remotes")["last_hook_at"] is None
+    assert post({"X-Gitlab-Token": secret}, json.dumps({"ref": "refs/heads/main", "after": ZERO}).encode()) == 202
+
+    for format_name in ("github", "gitea", "gitlab", "native"):
+        upstream.repository.add_endpoint(remote["hook_url"], format_name, secret=secret)
+        with upstream.link.stalling() as stalled:
+            first = upstream.push()
+            wait_for("a fetch", stalled.is_set)
+            # This webhook arrives during the fetch, and must cause another.
+            second = upstream.push()
+            upstream.repository.assert_published(1)
+        follower.expect(upstream.name, first, second)
+        surehook("endpoint", "remove", upstream.repository.name)
+
+
+def test_a_mirror_reports_its_upstream_and_is_read_only_until_unfollowed(upstream, follower, surehook):
+    upstream.follow()
+    clone, name = upstream.clone, upstream.name
+    first, second = upstream.push(), upstream.push()
+    clone.git("push", clone.remotes[0], "main:refs/heads/trunk", "main:refs/pull/1/head")
+    surehook("repo", "set", name, "--default-branch=trunk")
+    assert upstream.repo("fetch")["updated"] == 2
+    combined = Push("", first.ref, first.before, second.after, None)
+    event, _ = follower.expect(name, combined, Push("", "refs/heads/trunk", ZERO, second.after, None))
+    assert (event["reconstructed"], event["pusher"], event["total_commits"]) == (True, None, 2)
+    expected = {"clone_url": upstream.url, "web_url": upstream.url.removesuffix(".git"), "default_branch": "trunk"}
+    assert expected.items() <= event["repository"].items()
+    assert upstream.repo("show")["origin"] == "followed"
+    assert (upstream.repo("fetch")["updated"], upstream.link.packs) == (0, 2)
+
+    token = follower.surehook("token", "create", "--push", name)["token"]
+    mirror = f"http://x:{token}@127.0.0.1:{follower.surehook.port}/{name}.git"
+    clone.git("clone", mirror, "../copy")
+    assert clone.git("-C", "../copy", "rev-parse", "trunk") == second.after
+    clone.remotes = (mirror,)
+    with pytest.raises(AssertionError, match="read-only mirror"):
+        upstream.push()
+    assert upstream.repo("unfollow")["origin"] == "hosted"
+    assert not follower.expect(name, upstream.push())[0]["reconstructed"]
+
+
+def test_a_failed_fetch_changes_nothing(upstream, follower):
+    clone, name, link = upstream.clone, upstream.name, upstream.link
+    clone.git("push", clone.remotes[0], "main:refs/heads/a/b")
+    link.cuts_packs = True
+    error_of(follower, "follow", upstream.url, f"--token-file={upstream.token_file}")
+    assert name not in follower.repositories()
+    assert not list(follower.data.glob("repositories/.new/*"))
+    link.cuts_packs = False
+    upstream.follow("--send-existing")
+    upstream.repo("set-remote", "--paused")
+    upstream.push()
+    for refspec in (":a/b", "main:refs/heads/a"):
+        clone.git("push", clone.remotes[0], refspec)
+
+    mirror = follower.data / f"repositories/{name}.git"
+    refs = clone.git("ls-remote", str(mirror))
+    link.cuts_packs = True
+    for status, expected in [(None, "Cannot fetch"), (301, "redirects"), (404, "not exist"), (500, "Basic ***")]:
+        link.overrides = itertools.repeat(status)
+        assert expected in error_of(follower, "fetch", name)
+    assert clone.git("ls-remote", str(mirror)) == refs
+
+    link.overrides, link.cuts_packs = itertools.repeat(None), False
+    leftovers = [mirror / file for file in ("refs/heads/main.lock", "packed-refs.lock", "objects/pack/tmp_pack_x")]
+    run(["touch", "--date=2 days ago", *leftovers])
+    upstream.repo("set-remote", "--paused=false")
+    catch_up(follower, name, clone)
+    assert not any(file.exists() for file in leftovers)
+
+
+def test_outages_and_revoked_tokens_raise_alerts(upstream, follower, surehook):
+    upstream.follow(interval="1s")
+    upstream.link.overrides = itertools.repeat(503)
+    assert "503" in wait_for("an alert", lambda: alerts(follower).get("remote_unreachable"))["details"]
+    surehook("token", "revoke", upstream.token["token_id"])
+    upstream.link.overrides = itertools.repeat(None)
+    wait_for("the other alert", lambda: list(alerts(follower)) == ["remote_rejected"])
+    assert follower.gauge("surehook_remotes_failing") == 1
+    assert f"set-remote {upstream.name}" in json.dumps(follower.surehook("doctor", status=1))
+
+    push = upstream.push()
+    upstream.new_token()
+    upstream.repo("set-remote", f"--token-file={upstream.token_file}")
+    follower.expect(upstream.name, push)
+    wait_for("the alert to resolve", lambda: not alerts(follower))
+    # Neither change is saved. The second fails because the token is not sent to another server.
+    for change in ("--no-token", f"--url=http://127.0.0.1:{surehook.port}/{upstream.name}.git"):
+        assert "credentials are missing" in error_of(follower, "set-remote", upstream.name, change)
+    follower.expect(upstream.name, upstream.push())
+
+
+def test_missing_refs_need_confirmation(follower, tmp_path):
+    bare = tmp_path / "local.git"
+    clone = Clone(tmp_path / "clone", str(bare))
+    clone.git("init", "--bare", str(bare))
+    clone.commit("First")
+    clone.push("first")
+    branches = [f"refs/heads/b{number}" for number in range(25)]
+    clone.git("push", str(bare), *(f"main:{branch}" for branch in branches))
+    follower.surehook("repo", "follow", bare.as_uri(), "--interval=1s")
+
+    (bare / "refs/heads").rename(bare / "hidden")
+    assert "26" in wait_for("an alert", lambda: alerts(follower).get("remote_refs_missing"))["details"]
+    (bare / "hidden").rename(bare / "refs/heads")
+    wait_for("the alert to resolve", lambda: not alerts(follower))
+
+    follower.surehook("repo", "set-remote", "local", "--paused")
+    clone.git("push", "--delete", str(bare), *branches)
+    clone.commit("Second")
+    update = clone.push("update")
+    clone.git("push", str(bare), "main:refs/heads/b0/child")
+    assert "--prune" in error_of(follower, "fetch", "local")
+    follower.expect("local", update)
+    assert follower.surehook("repo", "fetch", "local", "--prune")["deleted"] == 25
+    deletions = [Push("", branch, update.before, ZERO, None) for branch in branches]
+    follower.expect("local", *deletions, Push("", "refs/heads/b0/child", ZERO, update.after, None))
+    follower.surehook("repo", "delete", "local")
+
+
+def test_the_api_refuses_local_paths_and_private_addresses(upstream, follower):
+    token = follower.surehook("token", "create", "--admin")["token"]
+
+    def api(method, path, body=None):
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+        encoded = b"" if body is None else json.dumps(body).encode()
+        status, _, response = send(follower.surehook.port, method, f"/api/v1/{path}", encoded, headers)
+        assert upstream.token["token"].encode() not in response
+        return status, json.loads(response)
+
+    for host in ("127.0.0.1", "localhost"):
+        status, problem = api("POST", "remotes", {"url": upstream.url.replace("127.0.0.1", host)})
+        assert (status, "not a public address" in problem["detail"]) == (422, True)
+    assert upstream.link.statuses == []
+    local = {"url": upstream.clone.directory.as_uri()}
+    assert api("POST", "remotes", local)[0] == 403
+
+    access = {"token": upstream.token["token"], "allow_private": True}
+    status, remote = api("POST", "remotes", {"url": upstream.url, "name": "by-api", "access": access})
+    assert (status, remote["hook_url"].endswith(remote["repository_id"])) == (201, True)
+    assert api("PATCH", "remotes/by-api", local)[0] == 403
+    assert api("PATCH", "remotes/by-api", {"interval_s": 0})[0] == 422
+    assert api("PATCH", "remotes/by-api", {"paused": True})[1]["status"] == "paused"
+    push = upstream.push()
+    assert api("POST", "remotes/by-api/fetch", {})[0] == 200
+    follower.expect("by-api", push)
+    assert [item["name"] for item in api("GET", "remotes")[1]["items"]] == ["by-api"]
+    assert api("DELETE", "remotes/by-api")[0] == 200
+    assert api("GET", "remotes/by-api")[0] == 404
+    assert api("GET", "audit")[1]["items"][0]["action"] == "remote.unfollow"
+
+
+def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehook, tmp_path):
+    certificate, key = tmp_path / "ca.pem", tmp_path / "key.pem"
+    subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
+    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *subject, "-keyout", key, "-out", certificate])
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+    with link_to(surehook.port, tls) as link, tempfile.TemporaryDirectory(dir="/var/tmp") as data:
+        upstream.url = f"{link.url}/{upstream.name}.git"
+        assert "certificate is not trusted" in error_of(follower, "follow", upstream.url)
+        upstream.follow(f"--ca-file={certificate}")
+        follower.surehook("backup", str(tmp_path / "backup"))
+        push = upstream.push()
+        upstream.repo("fetch")
+        [original] = follower.expect(upstream.name, push)
+
+        Path(data).chmod(0o755)
+        restored = Surehook([follower.surehook.command[0], "--data", data], 0)
+        restored("restore", str(tmp_path / "backup"))
+        restored("repo", "fetch", upstream.name)
+        assert [e["event_id"] for e in restored("event", "list", "--repo", upstream.name)] == [original["event_id"]]
