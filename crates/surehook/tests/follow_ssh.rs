@@ -1,6 +1,7 @@
 //! Following a remote over SSH. The other transports are covered by `tests/interop/test_follow.py`.
 
 use std::fs;
+use std::process::Command;
 
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::sshd::{self, SshServer};
@@ -57,9 +58,32 @@ async fn a_remote_is_followed_with_a_stored_key_and_a_verified_host() {
     assert_eq!(world.count("SELECT count(*) FROM remote_secrets").await, 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn root_fetches_as_the_owner_of_the_data_directory() {
+    // ssh needs an account that exists.
+    const NOBODY: u32 = 65_534;
+    if !sshd::is_installed() || !surehook_testkit::prerequisite::root() {
+        return;
+    }
+    let world = World::new().await;
+    std::os::unix::fs::chown(world.data(), Some(NOBODY), Some(NOBODY)).unwrap();
+    let directory = world.git.path().join("ssh");
+    let ssh = SshServer::start(&directory);
+    ssh.allow_git_shell();
+    let upstream = world.git.init("upstream").await;
+    let url = ssh.url(upstream.path().to_str().unwrap());
+    let [key, host_key, hosts] = ["client", "host.pub", "hosts"].map(|name| directory.join(name).display().to_string());
+    fs::write(&hosts, format!("[127.0.0.1]:* {}", fs::read_to_string(host_key).unwrap())).unwrap();
+    world.run(&["repo", "follow", &url, "--name=app", "--ssh-key-file", &key, "--known-hosts-file", &hosts]);
+    upstream.commit("a", "1").await;
+    assert_eq!(world.json(&["repo", "fetch", "app"])["updated"], 1);
+    let found = Command::new("find").arg(world.data().join("repositories")).args(["-user", "root"]).output().unwrap();
+    assert!(found.status.success() && found.stdout.is_empty(), "{found:?}");
+}
+
 /// The data directory includes the mirror and the server's log.
 fn ssh_key_is_not_on_disk(world: &World, key: &str) {
-    let mut grep = std::process::Command::new("grep");
+    let mut grep = Command::new("grep");
     let found = grep.args(["-rlF", key.lines().nth(4).unwrap()]).arg(world.data()).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&found.stdout), "");
 }

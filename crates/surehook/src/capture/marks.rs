@@ -22,7 +22,8 @@ impl Run<'_> {
     ) -> Result<(), AnnounceError> {
         let (git_dir, origin, id) = (self.git_dir.clone(), self.repository.origin, self.repository.repository_id);
         let written = blocking(move || match origin {
-            Origin::Hosted => write(&git_dir),
+            // A command run by root must leave marks that the server can read.
+            Origin::Hosted => Owner::read(&git_dir, || write(&git_dir))?,
             // Leave no file in a repository that was detached in the meantime.
             Origin::Imported if folder::open(&git_dir, id).is_err() => Ok(()),
             Origin::Imported => Owner::of(&git_dir)?.act(|| write(&git_dir)),
