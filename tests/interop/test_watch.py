@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import time
+import urllib.request
 from dataclasses import replace
 
 import pytest
@@ -242,6 +243,17 @@ def test_the_api_lists_and_ends_watches(watcher, root):
     assert call(url, **admin)["items"] == []
 
 
+def test_the_dashboard_shows_watches_and_their_problems(watcher, root):
+    (root / "<link>").symlink_to(root.parent)
+    watcher.surehook("repo", "watch", root)
+    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+    form = f"next=repositories&token={watcher.surehook('token', 'create', '--admin')['token']}"
+    with browser.open(f"http://127.0.0.1:{watcher.surehook.port}/-/sign-in", form.encode()) as response:
+        page = response.read().decode()
+    assert "1 skipped" in page
+    assert "&lt;link&gt; sends no webhooks" in page
+
+
 def test_problems_are_reported(watcher, root):
     for name in ("group/good", "group/good.wiki", ".snapshots/good", "taken", "broken"):
         create(root, name)
@@ -269,6 +281,7 @@ def test_problems_are_reported(watcher, root):
     watcher.surehook("repo", "delete", "taken", "--purge")
     assert watcher.surehook("repo", "watch", root, "--exclude=broken.git", "--exclude=link")["skipped"] == []
     assert watcher.repositories().keys() == {"group/good", "taken"}
+    assert "link is no longer excluded" in stderr_of(watcher, "repo", "watch", root, "--exclude=broken", status=0)
 
 
 def test_a_restored_backup_resumes_with_the_same_ids(tmp_path):

@@ -107,9 +107,16 @@ pub(crate) async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarn
             }
             None => (new_watch(path, storage), Pass::Initial),
         };
+    let earlier_exclusions = watch.exclude.clone();
     let watch = &configure(watch, request, pass)?;
     let details = json!({ "prefix": watch.prefix, "exclude": watch.exclude, "all_refs": watch.all_refs });
-    app.audited("repository.watch", watch.path.display(), details, apply(app, storage, watch, pass)).await
+    let mut saved =
+        app.audited("repository.watch", watch.path.display(), details, apply(app, storage, watch, pass)).await?;
+    let dropped = earlier_exclusions.iter().filter(|glob| !watch.exclude.contains(glob));
+    saved
+        .warnings
+        .extend(dropped.map(|glob| format!("{glob} is no longer excluded: --exclude replaces the whole list")));
+    Ok(saved)
 }
 
 /// Saves a watch, detaches the repositories that it now excludes, and discovers the others.

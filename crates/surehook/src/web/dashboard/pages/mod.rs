@@ -14,6 +14,7 @@ mod statistics;
 mod status;
 mod timeline;
 mod tokens;
+mod watches;
 
 use axum::Router;
 
@@ -32,6 +33,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/", page(overview::show))
         .route("/-/alerts", page(alerts::list))
         .route("/-/audit", page(audit::list))
+        .route("/-/watches/{id}/unwatch", action(watches::unwatch))
         .merge(dead_letters::routes())
         .merge(deliveries::routes())
         .merge(endpoints::routes())

@@ -15,6 +15,7 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn list(visit: Visit) -> Outcome {
+    let watches = super::watches::section(&visit).await?;
     let repositories = repositories::list(visit.admin()?, visit.page()).await?;
     let fields = html! {
         (Field::new("name", "Name").example("team/app").hint("Slashes separate groups.").required().input(""))
@@ -23,6 +24,7 @@ async fn list(visit: Visit) -> Outcome {
     Ok(Screen::new("Repositories").subtitle("Every push to these repositories becomes an event.").show_live(html! {
         div.split {
             div.stack {
+                (watches)
                 div.card { (table(&repositories.items)) }
                 (visit.pager(&repositories))
             }
@@ -30,6 +32,7 @@ async fn list(visit: Visit) -> Outcome {
                 (ui::card("Host a new repository", visit.form("repositories", fields)))
                 (ui::card("Connect an existing one", html! {
                     p.muted { "Run this on the server. The repository stays where it is." }
+                    (ui::code("surehook repo watch DIR"))
                     (ui::code("surehook repo import PATH"))
                 }))
             }
