@@ -11,7 +11,9 @@ use secrecy::ExposeSecret as _;
 use serde_json::json;
 use surehook_outbox::error_chain;
 
-pub(crate) use self::requests::{FetchRemote, FollowRemote, RemoteAccess, RemoteQuery, UpdateRemote};
+pub(crate) use self::requests::{
+    DEFAULT_INTERVAL_S, FetchRemote, FollowRemote, RemoteAccess, RemoteQuery, UpdateRemote,
+};
 pub(crate) use self::views::{FetchedRemote, RemoteView, SavedRemote};
 use super::repositories::{self, RepositoryDetails, lifecycle};
 use super::{App, AppError, Page, PageRequest, WithWarnings};

@@ -10,7 +10,7 @@ use crate::app::access::Channel;
 use crate::app::{App, AppError};
 use crate::model::remote::{RemoteSettings, RemoteUrl, Transport};
 
-const DEFAULT_INTERVAL_S: i32 = 60;
+pub(crate) const DEFAULT_INTERVAL_S: i32 = 60;
 const INTERVAL_S: RangeInclusive<i32> = 1..=86_400;
 const TOKEN_BYTES_MAX: usize = 4000;
 const FILE_BYTES_MAX: usize = 512 * 1024;

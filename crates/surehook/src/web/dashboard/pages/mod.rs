@@ -9,6 +9,7 @@ mod endpoints;
 mod events;
 mod jobs;
 mod overview;
+mod remotes;
 mod repositories;
 mod statistics;
 mod status;
@@ -39,6 +40,7 @@ pub(super) fn routes() -> Routes {
         .merge(endpoints::routes())
         .merge(events::routes())
         .merge(jobs::routes())
+        .merge(remotes::routes())
         .merge(repositories::routes())
         .merge(tokens::routes())
         .route("/-/{*unknown}", page(not_found))

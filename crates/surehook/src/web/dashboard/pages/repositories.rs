@@ -3,7 +3,7 @@
 use maud::{Markup, Render as _, html};
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Reply, Routes, Screen, Visit, action, events, links, page};
+use super::{Outcome, Reply, Routes, Screen, Visit, action, events, links, page, remotes};
 use crate::app::events::EventQuery;
 use crate::app::repositories::{self, CreateRepository, RepositoryDetails, RepositorySummary};
 use crate::app::wording::shell_quote;
@@ -17,6 +17,7 @@ pub(super) fn routes() -> Routes {
 async fn list(visit: Visit) -> Outcome {
     let watches = super::watches::section(&visit).await?;
     let repositories = repositories::list(visit.admin()?, visit.page()).await?;
+    let failures = remotes::failures(&visit).await?;
     let fields = html! {
         (Field::new("name", "Name").example("team/app").hint("Slashes separate groups.").required().input(""))
         div.row { button.primary { "Create repository" } }
@@ -25,11 +26,16 @@ async fn list(visit: Visit) -> Outcome {
         div.split {
             div.stack {
                 (watches)
+                (failures)
                 div.card { (table(&repositories.items)) }
                 (visit.pager(&repositories))
             }
             div.stack {
                 (ui::card("Host a new repository", visit.form("repositories", fields)))
+                (ui::card("Follow a remote", html! {
+                    p.muted { "For a repository on GitHub, GitLab or any other Git server." }
+                    div.row { a.button href="remotes/new" { "Follow a remote" } }
+                }))
                 (ui::card("Connect an existing one", html! {
                     p.muted { "Run this on the server. The repository stays where it is." }
                     (ui::code("surehook repo watch DIR"))
@@ -57,12 +63,17 @@ async fn show(visit: Visit) -> Outcome {
             a.button href=(links::with_query("tokens/new", [("push", name)])) { "Create token" }
             a.button.primary href=(links::with_query("add-endpoint", [("repository", name)])) { "Add endpoint" }
         });
+    let upstream = if summary.origin == "followed" {
+        remotes::upstream(&visit, name).await?
+    } else {
+        html! {}
+    };
     let history = if events.items.is_empty() { push_instructions(&repository) } else { events::table(&events.items) };
     Ok(screen.show_live(html! {
         (ui::warnings(summary.state_reason.as_slice()))
         div.split {
             div.stack { (ui::card("Events", history)) (visit.pager(&events)) }
-            (ui::card("Details", details(&repository)))
+            div.stack { (upstream) (ui::card("Details", details(&repository))) }
         }
     }))
 }
