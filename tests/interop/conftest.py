@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 from harness.history import Clone
+from harness.installation import create
 from harness.surehook import Repository, start
 
 NUMBERS = itertools.count(1)
@@ -26,3 +27,9 @@ def repository(surehook):
 @pytest.fixture
 def clone(repository, tmp_path):
     return Clone(tmp_path / "clone", repository.remote)
+
+
+@pytest.fixture
+def installation(tmp_path):
+    with create(tmp_path) as created:
+        yield created

@@ -1,0 +1,192 @@
+"""After every kind of failure, no secret is in the log, metrics, API, dashboard or encrypted database."""
+
+import base64
+import html
+import itertools
+import json
+import re
+import socket
+import threading
+from contextlib import closing, suppress
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from harness.follow import link_to, send
+from harness.history import Clone
+from harness.installation import stderr_of
+from harness.processes import wait_for
+from harness.surehook import Repository
+
+pytestmark = pytest.mark.secrets
+SECRETS = {
+    name: f"Canary{name.title()}0123456789abcdef"
+    for name in ("signing", "header", "password", "path", "query", "template", "login")
+}
+FAILURES = ["301", "401", "404", "409", "410", "429", "500", "503", "timeout", "close", "garbage"]
+LIMITS = ["--max-attempts=1", "--max-age=1s", "--timeout=2s"]
+
+
+class FailingReceiver(BaseHTTPRequestHandler):
+    """Fails as the first path segment says, and repeats the request as debug pages do."""
+
+    def handle(self):
+        with suppress(ConnectionError):
+            super().handle()
+
+    def log_message(self, *_):
+        pass
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        echo, failure = f"{self.path}\n{self.headers}".encode() + body, self.path.split("/")[1]
+        if failure.isdigit():
+            self.send_response_only(int(failure))
+            self.send_header("Location", self.path)
+            self.send_header("X-Echo", self.headers["X-Custom"])
+            self.end_headers()
+        if failure == "timeout":
+            self.rfile.read()
+        elif failure != "close":
+            self.wfile.write(echo)
+
+
+@pytest.fixture
+def destinations():
+    """The URL of each failure."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), FailingReceiver) as httpd, socket.socket() as unlistened:
+        threading.Thread(target=httpd.serve_forever, args=(0.05,)).start()
+        unlistened.bind(("127.0.0.1", 0))
+        host, tail = f"user:{SECRETS['password']}@127.0.0.1", f"{SECRETS['path']}?token={SECRETS['query']}"
+        urls = {name: f"http://{host}:{httpd.server_port}/{name}/{tail}" for name in FAILURES}
+        urls["tls"] = urls["500"].replace("http:", "https:")
+        yield urls | {"refused": f"http://{host}:{unlistened.getsockname()[1]}/{tail}"}
+        httpd.shutdown()
+
+
+class Visitor:
+    """An administrator who keeps every response."""
+
+    def __init__(self, surehook):
+        self.port, self.seen = surehook.port, {}
+        self.token = surehook("token", "create", "--admin")["token"]
+        self.cookie = self.sign_in(self.token).split(";")[0]
+
+    def sign_in(self, token):
+        with closing(HTTPConnection("127.0.0.1", self.port)) as connection:
+            form = {"Content-Type": "application/x-www-form-urlencoded"}
+            connection.request("POST", "/-/sign-in", f"token={token}", form)
+            response = connection.getresponse()
+            self.seen["sign-in"] = response.read().decode()
+            return response.getheader("Set-Cookie")
+
+    def request(self, path, method="GET", body=None, token=None):
+        headers = {"Authorization": f"Bearer {token or self.token}", "Cookie": self.cookie}
+        data = b"" if body is None else json.dumps(body).encode()
+        status, _, content = send(self.port, method, path, data, headers | {"Content-Type": "application/json"})
+        text = content.decode(errors="replace")
+        self.seen[path] = self.seen.get(path, "") + text
+        return status, text
+
+    def read_api(self):
+        """Requests every JSON list in the OpenAPI document, and the details of each item."""
+        document = json.loads(self.request("/api/v1/openapi.json")[1])["paths"]
+        readable = [path for path, item in document.items() if "get" in item and "event-stream" not in str(item)]
+        paths = ["/api/v1" + path.removeprefix("/api/v1") for path in readable]
+        for collection in (path for path in paths if "{" not in path):
+            items = json.loads(self.request(collection)[1]).get("items", [])
+            for item, path in itertools.product(items, (path for path in paths if path.startswith(collection + "/{"))):
+                key = next(item[k] for k in ("alert_id", "name", "delivery_id", "job_id", "event_id") if k in item)
+                assert self.request(re.sub("{.*?}", key.replace("/", "%2F"), path))[0] == 200, path
+
+    def read_dashboard(self):
+        """Follows every link once, without its query."""
+        pages = [""]
+        for page in pages:
+            for link in re.findall(r'<a [^>]*href="([^"?#:]*)["?#]', self.request(f"/-/{page}")[1]):
+                if (target := html.unescape(link)) not in pages:
+                    pages.append(target)
+
+
+def fail_deliveries(installation, destinations, clone):
+    surehook = installation.keyless
+    common = [*LIMITS, "--allow-private", "--secret", SECRETS["signing"]]
+    common += ["--header", f"X-Custom: Bearer {SECRETS['header']}"]
+    for name, url in destinations.items():
+        # This format sends the secret itself.
+        surehook("endpoint", "add", f"e-{name}", "--repo=team/app", "--format=gitlab", "--url", url, *common)
+    template = destinations["404"].split(SECRETS["path"])[0] + f"?token={SECRETS['template']}&ref={{{{ref}}}}"
+    surehook("endpoint", "add", "template", "--repo=team/app", "--url", template, *common)
+    surehook("endpoint", "add", "pager", "--alerts", "--format=pagerduty", "--url", destinations["500"], *common)
+    next_secret = surehook("endpoint", "rotate-secret", "e-401")["secret"]
+    clone.commit("First", "file")
+    clone.push("first")
+    attempted = "SELECT count(DISTINCT endpoint_name) FROM outbox_status WHERE last_error IS NOT NULL"
+    wait_for("every endpoint to fail", lambda: int(installation.sql(attempted)) == len(destinations) + 2)
+    return next_secret
+
+
+def fail_requests(visitor, destinations):
+    assert visitor.sign_in(SECRETS["login"]) is None
+    for path in ("/api/v1/me", "/team/app.git/info/refs?service=git-receive-pack"):
+        assert visitor.request(path, token=SECRETS["login"])[0] == 401
+    for name in ("e-301", "e-500", "e-refused", "template", "pager"):
+        assert visitor.request(f"/api/v1/endpoints/{name}/test", "POST", {})[0] == 200
+    for settings in (
+        {"url": destinations["500"].replace("http:", "ftp:")},
+        {"url": destinations["500"].split("@")[1]},
+        {"headers": {"X-Custom": SECRETS["header"] + "\n"}},
+        {"secret": SECRETS["signing"] + " "},
+    ):
+        assert visitor.request("/api/v1/endpoints/e-500", "PATCH", settings)[0] in (400, 422)
+
+
+def assert_absent(secrets, places):
+    """Also searches for the forms in which dumps and debug output show bytes."""
+    leaks = [
+        f"{name} in {place}: {text[max(0, text.index(form) - 150) :][:200]}"
+        for name, secret in secrets.items()
+        for form in (secret, secret.encode().hex(), str(list(secret.encode()))[1:-1])
+        for place, text in places.items()
+        if form in text
+    ]
+    assert not leaks, "\n".join(leaks)
+
+
+def test_no_secret_is_exposed(installation, destinations):
+    keyless, keyed, files = installation.keyless, installation.keyed, installation.files
+    secrets = SECRETS | {"master key": installation.key.read_text().strip()}
+    secrets["basic"] = base64.b64encode(f"user:{SECRETS['password']}".encode()).decode()
+    # The server has the key, but the run starts unencrypted, so that encrypting has a history to clean.
+    with installation.running(keyed, "serve") as log, link_to(keyed.port) as link:
+        keyed("key", "decrypt")
+        repository, visitor = Repository(keyless, "app"), Visitor(keyless)
+        secrets["next"] = fail_deliveries(installation, destinations, Clone(files / "clone", repository.remote))
+        secrets |= {"admin": visitor.token, "session": visitor.cookie.split("=")[1]}
+        secrets["remote"] = re.split("[:@]", repository.remote)[2]
+        (files / "token").write_text(secrets["remote"])
+        follow = [f"{link.url}/team/app.git", "--name=mirror", "--allow-private", f"--token-file={files}/token"]
+        secrets["hook"] = keyless("repo", "follow", *follow)["hook_secret"]
+        assert secrets["remote"] in installation.dump()
+
+        for change in ("status", "encrypt"):
+            keyed("key", change)
+            link.overrides = itertools.repeat(None)
+            keyed("repo", "fetch", "mirror")
+            link.overrides = itertools.repeat(403)
+            visitor.seen[f"fetch after {change}"] = stderr_of(keyed, "repo", "fetch", "mirror")
+            keyed("dlq", "replay", "--endpoint=e-500")
+            fail_requests(visitor, destinations)
+            visitor.read_api()
+            visitor.read_dashboard()
+            assert visitor.request("/metrics")[0] == 200
+        assert "URL template of endpoint template" in stderr_of(keyed, "key", "status", status=0)
+        dump = installation.dump()
+        installation.sql("ALTER TABLE endpoints ADD CHECK (false) NOT VALID")
+        assert visitor.request("/api/v1/endpoints/e-500", "PATCH", {"secret": SECRETS["signing"]})[0] >= 400
+
+    for prefix in ("/api/v1/deliveries/", "/-/deliveries/"):
+        assert any("x-gitlab-token: ***" in text for path, text in visitor.seen.items() if path.startswith(prefix))
+    assert_absent(secrets, visitor.seen | {"log": log.read_text()})
+    del secrets["template"]
+    assert_absent(secrets, {"dump": dump})
