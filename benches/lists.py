@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the lists, filters, search and overview of the HTTP API at two sizes of history, one ten times the other.
 
-lists.sql describes the data. Time is the median of several requests over loopback, after one to warm the caches, with
+lists.sql describes the data. Time is the median of several requests over loopback, after some to warm the caches, with
 pages of 50. Buffers are the shared blocks that PostgreSQL hit or read to plan and run a request's statements, from
 pg_stat_statements. The lowest count is used, because the server's background loops add to it.
 
@@ -31,6 +31,8 @@ from push import ENVIRONMENT, free_port, header, row, run, server, wait_for
 
 TIME_MAX_MS = 100
 GROWTH_MAX = 2
+# Each pooled connection plans a statement on first use.
+WARM_UPS = 4
 REPEATS = 5
 BUSIEST = "team-0%2Fapp-0"
 # Marks a request that is sent with a token for the 20 repositories of one team.
@@ -165,7 +167,8 @@ def measure_requests(installation: Installation, admin: str, team: str) -> dict[
         for query in queries:
             name = f"{path}?{query.removesuffix(TEAM)}".rstrip("?")
             token, note = (team, TEAM) if query.endswith(TEAM) else (admin, "")
-            samples = [installation.get(name.format_map(placeholders()), token) for _ in range(1 + REPEATS)][1:]
+            samples = [installation.get(name.format_map(placeholders()), token) for _ in range(WARM_UPS + REPEATS)]
+            del samples[:WARM_UPS]
             median_ms = statistics.median(sample.milliseconds for sample in samples)
             results[f"`{name}`{note}"] = Result(samples[0].items, median_ms, min(sample.buffers for sample in samples))
     return results
