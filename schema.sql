@@ -387,17 +387,17 @@ CREATE TABLE outbox_events (
     CONSTRAINT outbox_events_ordering_key_check CHECK (octet_length(ordering_key) <= 500)
 ) PARTITION BY RANGE (created_at);
 CREATE INDEX outbox_events_by_aggregate ON outbox_events (aggregate_id, created_at) WHERE aggregate_id IS NOT NULL;
-CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
-CREATE INDEX outbox_events_by_time ON outbox_events (created_at) WHERE position_in_call >= 0;
-CREATE INDEX push_events_by_commit ON outbox_events USING gin (push_commits(payload,
+CREATE INDEX outbox_events_by_commit ON outbox_events USING gin (surehook_push_commits(payload,
     7) COLLATE "C") WITH (fastupdate=off) WHERE event_type = 'RepositoryPushed'::text
     OR POSITION(('\x22726566732f'::bytea) IN (payload)) > 0;
-CREATE INDEX push_events_by_ref ON outbox_events (push_field(payload, 'ref'::text) COLLATE "C", created_at)
+CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
+CREATE INDEX outbox_events_by_ref ON outbox_events (surehook_push_field(payload, 'ref'::text) COLLATE "C", created_at)
     WHERE event_type = 'RepositoryPushed'::text;
-CREATE INDEX push_events_by_repository_ref ON outbox_events (aggregate_id COLLATE "C", push_field(payload,
-    'ref'::text) COLLATE "C", created_at) WHERE event_type = 'RepositoryPushed'::text;
-CREATE INDEX push_events_by_sequence ON outbox_events (aggregate_id COLLATE "C", lpad(push_field(payload,
+CREATE INDEX outbox_events_by_repository_ref ON outbox_events (((aggregate_id || ' '::text) || surehook_push_field(payload,
+    'ref'::text)) COLLATE "C", created_at) WHERE event_type = 'RepositoryPushed'::text;
+CREATE INDEX outbox_events_by_sequence ON outbox_events (aggregate_id COLLATE "C", lpad(surehook_push_field(payload,
     'sequence'::text), 19, '0'::text) COLLATE "C") WHERE event_type = 'RepositoryPushed'::text;
+CREATE INDEX outbox_events_by_time ON outbox_events (created_at) WHERE position_in_call >= 0;
 
 -- Keys that make a repeated enqueue return the first event. A separate table, because a unique key cannot span time
 -- partitions.
@@ -1829,16 +1829,17 @@ CREATE TABLE watches (
 );
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
-CREATE VIEW push_events AS
+CREATE VIEW surehook_push_events AS
 SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_at, payload,
-       push_field(payload, 'ref') COLLATE "C" AS ref,
-       lpad(push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
-       push_commits(payload, 7) COLLATE "C" AS short_commits
+       surehook_push_field(payload, 'ref') COLLATE "C" AS ref,
+       (aggregate_id || ' ' || surehook_push_field(payload, 'ref')) COLLATE "C" AS repository_ref,
+       lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
+       surehook_push_commits(payload, 7) COLLATE "C" AS short_commits
   FROM outbox_events
  WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
 
 -- The leading digits of the commit ids in a push payload. NULL if the payload is not valid. Internal.
-CREATE OR REPLACE FUNCTION push_commits(payload bytea, digits integer)
+CREATE OR REPLACE FUNCTION surehook_push_commits(payload bytea, digits integer)
  RETURNS text[]
  LANGUAGE plpgsql
  IMMUTABLE STRICT COST 2000
@@ -1860,7 +1861,7 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported
 END $function$;
 
 -- The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.
-CREATE OR REPLACE FUNCTION push_field(payload bytea, name text)
+CREATE OR REPLACE FUNCTION surehook_push_field(payload bytea, name text)
  RETURNS text
  LANGUAGE plpgsql
  IMMUTABLE STRICT COST 1000

@@ -12,7 +12,7 @@ CREATE INDEX outbox_attempts_by_time ON outbox_attempts (created_at) WHERE durat
 
 -- These functions run in every insert of a push, so no payload may make them fail. They call only built-in functions,
 -- because a restore builds indexes with an empty search_path.
-CREATE FUNCTION push_field(payload bytea, name text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$
+CREATE FUNCTION surehook_push_field(payload bytea, name text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT COST 1000 AS $$
 DECLARE
     header_end integer := position(',"before":' IN payload);
 BEGIN
@@ -24,9 +24,9 @@ BEGIN
 EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION push_field IS 'The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.';
+COMMENT ON FUNCTION surehook_push_field IS 'The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.';
 
-CREATE FUNCTION push_commits(payload bytea, digits integer) RETURNS text[] LANGUAGE plpgsql IMMUTABLE STRICT COST 2000 AS $$
+CREATE FUNCTION surehook_push_commits(payload bytea, digits integer) RETURNS text[] LANGUAGE plpgsql IMMUTABLE STRICT COST 2000 AS $$
 DECLARE
     push jsonb;
     ids text[];
@@ -42,21 +42,23 @@ BEGIN
 EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION push_commits IS 'The leading digits of the commit ids in a push payload. NULL if the payload is not valid. Internal.';
+COMMENT ON FUNCTION surehook_push_commits IS 'The leading digits of the commit ids in a push payload. NULL if the payload is not valid. Internal.';
 
-CREATE INDEX push_events_by_commit ON outbox_events USING gin (push_commits(payload, 7) COLLATE "C") WITH (fastupdate = off)
+CREATE INDEX outbox_events_by_commit ON outbox_events USING gin (surehook_push_commits(payload, 7) COLLATE "C") WITH (fastupdate = off)
     WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
-CREATE INDEX push_events_by_ref ON outbox_events (push_field(payload, 'ref') COLLATE "C", created_at) WHERE event_type = 'RepositoryPushed';
-CREATE INDEX push_events_by_repository_ref ON outbox_events (aggregate_id COLLATE "C", push_field(payload, 'ref') COLLATE "C", created_at)
+CREATE INDEX outbox_events_by_ref ON outbox_events (surehook_push_field(payload, 'ref') COLLATE "C", created_at) WHERE event_type = 'RepositoryPushed';
+-- With two separate columns, the planner could prefer the index above and read every repository's pushes to main.
+CREATE INDEX outbox_events_by_repository_ref ON outbox_events ((aggregate_id || ' ' || surehook_push_field(payload, 'ref')) COLLATE "C", created_at)
     WHERE event_type = 'RepositoryPushed';
-CREATE INDEX push_events_by_sequence ON outbox_events (aggregate_id COLLATE "C", lpad(push_field(payload, 'sequence'), 19, '0') COLLATE "C")
+CREATE INDEX outbox_events_by_sequence ON outbox_events (aggregate_id COLLATE "C", lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C")
     WHERE event_type = 'RepositoryPushed';
 
-CREATE VIEW push_events AS
+CREATE VIEW surehook_push_events AS
 SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_at, payload,
-       push_field(payload, 'ref') COLLATE "C" AS ref,
-       lpad(push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
-       push_commits(payload, 7) COLLATE "C" AS short_commits
+       surehook_push_field(payload, 'ref') COLLATE "C" AS ref,
+       (aggregate_id || ' ' || surehook_push_field(payload, 'ref')) COLLATE "C" AS repository_ref,
+       lpad(surehook_push_field(payload, 'sequence'), 19, '0') COLLATE "C" AS padded_sequence,
+       surehook_push_commits(payload, 7) COLLATE "C" AS short_commits
   FROM outbox_events
  WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
-COMMENT ON VIEW push_events IS 'Pushes with their indexed fields. An application''s own events that name a ref are indexed by commit only. Internal.';
+COMMENT ON VIEW surehook_push_events IS 'Pushes with their indexed fields. An application''s own events that name a ref are indexed by commit only. Internal.';

@@ -1,4 +1,4 @@
-//! Finds pushes by commit, ref and sequence number, through the indexes behind the view `push_events`.
+//! Finds pushes by commit, ref and sequence number, through the indexes behind the view `surehook_push_events`.
 
 use std::ops::RangeInclusive;
 
@@ -14,7 +14,7 @@ use crate::model::event::EVENT_TYPE;
 /// With more repositories than this, it is cheaper to filter all pushes to a ref than to read each repository's.
 const REPOSITORIES_PROBED_MAX: usize = 32;
 
-/// The full ref names that the name `$7` can stand for, in the form that `push_field` returns.
+/// The full ref names that the name `$7` can stand for, in the form that `surehook_push_field` returns.
 const REF_NAMES: &str = "SELECT DISTINCT left(prefix || convert_from($7::bytea, getdatabaseencoding()), 500) AS name
                            FROM unnest(ARRAY['', 'refs/', 'refs/heads/', 'refs/tags/']) AS prefix";
 
@@ -56,10 +56,10 @@ pub(crate) async fn keys(
 
 /// Selects the matches `e` through the index of the narrowest condition.
 fn source(filter: &PushFilter, selection: &EventSelection) -> (Plan, String) {
-    let pushes = "SELECT e.created_at, e.event_id FROM push_events AS e
+    let pushes = "SELECT e.created_at, e.event_id FROM surehook_push_events AS e
          WHERE e.created_at BETWEEN coalesce($4::timestamptz, '-infinity') AND coalesce($2::timestamptz, 'infinity')
            AND (e.created_at = $2 AND e.event_id <= $3) IS NOT TRUE AND ($5::text[] IS NULL OR e.aggregate_id = ANY ($5))
-           AND ($6::text IS NULL OR $6 = ANY (push_commits(e.payload, length($6))))
+           AND ($6::text IS NULL OR $6 = ANY (surehook_push_commits(e.payload, length($6))))
            AND ($8::text IS NULL OR e.padded_sequence BETWEEN $8 AND $9)";
     let of_ref = format!("($7::bytea IS NULL OR e.ref IN ({REF_NAMES}))");
     if filter.commit.is_some() {
@@ -69,16 +69,20 @@ fn source(filter: &PushFilter, selection: &EventSelection) -> (Plan, String) {
         );
     }
     let pushes = format!("{pushes} AND e.event_type = '{EVENT_TYPE}'");
-    let of_each_repository = format!("unnest($5::text[]) AS id, LATERAL ({pushes} AND e.aggregate_id = id");
-    let newest = "e.ref = r.name ORDER BY e.created_at DESC FETCH FIRST ($1::bigint) ROWS WITH TIES";
+    let of_each_repository = format!("unnest($5::text[]) AS id, LATERAL ({pushes}");
+    let newest = "ORDER BY e.created_at DESC FETCH FIRST ($1::bigint) ROWS WITH TIES";
     let source = match &selection.aggregate_ids {
         _ if filter.sequences.is_some() => {
-            format!("{of_each_repository} AND e.padded_sequence BETWEEN $8 AND $9 AND {of_ref} OFFSET 0) AS e")
+            format!(
+                "{of_each_repository} AND e.aggregate_id = id AND e.padded_sequence BETWEEN $8 AND $9 AND {of_ref} OFFSET 0) AS e"
+            )
         }
         Some(ids) if ids.len() <= REPOSITORIES_PROBED_MAX => {
-            format!("({REF_NAMES}) AS r, {of_each_repository} AND {newest}) AS e")
+            format!(
+                "({REF_NAMES}) AS r, {of_each_repository} AND e.repository_ref = id || ' ' || r.name {newest}) AS e"
+            )
         }
-        _ => format!("({REF_NAMES}) AS r, LATERAL ({pushes} AND {newest}) AS e"),
+        _ => format!("({REF_NAMES}) AS r, LATERAL ({pushes} AND e.ref = r.name {newest}) AS e"),
     };
     (Plan::Indexed, source)
 }
@@ -101,7 +105,7 @@ pub(crate) async fn in_sequence(
     let sql = format!(
         "SELECT padded_sequence::bigint, event_id, created_at,
                 CASE WHEN sum(octet_length(payload)) OVER (ORDER BY padded_sequence) - octet_length(payload) < $5 THEN payload END
-           FROM (SELECT DISTINCT ON (padded_sequence) padded_sequence, event_id, created_at, payload FROM push_events
+           FROM (SELECT DISTINCT ON (padded_sequence) padded_sequence, event_id, created_at, payload FROM surehook_push_events
                   WHERE event_type = '{EVENT_TYPE}' AND aggregate_id = $1 AND padded_sequence BETWEEN $2 AND $3 AND padded_sequence !~ '[^0-9]'
                   ORDER BY padded_sequence LIMIT $4) AS p
           ORDER BY 1"

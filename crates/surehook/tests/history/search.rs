@@ -67,7 +67,7 @@ async fn a_token_finds_and_pulls_only_its_repositories_events() {
         assert_eq!((&admin(&path)["items"][0]["event_id"], &own(&path)["items"]), (&other["event_id"], &json!([])));
     }
 
-    let expire = "DELETE FROM outbox_events WHERE aggregate_name = 'dormant' AND push_field(payload, 'sequence') IN ('1', '2', '4', '60')";
+    let expire = "DELETE FROM outbox_events WHERE aggregate_name = 'dormant' AND surehook_push_field(payload, 'sequence') IN ('1', '2', '4', '60')";
     world.sql.batch_execute(expire).await.unwrap();
     let pull = |query: &str| own(&format!("repositories/dormant/events?{query}"));
     let summary = |page: Value| json!([sequences(&page), page["missing"], page["next_after"], page["has_more"]]);
