@@ -48,11 +48,14 @@ def test_generated_requests(tmp_path, prompt_alerts):
         with server(worker, None, tmp_path / "worker.log"), project(api, "app", tmp_path) as seeded:
             records = seeded.records()
         wait_for("the only worker to leave", lambda: api("GET", "/overview")["workers"] == 0)
-        count_attempts = ["psql", "-XAt", "-d", database, "-c", "SELECT count(*) FROM outbox_attempts"]
+        # Skipping a delivery also records an attempt, but without a worker.
+        count_attempts = ["psql", "-XAt", "-d", database, "-c", "SELECT count(worker) FROM outbox_attempts"]
         attempts = run(count_attempts)
 
         allowed = [found for found in api.operations() if found[1] == "GET" or CHANGES.fullmatch(found[0])]
-        fuzz(api, tmp_path, [found for found in allowed if "{" in found[2] and found[1] != "DELETE"], records)
+        # First against existing records, without the operations that would take them away.
+        keeping = [found for found in allowed if found[1] != "DELETE" and found[0] != "repositories_rename"]
+        fuzz(api, tmp_path, [found for found in keeping if "{" in found[2]], records)
         # The fuzzer reuses ids from responses, and must not revoke its own token.
         fuzz(api, tmp_path, allowed, {"tokens": api("POST", "/tokens", {"read": ["*"]})["token_id"]})
 
