@@ -44,6 +44,7 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
+            crates/surehook/src/git/protection.sh \
             scripts/quick-start.sh tests/browser/run tests/interop/run benches/run
     else
         skip shellcheck shellcheck
