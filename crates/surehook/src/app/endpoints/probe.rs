@@ -85,11 +85,17 @@ impl TestReport {
             attempt.error = attempt.error.as_deref().map(|error| mask.text(error));
             if let Some(request) = &mut attempt.request {
                 request.url = mask.url(&request.url);
+                // GitHub's ping repeats the endpoint's URL.
+                if self.event_id.is_none() {
+                    request.body = mask.text(&request.body);
+                }
                 for (name, value) in request.headers.iter_mut().filter(|(name, _)| self.custom_headers.contains(name)) {
                     *value = mask.header(name, value).to_owned();
                 }
             }
-            for (name, value) in attempt.response.iter_mut().flat_map(|response| &mut response.headers) {
+            let Some(response) = &mut attempt.response else { continue };
+            response.body = mask.text(&response.body);
+            for (name, value) in &mut response.headers {
                 *value = if name == "location" { mask.url(value) } else { mask.text(value) };
             }
         }
