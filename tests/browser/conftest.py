@@ -2,6 +2,7 @@
 
 import itertools
 import os
+from pathlib import Path
 
 import pytest
 from harness.surehook import start
@@ -39,6 +40,13 @@ def surehook(tmp_path_factory, receiver_url):
 @pytest.fixture(scope="session")
 def origin(surehook):
     return f"http://127.0.0.1:{surehook.port}"
+
+
+@pytest.fixture(scope="session")
+def database_url(surehook):
+    """The embedded server's lock file names its socket directory."""
+    lock_file = Path(surehook.command[-1], "postgres/postmaster.pid")
+    return f"host={lock_file.read_text().splitlines()[4]} user=surehook dbname=surehook"
 
 
 @pytest.fixture(scope="session")

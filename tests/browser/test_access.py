@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from harness.processes import free_port, server
+from harness.processes import free_port, run, server
 from playwright.sync_api import expect
 from support import PUBLIC_URL, Project, check_page, fill, follow, press, see, sign_in
 
@@ -79,9 +79,10 @@ def test_revoking_a_token_signs_out_its_open_pages(page, new_page, surehook):
     check_page(other)
 
 
-def test_a_session_is_shared_between_nodes_until_sign_out(page, surehook, tmp_path):
+def test_a_session_is_shared_between_nodes_until_sign_out(page, surehook, database_url, tmp_path):
     port, cookies = free_port(), page.context.cookies()
-    with server([*surehook.command, "worker", f"--listen=127.0.0.1:{port}"], port, tmp_path / "log"):
+    worker = [*surehook.command, "worker", f"--database-url={database_url}", f"--listen=127.0.0.1:{port}"]
+    with server(worker, port, tmp_path / "log"):
         page.goto(f"http://127.0.0.1:{port}/")
         press(page, "Sign out")
         expect_signed_out(page)
@@ -106,6 +107,16 @@ def test_a_link_works_once(new_page, surehook, origin):
     second.goto(unused)
     press(second, "Open the dashboard")
     see(second, "has expired")
+
+
+def test_sessions_and_links_expire(page, surehook, origin, database_url):
+    link = surehook("dashboard", f"--url={origin}")["url"]
+    for table, lifetime in [("dashboard_sessions", "12 hours"), ("dashboard_links", "15 minutes")]:
+        run(["psql", "-X", database_url, "-c", f"UPDATE {table} SET expires_at = expires_at - interval '{lifetime}'"])
+    expect_signed_out(page)
+    page.goto(link)
+    press(page, "Open the dashboard")
+    see(page, "has expired")
 
 
 def test_a_pusher_follows_the_link_and_sees_only_that_repository(new_page, project, surehook, receiver_url, tmp_path):

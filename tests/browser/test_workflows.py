@@ -1,7 +1,10 @@
 """An operator's tasks, done by clicks."""
 
 import re
+import tempfile
+from pathlib import Path
 
+from harness.processes import server, wait_for
 from playwright.sync_api import expect
 from support import MARKUP, check_page, fill, follow, press, see
 
@@ -128,3 +131,18 @@ def test_an_endpoint_is_managed_without_showing_or_losing_credentials(page, proj
     follow(page, "Edit")
     press(page, "Remove endpoint")
     see(page, f"Removed endpoint {project.name}")
+
+
+def test_the_demo_links_to_a_receiver_that_failed_and_recovered(new_page, surehook, tmp_path):
+    page, log = new_page(), tmp_path / "log"
+    with tempfile.TemporaryDirectory(prefix="surehook-demo.", dir="/var/tmp") as data:
+        # Under root, the embedded PostgreSQL runs as another user.
+        Path(data).chmod(0o755)
+        with server([surehook.command[0], "demo", "--data", data], None, log):
+            page.goto(wait_for("the link", lambda: re.search(r"(http\S+code=\S+)\n", log.read_text()))[1])
+            press(page, "Open the dashboard")
+            follow(page, "Add a greeting and a build script")
+            see(page, "Payload")
+            follow(page, "demo-flaky")
+            see(page, re.compile("Attempt 2: .*HTTP 503.*Attempt 3: delivered"))
+            page.close()

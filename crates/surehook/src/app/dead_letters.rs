@@ -3,8 +3,9 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+pub(crate) use surehook_outbox::store::operate::DeadLetterState;
 use surehook_outbox::store::operate::{
-    self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, DeadLetterState, Dismissed,
+    self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, Dismissed,
 };
 use utoipa::ToSchema;
 use uuid::Uuid;

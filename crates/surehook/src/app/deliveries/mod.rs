@@ -7,7 +7,8 @@ mod views;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::store::history::{self, DeliverySelection, EventSelection};
-use surehook_outbox::store::operate::{self, Delivery, DeliveryStatus, OnHead};
+pub(crate) use surehook_outbox::store::operate::DeliveryStatus;
+use surehook_outbox::store::operate::{self, Delivery, OnHead};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

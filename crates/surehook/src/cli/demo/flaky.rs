@@ -31,7 +31,7 @@ pub(super) async fn start(tasks: &mut JoinSet<()>, stop: CancellationToken) -> R
 
 async fn respond(State(requests): State<Arc<AtomicU64>>, _body: Bytes) -> (StatusCode, &'static str) {
     if requests.fetch_add(1, Ordering::Relaxed) % (FAILURES + 1) < FAILURES {
-        (StatusCode::INTERNAL_SERVER_ERROR, "This demo receiver fails on purpose, and will recover.")
+        (StatusCode::SERVICE_UNAVAILABLE, "This demo receiver fails on purpose, and will recover.")
     } else {
         (StatusCode::OK, "Recovered.")
     }

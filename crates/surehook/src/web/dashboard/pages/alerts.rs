@@ -3,8 +3,9 @@
 use maud::{Markup, html};
 
 use super::ui::{self, Tone};
-use super::{Outcome, Screen, Visit};
+use super::{Outcome, Screen, Visit, links};
 use crate::app::alerts::{self, AlertView};
+use crate::model::alert::AlertKind;
 
 pub(super) async fn list(visit: Visit) -> Outcome {
     let alerts = alerts::list(visit.admin()?, visit.params().has("show"), visit.page()).await?;
@@ -40,6 +41,21 @@ pub(super) fn item(alert: &AlertView) -> Markup {
     let since = html! {
         (ui::badge(tone, ui::label(state)))
         small { (ui::time(alert.resolved_at.unwrap_or(alert.opened_at))) }
+        @if let Some(path) = subject_page(alert) { a.button href=(path) { "Inspect" } }
     };
     ui::issue(&alert.alert_id.to_string(), tone, description, since)
+}
+
+fn subject_page(alert: &AlertView) -> Option<String> {
+    match AlertKind::parse(&alert.kind)? {
+        AlertKind::DeadLetters | AlertKind::EndpointGone | AlertKind::CircuitOpen | AlertKind::OldestPending => {
+            Some(links::endpoint(&alert.subject))
+        }
+        AlertKind::RepositoryUnavailable
+        | AlertKind::RepositoryHeld
+        | AlertKind::RefsUnreadable
+        | AlertKind::RefsSetAside
+        | AlertKind::Drift => Some(links::repository(&alert.name)),
+        AlertKind::StorageUnavailable | AlertKind::WorkersAway | AlertKind::WorkerStuck => None,
+    }
 }

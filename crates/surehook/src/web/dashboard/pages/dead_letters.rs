@@ -1,13 +1,12 @@
 //! Dead letters grouped by cause, and their replay or dismissal in bulk.
 
 use maud::{Markup, html};
-use surehook_outbox::store::operate::DeadLetterState;
 
 use super::ui::{self, Field, Tone};
 use super::{Outcome, Params, Reply, Routes, Screen, Visit, action, diagnosis, jobs, links, page, status};
 use crate::app::AppError;
 use crate::app::causes::{self, CauseGroup};
-use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView};
+use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView};
 use crate::app::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
 use crate::app::wording::count;
 
@@ -119,9 +118,9 @@ fn cause(group: &CauseGroup) -> Markup {
     let endpoint = group.endpoint_id.to_string();
     let review = links::with_query("dead-letters/replay", [("endpoint", endpoint.as_str()), ("cause", &group.cause)]);
     let description = html! {
-        div.row { strong { (group.message) } code.chip { (group.cause) } }
-        p { (group.fix) }
-        small { (letters(group.letters)) " for " (group.endpoint_name) " · newest " (ui::time(group.newest_at)) }
+        div.row { strong { (letters(group.letters)) " for " (group.endpoint_name) } code.chip { (group.cause) } }
+        p { (group.message) }
+        small { (group.fix) " Last failure: " (ui::time(group.newest_at)) "." }
     };
     let actions = html! {
         a.button.quiet href=(links::delivery(group.sample_delivery_id)) { "See an example" }
@@ -137,7 +136,7 @@ fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> M
         Field::new("new_id", "Use new delivery ids").hint("For a receiver that would drop them as duplicates.");
     let dismiss = format!("Dismiss {}", letters(preview.letters));
     let content = html! {
-        p { "They are sent to the endpoint's current URL, oldest first." }
+        p { "Replays are sent to the endpoint's current URL, oldest first." }
         (jobs::skipped(&preview.skipped))
         div.row.choices {
             @if preview.replayable > 0 {

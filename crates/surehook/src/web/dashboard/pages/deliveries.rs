@@ -1,11 +1,10 @@
 //! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
 
 use maud::{Markup, Render as _, html};
-use surehook_outbox::store::operate::DeliveryStatus;
 
 use super::ui::{self, Field};
 use super::{Outcome, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
-use crate::app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryView};
+use crate::app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
 use crate::app::endpoints::probe::TestRequest;
 use crate::app::mask::Mask;
 use crate::app::replay::{self, ReplayOptions};

@@ -2,11 +2,10 @@
 
 use maud::{Markup, Render as _, html};
 use serde::Deserialize as _;
-use surehook_outbox::store::operate::DeliveryStatus;
 
 use super::ui::{self, Field, Tone};
 use super::{Outcome, Reply, Routes, Screen, Visit, deliveries, links, page, status};
-use crate::app::deliveries::{DeliveryQuery, DeliveryView};
+use crate::app::deliveries::{DeliveryQuery, DeliveryStatus, DeliveryView};
 use crate::app::events::{EventDetail, EventOutcome, EventQuery, EventView};
 use crate::app::ids::Kind;
 use crate::app::search::SearchQuery;

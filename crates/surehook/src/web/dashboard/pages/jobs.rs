@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use surehook_outbox::store::jobs::JobState;
 
 use super::ui::{self, Tone};
 use super::{Outcome, Routes, Screen, Visit, action, deliveries, links, page};
 use crate::app::PageRequest;
 use crate::app::deliveries::DeliveryQuery;
-use crate::app::jobs::{self, JobQuery, JobView};
+use crate::app::jobs::{self, JobQuery, JobState, JobView};
 use crate::app::time::TimeSpec;
 
 const DELIVERIES_SHOWN: u32 = 15;

@@ -1,10 +1,9 @@
 //! The words and colors by which every page shows states and pushes.
 
 use maud::{Markup, html};
-use surehook_outbox::store::operate::DeliveryStatus;
 
 use super::ui::{self, Tone};
-use crate::app::deliveries::DeliveryView;
+use crate::app::deliveries::{DeliveryStatus, DeliveryView};
 use crate::app::endpoints::EndpointHealth;
 use crate::app::pushes::PushSummary;
 

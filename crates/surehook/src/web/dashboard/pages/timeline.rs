@@ -1,11 +1,10 @@
 //! The history of a delivery, from its event through each attempt to the next step.
 
 use maud::{Markup, html};
-use surehook_outbox::store::operate::DeliveryStatus;
 
 use super::ui::{self, Icon, Tone};
 use super::{links, status};
-use crate::app::deliveries::{AttemptView, DeliveryView};
+use crate::app::deliveries::{AttemptView, DeliveryStatus, DeliveryView};
 use crate::app::mask::Mask;
 
 /// A long outage causes hundreds of attempts.
@@ -45,7 +44,7 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
         Some(_) => Tone::Neutral,
         None => Tone::Warning,
     };
-    let status = attempt.status_code.map(|code| format!("HTTP {code}"));
+    let status = attempt.status_code.map(status_line);
     let heading = html! {
         h3 { @if is_replay { "Replay attempt " } @else { "Attempt " } (attempt.attempt) ": " (attempt.outcome_label()) }
         @if let Some(status) = &status { (ui::badge(tone, status)) }
@@ -58,6 +57,11 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
         }
     };
     entry(&attempt.started_at.to_string(), tone, tone.icon(), heading, content)
+}
+
+fn status_line(code: i32) -> String {
+    let reason = u16::try_from(code).ok().and_then(|code| http::StatusCode::from_u16(code).ok()?.canonical_reason());
+    reason.map_or_else(|| format!("HTTP {code}"), |reason| format!("HTTP {code} {reason}"))
 }
 
 fn next_step(delivery: &DeliveryView) -> Markup {

@@ -9,6 +9,7 @@ pub(crate) struct Field<'a> {
     label: &'a str,
     hint: Option<&'a str>,
     example: Option<&'a str>,
+    suggestions: &'a [String],
     is_required: bool,
 }
 
@@ -23,6 +24,10 @@ impl<'a> Field<'a> {
 
     pub(crate) fn example(self, example: &'a str) -> Self {
         Self { example: Some(example), ..self }
+    }
+
+    pub(crate) fn suggest(self, suggestions: &'a [String]) -> Self {
+        Self { suggestions, ..self }
     }
 
     pub(crate) fn required(self) -> Self {
@@ -69,10 +74,12 @@ impl<'a> Field<'a> {
     }
 
     fn typed_input(self, kind: &str, value: &str) -> Markup {
+        let list = (!self.suggestions.is_empty()).then(|| format!("{}-suggestions", self.name));
         self.labeled(html! {
             input type=(kind) id=(self.name) name=(self.name) value=(value) placeholder=[self.example]
                 required[self.is_required] aria-describedby=[self.hint_id()]
-                autocomplete="off" autocapitalize="off" spellcheck="false";
+                autocomplete="off" autocapitalize="off" spellcheck="false" list=[list.as_ref()];
+            @if let Some(id) = &list { datalist id=(id) { @for text in self.suggestions { option value=(text) {} } } }
         })
     }
 

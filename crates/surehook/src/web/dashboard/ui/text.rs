@@ -64,7 +64,8 @@ pub(crate) fn code(text: &str) -> Markup {
 
 /// A request or response body. JSON is indented.
 pub(crate) fn body(text: &str) -> Markup {
-    let json = serde_json::from_str::<serde_json::Value>(text).map(|value| format!("{value:#}"));
+    let json = (text.len() <= BODY_BYTES_MAX).then(|| serde_json::from_str::<serde_json::Value>(text).ok());
+    let json = json.flatten().map(|value| format!("{value:#}"));
     let text = json.as_deref().unwrap_or(text);
     let shown = &text[..text.floor_char_boundary(BODY_BYTES_MAX)];
     html! {

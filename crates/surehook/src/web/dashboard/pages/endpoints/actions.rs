@@ -49,7 +49,9 @@ pub(super) async fn resume(visit: Visit) -> Outcome {
 
 pub(super) async fn rotate(visit: Visit) -> Outcome {
     let saved = endpoints::rotate_secret(visit.admin()?, visit.params().text("id")).await?;
-    Ok(with_secret(saved, "Rotation started", "Enter it in the receiver, then finish the rotation."))
+    let instructions = "Add it to the receiver beside the old one, then finish the rotation. If the receiver takes \
+                        only one secret, pause the endpoint until you have done both.";
+    Ok(with_secret(saved, "Rotation started", instructions))
 }
 
 pub(super) async fn end_rotation(visit: Visit) -> Outcome {

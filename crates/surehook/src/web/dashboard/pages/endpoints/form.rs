@@ -3,11 +3,12 @@
 use maud::{Markup, html};
 
 use super::values;
-use crate::app::endpoints;
 use crate::app::mask::Mask;
+use crate::app::{AppError, PageRequest, endpoints, repositories};
 use crate::web::dashboard::pages::{Outcome, Params, Screen, Visit, links};
 use crate::web::dashboard::ui::{self, Field};
 
+const SUGGESTIONS_MAX: u32 = 500;
 const PUSH_FORMATS: &[(&str, &str)] = &[
     ("", "surehook"),
     ("github", "GitHub"),
@@ -23,7 +24,7 @@ const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 
 pub(super) async fn add(visit: Visit) -> Outcome {
-    visit.admin()?;
+    let scopes = scopes(&visit).await?;
     let is_for_alerts = visit.params().has("alerts");
     let (formats, secret_hint) = if is_for_alerts {
         (ALERT_FORMATS, "Leave empty to generate one. For PagerDuty, enter the routing key and no URL.")
@@ -37,7 +38,7 @@ pub(super) async fn add(visit: Visit) -> Outcome {
                 (Field::new("name", "Name").example("jenkins").required().input(""))
                 (Field::new("format", "Payload format").hint("Most CI servers accept GitHub's.").select("", formats))
             }
-            @if !is_for_alerts { (repository(visit.params())) }
+            @if !is_for_alerts { (repository(visit.params(), &scopes)) }
             (receiver(&blank, secret_hint, !is_for_alerts))
         }))
         @if !is_for_alerts { (filters(&blank)) }
@@ -55,12 +56,12 @@ pub(super) async fn add(visit: Visit) -> Outcome {
 pub(super) async fn edit(visit: Visit) -> Outcome {
     let endpoint = endpoints::show(visit.admin()?, visit.params().text("id")).await?.endpoint.masked(Mask::Hide);
     let (name, path) = (&endpoint.record.name, links::endpoint(endpoint.record.endpoint_id));
-    let values = values::of_endpoint(&endpoint);
+    let (values, scopes) = (values::of_endpoint(&endpoint), scopes(&visit).await?);
     let is_for_alerts = endpoint.repository.is_none() && endpoint.scope() == "alerts";
     let fields = html! {
         input type="hidden" name="original" value=(values.encode());
         (ui::card("Receiver", html! {
-            div hidden[is_for_alerts] { (repository(&values)) }
+            div hidden[is_for_alerts] { (repository(&values, &scopes)) }
             (receiver(&values, "Leave empty to keep the current one.", true))
         }))
         div hidden[is_for_alerts] { (filters(&values)) }
@@ -77,9 +78,15 @@ pub(super) async fn edit(visit: Visit) -> Outcome {
     Ok(screen.show(html! { div.narrow { (visit.form(&format!("{path}/edit"), fields)) } }))
 }
 
-fn repository(values: &Params) -> Markup {
+/// Suggestions for the repository field.
+async fn scopes(visit: &Visit) -> Result<Vec<String>, AppError> {
+    let found = repositories::list(visit.admin()?, PageRequest::first(SUGGESTIONS_MAX)).await?;
+    Ok(["*".to_owned()].into_iter().chain(found.items.into_iter().map(|repository| repository.name)).collect())
+}
+
+fn repository(values: &Params, scopes: &[String]) -> Markup {
     let field = Field::new("repository", "Repository").hint("A name, a group such as team/*, or * for all.");
-    field.required().input(values.text("repository"))
+    field.required().suggest(scopes).input(values.text("repository"))
 }
 
 fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> Markup {

@@ -5,12 +5,12 @@ mod form;
 mod values;
 
 use maud::{Markup, Render as _, html};
-use surehook_outbox::store::operate::DeliveryStatus;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Field};
 use super::{Outcome, Routes, Screen, Visit, action, deliveries, diagnosis, links, page, status};
-use crate::app::deliveries::{DeliveryQuery, explain};
+use crate::app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
+use crate::app::diagnosis::Action;
 use crate::app::endpoints::{self, EndpointDetail, EndpointHealth, EndpointView};
 use crate::app::mask::Mask;
 use crate::app::wording::{count, span_words};
@@ -86,19 +86,15 @@ async fn show(visit: Visit) -> Outcome {
         (ui::warnings(&warnings))
         div.row { (statistics::range_tabs(&visit)) }
         (charts)
+        @if latest.is_empty() {
+            (ui::empty("No deliveries yet", html! { p { "Send a test, or push a commit." } }))
+        } @else {
+            (ui::card("Latest deliveries", deliveries::table(&latest)))
+            p { a href=(all) { "All deliveries" } }
+        }
         div.split {
-            div.stack {
-                @if latest.is_empty() {
-                    div.card { (ui::empty("No deliveries yet", html! { p { "Send a test, or push a commit." } })) }
-                } @else {
-                    (ui::card("Latest deliveries", deliveries::table(&latest)))
-                    p { a href=(all) { "All deliveries" } }
-                }
-            }
-            div.stack {
-                (ui::card("Settings", settings(&endpoint)))
-                @if !is_removed { (ui::card("Signing secret", rotation(&visit, &endpoint))) }
-            }
+            (ui::card("Settings", settings(&endpoint)))
+            @if !is_removed { (ui::card("Signing secret", rotation(&visit, &endpoint))) }
         }
     }))
 }
@@ -116,6 +112,7 @@ async fn delay(visit: &Visit, health: EndpointHealth, query: DeliveryQuery) -> R
     if let Some(head) = explanation.head_delivery_id {
         explanation = explain(visit.admin()?, head).await?;
     }
+    explanation.diagnosis.actions.insert(0, Action::Explain { delivery_id: explanation.delivery.delivery_id });
     Ok(diagnosis::panel(visit, status::health_tone(health), &explanation.diagnosis))
 }
 
