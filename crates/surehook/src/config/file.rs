@@ -407,11 +407,10 @@ mod tests {
         let parsed: Config = toml::from_str(&reference()).unwrap();
         assert_eq!(parsed, Config::default());
         check(&parsed).unwrap();
-        for text in ["[worker]\nworkers = 3", "[other]\n", "worker = 3"] {
+        for text in ["[worker]\nworkers = 3", "[other]\n", "worker = 3", "[worker]\ncount = -1"] {
             assert!(toml::from_str::<Config>(text).is_err(), "{text}");
         }
         for text in [
-            "[worker]\ncount = -1",
             "[retention]\npublished_days = 0",
             "[scan]\nevery_s = 0",
             "[database]\nsessions_max = 1",
