@@ -29,10 +29,11 @@ impl Run<'_> {
         let Some(record) = records.forge(&self.git_dir) else { return Ok(()) };
         let url = urls::public_url(&record.url).ok().filter(|url| !url.is_empty());
         let detected = identity::Detected { url: url.as_deref(), path: &record.path, forge_id: record.forge_id };
-        Ok(match transaction {
+        match transaction {
             Some(transaction) => detected.save(transaction, &self.repository).await?,
             None => detected.save(&self.announcer.database.session().await?, &self.repository).await?,
-        })
+        }
+        Ok(())
     }
 
     /// Deletes the expired files among records that were read before a complete capture.

@@ -58,7 +58,7 @@ impl Pruner {
                     None => {}
                 },
                 Err(error) => {
-                    tracing::warn!(error = &error as &dyn std::error::Error, "cannot prune builds; will retry")
+                    tracing::warn!(error = &error as &dyn std::error::Error, "cannot prune builds; will retry");
                 }
             }
             tokio::time::sleep(self.age.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;

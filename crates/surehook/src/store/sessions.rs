@@ -56,7 +56,7 @@ pub(crate) async fn delete(database: &Database, secret: &str) -> Result<(), Data
 /// Deletes all links and unexpired sessions, and returns the number of sessions.
 pub(crate) async fn delete_all(database: &Database) -> Result<u64, DatabaseError> {
     let sql = "WITH links AS (DELETE FROM dashboard_links) DELETE FROM dashboard_sessions WHERE expires_at > now()";
-    Ok(database.session().await?.execute(sql, &[]).await?)
+    database.session().await?.execute(sql, &[]).await
 }
 
 /// Stores a link, deletes expired ones, and returns the time at which it expires.

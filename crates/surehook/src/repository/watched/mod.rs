@@ -184,7 +184,7 @@ impl Discovery<'_> {
         match (&earlier.unavailable_reason, &status.unavailable_reason) {
             (None, Some(reason)) => tracing::error!(reason, "a watched directory is unavailable"),
             (Some(_), None) => {
-                tracing::info!(path = %self.watch.path.display(), "a watched directory is available again")
+                tracing::info!(path = %self.watch.path.display(), "a watched directory is available again");
             }
             _ => {}
         }
