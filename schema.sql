@@ -3,7 +3,8 @@
 -- Generated from the migrations by `python3 scripts/schema`. Do not edit. To change a function, copy its definition
 -- into a new migration, edit it there, and regenerate this file.
 --
--- Components: outbox (events and deliveries), repositories (Git state, tokens and alerts), inbox (`surehook receive`).
+-- Components: outbox (events and deliveries), repositories (Git state, tokens and alerts), surehook_server (objects
+-- that need both), inbox (`surehook receive`).
 -- Each lists its migrations, then its tables, views and functions by name, with their comments from the database.
 --
 -- Not shown: weekly partitions, initial rows, the surehook_migrations table, lz4 compression of payloads (used if the
@@ -1443,11 +1444,9 @@ END $function$;
 --   6. crates/surehook/migrations/20261226_repository_comments.sql
 --   7. crates/surehook/migrations/20261226_watches.sql
 --   8. crates/surehook/migrations/20261226_audit_log.sql
---   9. crates/surehook/migrations/20261226_search.sql
---  10. crates/surehook/migrations/20261226_remotes.sql
---  11. crates/surehook/migrations/20261226_dashboard_sessions.sql
---  12. crates/surehook/migrations/20261226_remote_encryption.sql
---  13. crates/surehook/migrations/20261226_access.sql
+--   9. crates/surehook/migrations/20261226_remotes.sql
+--  10. crates/surehook/migrations/20261226_dashboard_sessions.sql
+--  11. crates/surehook/migrations/20261226_access.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1827,6 +1826,13 @@ CREATE TABLE watches (
     CONSTRAINT watches_ssh_url_check CHECK (ssh_url <> ''::text),
     CONSTRAINT watches_url_check CHECK (url <> ''::text)
 );
+
+-- =====================================================================================================================
+-- Component: surehook_server
+-- =====================================================================================================================
+-- Migrations, in application order:
+--   1. crates/surehook/migrations/20261226_search.sql
+--   2. crates/surehook/migrations/20261226_remote_encryption.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS

@@ -19,7 +19,8 @@ HEADER = f"""\
 -- Generated from the migrations by `python3 scripts/schema`. Do not edit. To change a function, copy its definition
 -- into a new migration, edit it there, and regenerate this file.
 --
--- Components: outbox (events and deliveries), repositories (Git state, tokens and alerts), inbox (`surehook receive`).
+-- Components: outbox (events and deliveries), repositories (Git state, tokens and alerts), surehook_server (objects
+-- that need both), inbox (`surehook receive`).
 -- Each lists its migrations, then its tables, views and functions by name, with their comments from the database.
 --
 -- Not shown: weekly partitions, initial rows, the surehook_migrations table, lz4 compression of payloads (used if the

@@ -6,12 +6,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 FUNCTION_SETTINGS = ROOT / "crates/surehook-outbox/src/store/migrate/functions.sql"
-MIGRATION_LIST = re.compile(r"pub const (\w+): &\[Migration\] =\s*&\[(.*?)\];", re.DOTALL)
+MIGRATION_LIST = re.compile(r"const (\w+): &\[Migration\] =\s*&\[(.*?)\];", re.DOTALL)
 
 
 def read_components() -> dict[str, list[Path]]:
     """Returns the migration files of each component. Exits unless each file is listed exactly once."""
-    components: dict[str, list[Path]] = {"outbox": [], "repositories": [], "inbox": []}
+    components: dict[str, list[Path]] = {"outbox": [], "repositories": [], "surehook_server": [], "inbox": []}
     for source in sorted(ROOT.glob("crates/*/src/**/*.rs")):
         for name, entries in MIGRATION_LIST.findall(source.read_text("utf-8")):
             paths = re.findall(r'include_str!\(\s*"([^"]+)"', entries)
@@ -21,7 +21,7 @@ def read_components() -> dict[str, list[Path]]:
         if not path.is_file():
             sys.exit(f"{path} is listed as a migration but does not exist.")
         if listed.count(path) != 1:
-            sys.exit(f"{path} must appear exactly once in the list OUTBOX, REPOSITORIES or INBOX.")
+            sys.exit(f"{path} must appear exactly once in the list OUTBOX, REPOSITORIES, SUREHOOK_SERVER or INBOX.")
     return components
 
 

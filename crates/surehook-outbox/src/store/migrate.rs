@@ -193,7 +193,7 @@ async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migr
 }
 
 fn is_built_in(component: &str) -> bool {
-    matches!(component, "outbox" | "repositories" | "inbox")
+    matches!(component, "outbox" | "repositories" | "surehook_server" | "inbox")
 }
 
 fn secures_functions(components: &[Component<'_>]) -> bool {

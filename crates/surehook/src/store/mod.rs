@@ -44,21 +44,26 @@ pub const REPOSITORIES: &[Migration] = &[
     },
     Migration { name: "20261226_watches", sql: include_str!("../../migrations/20261226_watches.sql") },
     Migration { name: "20261226_audit_log", sql: include_str!("../../migrations/20261226_audit_log.sql") },
-    Migration { name: "20261226_search", sql: include_str!("../../migrations/20261226_search.sql") },
     Migration { name: "20261226_remotes", sql: include_str!("../../migrations/20261226_remotes.sql") },
     Migration {
         name: "20261226_dashboard_sessions",
         sql: include_str!("../../migrations/20261226_dashboard_sessions.sql"),
     },
+    Migration { name: "20261226_access", sql: include_str!("../../migrations/20261226_access.sql") },
+];
+
+/// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
+const SUREHOOK_SERVER: &[Migration] = &[
+    Migration { name: "20261226_search", sql: include_str!("../../migrations/20261226_search.sql") },
     Migration {
         name: "20261226_remote_encryption",
         sql: include_str!("../../migrations/20261226_remote_encryption.sql"),
     },
-    Migration { name: "20261226_access", sql: include_str!("../../migrations/20261226_access.sql") },
 ];
 
 /// The tables of a server or worker.
-pub(crate) const COMPONENTS: &[Component<'_>] = &[("outbox", OUTBOX), ("repositories", REPOSITORIES)];
+pub(crate) const COMPONENTS: &[Component<'_>] =
+    &[("outbox", OUTBOX), ("repositories", REPOSITORIES), ("surehook_server", SUREHOOK_SERVER)];
 
 /// Applies pending migrations, all or none. Idempotent.
 pub async fn prepare(database: &Database) -> Result<(), DatabaseError> {

@@ -292,7 +292,9 @@ mod tests {
     async fn database() -> (Database, surehook_testkit::postgres::TestDatabase) {
         let test_database = surehook_testkit::postgres::database("tokens", async |url| {
             let database = Database::connect(url, "test", 1).unwrap();
-            crate::store::prepare(&database).await.unwrap();
+            // These migrations must keep working without the outbox's.
+            let steps = crate::store::REPOSITORIES;
+            surehook_outbox::store::migrate::migrate(&database, "repositories", steps).await.unwrap();
             database.close().await;
         })
         .await;
