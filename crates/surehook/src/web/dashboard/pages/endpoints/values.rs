@@ -59,6 +59,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointSettings, AppError> {
     let adaptive_timeout = is_edited("timeout_ms") && !form.has("timeout_ms");
     Ok(EndpointSettings {
         url: text("url"),
+        replace_url: is_edited("url"),
         repository: text("repository"),
         secret: text("secret"),
         allow_private: checkbox("allow_private"),
@@ -92,4 +93,20 @@ fn headers(lines: &[String]) -> Result<BTreeMap<String, String>, AppError> {
         }
     }
     Ok(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleting_the_credentials_replaces_the_url() {
+        let mut form = Params::default();
+        form.set("url", "https://***@ci.test/hook");
+        let original = form.encode();
+        form.set("original", original);
+        assert_eq!(changes(&form).unwrap().url, None);
+        form.set("url", "https://ci.test/hook");
+        assert!(changes(&form).unwrap().replace_url);
+    }
 }
