@@ -1,6 +1,7 @@
 //! Turns handlers into routes. Every route requires a session, and every action also its CSRF token.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
 use axum::response::{Html, IntoResponse, Response};
@@ -17,6 +18,8 @@ use super::{links, security};
 use crate::app::sessions::{self, Session};
 use crate::app::{AppError, ErrorKind};
 use crate::web::{WebState, status_of};
+
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) type Outcome = Result<Reply, AppError>;
 
@@ -74,7 +77,7 @@ impl FromRequest<WebState> for Incoming {
         let query = parts.uri.query().unwrap_or_default().to_owned();
         let (headers, is_action) = (parts.headers.clone(), parts.method == Method::POST);
         let form =
-            Bytes::from_request(Request::from_parts(parts, body), state).await.map_err(IntoResponse::into_response)?;
+            read_form(Request::from_parts(parts, body), FORM_TIMEOUT).await.map_err(IntoResponse::into_response)?;
         let mut params = Params::decode(&[query.as_bytes(), b"&", &form].concat());
         for (name, value) in &in_path {
             params.set(name, value);
@@ -84,6 +87,14 @@ impl FromRequest<WebState> for Incoming {
             security::check_origin(&incoming.headers, &state.public_url).map_err(|error| incoming.reject(&error))?;
         }
         Ok(incoming)
+    }
+}
+
+/// The form is read before authentication, so without a timeout any client could hold a request slot indefinitely.
+async fn read_form(request: Request, timeout: Duration) -> Result<Bytes, (StatusCode, String)> {
+    match tokio::time::timeout(timeout, Bytes::from_request(request, &())).await {
+        Ok(form) => form.map_err(|rejection| (rejection.status(), rejection.body_text())),
+        Err(_) => Err((StatusCode::REQUEST_TIMEOUT, format!("The form did not arrive within {timeout:?}. Try again."))),
     }
 }
 
@@ -164,4 +175,16 @@ async fn respond(visit: &Visit, outcome: Outcome) -> Response {
         session.set_notices(request.state.system(), &[]).await;
     }
     (status, Html(layout::framed(visit, &screen, notices))).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stalled_form_times_out() {
+        let body = axum::body::Body::from_stream(futures_util::stream::pending::<std::io::Result<Bytes>>());
+        let (status, _) = read_form(Request::new(body), Duration::ZERO).await.unwrap_err();
+        assert_eq!(status, StatusCode::REQUEST_TIMEOUT);
+    }
 }
