@@ -49,6 +49,8 @@ def test_every_rejection_is_a_problem(api, shop):
         (400, "u0000", "POST", "/tokens", {"note": "\0"}),
         (400, "path", "POST", "/repositories", {"name": "a", "path": "elsewhere"}),
         (400, "query string", "POST", "/dead-letters/replay?dry_run=true", {"filter": {"endpoint": "shop"}}),
+        (400, "dry_run", "DELETE", "/endpoints/none?dry_run=true"),
+        (400, "secret", "POST", "/endpoints/none/rotate-secret", {"secret": "mine"}),
         (400, "no body", "DELETE", "/repositories/none", {"purge": True}),
         (409, "exists", "POST", "/repositories", {"name": shop.repository}),
         (422, "begin with", "POST", "/repositories", {"name": "../a"}),

@@ -59,7 +59,7 @@ async fn replay_one(
 /// Dismiss a dead letter
 #[utoipa::path(post, path = "/dead-letters/{id}/dismiss", params(("id" = Uuid, Path)),
     responses((status = 200, body = Dismissal)))]
-async fn dismiss_one(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<Dismissal> {
+async fn dismiss_one(Admin(app): Admin, Path(id): Path<Uuid>, _: Body<NoFilter>) -> Reply<Dismissal> {
     ok(dead_letters::dismiss(&app, id).await?)
 }
 

@@ -6,7 +6,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
-use super::extract::{Admin, Body, Paged, Path};
+use super::extract::{Admin, Body, NoFilter, Paged, Path};
 use super::{Reply, ok};
 use crate::app::deliveries::{self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use crate::app::replay::{self, QueuedRedelivery, ReplayOptions};
@@ -59,7 +59,7 @@ async fn explain(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<DeliveryExpla
 /// Retry the first delivery of a lane now
 #[utoipa::path(post, path = "/deliveries/{id}/retry", params(("id" = Uuid, Path)),
     responses((status = 200, body = DeliveryChange)))]
-async fn retry(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<DeliveryChange> {
+async fn retry(Admin(app): Admin, Path(id): Path<Uuid>, _: Body<NoFilter>) -> Reply<DeliveryChange> {
     ok(deliveries::retry(&app, id).await?)
 }
 

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Admin, Body, Paged, Path};
+use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::reply::mask;
 use super::{Created, Reply, created, ok};
 use crate::app::Page;
@@ -96,7 +96,7 @@ async fn update(
 /// Remove an endpoint and cancel its pending deliveries
 #[utoipa::path(delete, path = "/endpoints/{name}", params(("name" = String, Path)),
     responses((status = 200, body = RemovedEndpoint)))]
-async fn remove(Admin(app): Admin, Path(name): Path<String>) -> Reply<RemovedEndpoint> {
+async fn remove(Admin(app): Admin, Path(name): Path<String>, _: Query<NoFilter>) -> Reply<RemovedEndpoint> {
     ok(endpoints::remove(&app, &name).await?)
 }
 
@@ -114,7 +114,7 @@ async fn pause(
 /// Resume delivery to an endpoint
 #[utoipa::path(post, path = "/endpoints/{name}/resume", params(("name" = String, Path)),
     responses((status = 200, body = EndpointRecord)))]
-async fn resume(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointRecord> {
+async fn resume(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<EndpointRecord> {
     ok(endpoints::resume(&app, &name).await?)
 }
 
@@ -123,7 +123,7 @@ async fn resume(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointRe
 /// Only this response contains it. To drop the old one, update the endpoint with `end_rotation`.
 #[utoipa::path(post, path = "/endpoints/{name}/rotate-secret", params(("name" = String, Path)),
     responses((status = 200, body = SavedEndpoint)))]
-async fn rotate_secret(Admin(app): Admin, Path(name): Path<String>) -> Reply<SavedEndpoint> {
+async fn rotate_secret(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<SavedEndpoint> {
     ok(endpoints::rotate_secret(&app, &name).await?)
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Paged<T>(pub(super) T, pub(super) PageRequest);
 /// A JSON object, whatever the declared media type. An empty body is an empty object.
 pub(super) struct Body<T>(pub(super) T);
 
-/// The filter of a list that has none.
+/// The query or body of a request that has no filters or options. Any field is an error.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NoFilter {}

@@ -4,7 +4,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
-use super::extract::{Admin, Paged, Path};
+use super::extract::{Admin, Body, NoFilter, Paged, Path};
 use super::{Reply, ok};
 use crate::app::Page;
 use crate::app::jobs::{self, JobQuery, JobView};
@@ -31,13 +31,13 @@ async fn show(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<JobView> {
 /// Deliveries that it has queued are still sent.
 #[utoipa::path(post, path = "/jobs/{id}/cancel", params(("id" = Uuid, Path)),
     responses((status = 200, body = JobView)))]
-async fn cancel(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<JobView> {
+async fn cancel(Admin(app): Admin, Path(id): Path<Uuid>, _: Body<NoFilter>) -> Reply<JobView> {
     ok(jobs::cancel(&app, id).await?)
 }
 
 /// Resume a cancelled or failed job
 #[utoipa::path(post, path = "/jobs/{id}/resume", params(("id" = Uuid, Path)),
     responses((status = 200, body = JobView)))]
-async fn resume(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<JobView> {
+async fn resume(Admin(app): Admin, Path(id): Path<Uuid>, _: Body<NoFilter>) -> Reply<JobView> {
     ok(jobs::resume(&app, id).await?)
 }

@@ -3,7 +3,7 @@
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Admin, Body, Paged, Path};
+use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::{Created, Reply, created, ok};
 use crate::app::remotes::{
     self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
@@ -67,6 +67,10 @@ async fn fetch(Admin(app): Admin, Path(name): Path<String>, Body(request): Body<
 /// Stop following, and keep the mirror as a hosted repository
 #[utoipa::path(delete, path = "/remotes/{name}", params(("name" = String, Path)),
     responses((status = 200, body = WithWarnings<RepositoryDetails>)))]
-async fn unfollow(Admin(app): Admin, Path(name): Path<String>) -> Reply<WithWarnings<RepositoryDetails>> {
+async fn unfollow(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    _: Query<NoFilter>,
+) -> Reply<WithWarnings<RepositoryDetails>> {
     ok(remotes::unfollow(&app, &name).await?)
 }

@@ -124,7 +124,7 @@ async fn rename(
 /// Confirm the ref deletions for which a repository is held
 #[utoipa::path(post, path = "/repositories/{name}/confirm", params(("name" = String, Path)),
     responses((status = 200, body = ConfirmedRepository)))]
-async fn confirm(Admin(app): Admin, Path(name): Path<String>) -> Reply<ConfirmedRepository> {
+async fn confirm(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<ConfirmedRepository> {
     ok(lifecycle::confirm(&app, &name).await?)
 }
 

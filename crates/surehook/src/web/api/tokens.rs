@@ -8,7 +8,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use uuid::Uuid;
 
-use super::extract::{Admin, Body, Paged, Path};
+use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::{Created, Reply, created, ok};
 use crate::app::Page;
 use crate::app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
@@ -43,6 +43,6 @@ async fn create(Admin(app): Admin, Body(request): Body<CreateToken>) -> Created<
 /// Revoke a token
 #[utoipa::path(delete, path = "/tokens/{id}", params(("id" = Uuid, Path)),
     responses((status = 200, body = RevokedToken)))]
-async fn revoke(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<RevokedToken> {
+async fn revoke(Admin(app): Admin, Path(id): Path<Uuid>, _: Query<NoFilter>) -> Reply<RevokedToken> {
     ok(tokens::revoke(&app, id).await?)
 }
