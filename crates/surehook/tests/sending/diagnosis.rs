@@ -31,6 +31,16 @@ async fn dead_letter(world: &World, name: &str, url: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_url_is_not_suggested_if_it_would_drop_credentials() {
+    let world = World::new().await;
+    let _server = world.serve();
+    let receiver = Receiver::with_answers([Answer::with_header(301, "Location", "/new")], Answer::status(200)).await;
+    let moved = dead_letter(&world, "moved", &receiver.url("/old").replace("//", "//ci:hunter2@")).await;
+    let text = world.run(&["delivery", "explain", &moved]);
+    assert!(text.contains("/new") && !text.contains("Use the new URL"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn suggestions_fix_a_401_and_a_301() {
     let world = World::new().await;
     let _server = world.serve();

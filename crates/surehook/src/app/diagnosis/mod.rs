@@ -18,7 +18,7 @@ use cause::{Cause, CauseKind};
 use waiting::Waiting;
 
 use super::wording::{count, when};
-use super::{App, AppError};
+use super::{App, AppError, endpoints};
 use crate::payload::subject::subject_of;
 
 /// The reason for a delivery's status, and the next steps.
@@ -52,10 +52,18 @@ impl Diagnosis {
         statements
     }
 
-    fn suggest_fixes(&mut self, facts: &Explanation) {
+    async fn suggest_fixes(&mut self, app: &App, facts: &Explanation) -> Result<(), AppError> {
         if let Some(cause) = self.cause.as_ref().filter(|_| facts.endpoint_state != EndpointState::Removed) {
             self.actions.extend(cause.actions(&facts.delivery.endpoint_name, &facts.delivery.webhook_url));
         }
+        // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.
+        if let Some(position) = self.actions.iter().position(|action| matches!(action, Action::SetUrl { .. })) {
+            let endpoint = endpoints::show(app, &facts.delivery.endpoint_name).await?.endpoint;
+            if endpoint.options.basic_auth || endpoint.template.path.is_some() {
+                self.actions.remove(position);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -105,7 +113,7 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
         let (limit, rejected) = (facts.max_attempts, facts.head_strikes);
         diagnosis.notes.push(format!("It becomes a dead letter after {limit} rejected attempts ({rejected} so far)."));
     }
-    diagnosis.suggest_fixes(facts);
+    diagnosis.suggest_fixes(app, facts).await?;
     diagnosis.waiting = Waiting::new(facts, blocker, workers::count_alive(&app.database).await?);
     diagnosis.actions.extend(diagnosis.waiting.iter().flat_map(|waiting| waiting.actions(facts)));
     Ok(diagnosis)
@@ -134,7 +142,7 @@ pub(super) async fn of_dead_letter(
         .and_then(|facts| last_failure(&facts.attempts))
         .or_else(|| Some(Cause::new(letter.last_status_code, letter.last_error.as_deref()?, letter.attempts > 0)));
     if let Some(facts) = facts {
-        diagnosis.suggest_fixes(facts);
+        diagnosis.suggest_fixes(app, facts).await?;
         if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(super::mask::HIDDEN) {
             diagnosis.notes.push(format!("The endpoint's URL has since changed to {}", facts.delivery.webhook_url));
             diagnosis.actions.retain(|action| !matches!(action, Action::SetUrl { .. }));
