@@ -121,6 +121,7 @@ def test_a_damaged_secret_or_a_lost_key_loses_no_delivery(installation, endpoint
 
         assert "Endpoint ci is paused" in stderr_of(keyless, "key", "reset", "--discard-secrets", status=0)
         endpoint.publish()
+        assert "discarded by a key reset" in stderr_of(keyless, "endpoint", "resume", "damaged")
         keyless("endpoint", "set", "damaged", *endpoint.options)
         keyless("endpoint", "resume", "damaged")
         endpoint.assert_delivered()

@@ -20,6 +20,7 @@ pub(crate) use self::record::{EndpointRecord, OptionsView};
 pub(crate) use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub(crate) use self::settings::EndpointSettings;
 pub(crate) use self::status::{ConcurrencyView, EndpointHealth};
+use super::mask::HIDDEN;
 use super::{App, AppError};
 use crate::routing::configure::ConfigureError;
 
@@ -43,7 +44,11 @@ pub(crate) async fn pause(app: &App, name: &str, reason: &str) -> Result<Endpoin
 
 /// Resumes delivery. Idempotent.
 pub(crate) async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
-    let target = find(app, name).await?.name;
+    let Endpoint { name: target, url, .. } = find(app, name).await?;
+    if url.ends_with(HIDDEN) {
+        return Err(AppError::conflict(format!("The URL of endpoint {target} was discarded by a key reset."))
+            .hint("Set its URL and secret again, then resume it."));
+    }
     let endpoint = app.audited("endpoint.resume", target, json!({}), endpoints::resume(&app.database, name)).await?;
     app.wake_workers().await;
     Ok(endpoint.into())
