@@ -56,8 +56,7 @@ ROLLED_UP = "SELECT count(*) FROM outbox_statistics_progress WHERE counted_until
 REQUESTS = {
     "overview": [""],
     "statistics": ["range=1h", "range=24h", "range=7d", "range=7d&endpoint=ci"],
-    "endpoints": [""],
-    "repositories": [""],
+    **{path: [""] for path in ("endpoints", "repositories", "jobs", "alerts", "tokens", "audit")},
     "deliveries": [
         *("", TEAM, "cursor={old_delivery}", "since={now}", "commit={commit}", "event_id={event}"),
         *(f"status={status}" for status in ("pending", "published", "failed", "skipped", "cancelled")),
@@ -198,7 +197,7 @@ def report(deliveries: int, small: dict[str, Result], large: dict[str, Result]) 
     missed = []
     for name, after in large.items():
         before = small[name]
-        growth, items = after.buffers / before.buffers, "" if after.items is None else after.items
+        growth, items = after.buffers / max(before.buffers, 1), "" if after.items is None else after.items
         row(name, items, round(before.milliseconds), round(after.milliseconds), before.buffers, after.buffers, growth)
         if after.milliseconds >= TIME_MAX_MS or growth > GROWTH_MAX:
             missed.append(name)
