@@ -71,7 +71,7 @@ pub(super) fn look_within(
     let found = Found { unknown: all.doubts().map(str::to_owned).collect(), ..Found::default() };
     let names = all.names().chain(cursors.keys().map(Vec::as_slice).filter(|name| !all.contains(name)));
     let states = names.filter(|name| scope.includes(name)).map(|name| (name, all.state(name)));
-    compare(git_dir, kind, states, cursors, deletions, found)
+    compare(git_dir, kind, scope, states, cursors, deletions, found)
 }
 
 /// Like [`look_within`], for only these refs.
@@ -84,13 +84,14 @@ pub(super) fn look_at(
     deletions: &BTreeSet<Vec<u8>>,
 ) -> Found {
     let states = refs::read_some(git_dir, kind, names.iter().map(Vec::as_slice).filter(|name| scope.includes(name)));
-    compare(git_dir, kind, states.into_iter(), cursors, deletions, Found::default())
+    compare(git_dir, kind, scope, states.into_iter(), cursors, deletions, Found::default())
 }
 
 /// Adds the differences between these refs and their cursors to `found`.
 fn compare<'a>(
     git_dir: &Path,
     kind: gix::hash::Kind,
+    scope: RefScope,
     states: impl Iterator<Item = (&'a [u8], RefState)>,
     cursors: &BTreeMap<Vec<u8>, Cursor>,
     deletions: &BTreeSet<Vec<u8>>,
@@ -124,7 +125,8 @@ fn compare<'a>(
     }
     confirm(git_dir, kind, &mut found);
     let is_known = |name: &Vec<u8>| cursors.get(name).is_some_and(|cursor| !cursor.value.is_null());
-    let known = cursors.values().filter(|cursor| !cursor.value.is_null()).count();
+    // An imported repository that joins a watch keeps the cursors of refs that are no longer read.
+    let known = cursors.iter().filter(|(name, cursor)| scope.includes(name) && !cursor.value.is_null()).count();
     let ends_gone = |chain: &Vec<Transition>| chain.last().is_some_and(|step| step.after.is_null());
     let vanished = |name: &Vec<u8>| is_known(name) && !deletions.contains(name);
     let gone = found.chains.iter().filter(|(name, chain)| ends_gone(chain) && vanished(name)).count();
@@ -344,6 +346,17 @@ fn stamp(metadata: &std::fs::Metadata) -> Stamp {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refs_outside_the_scope_do_not_hide_a_mass_disappearance() {
+        let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
+        std::fs::create_dir_all(git_dir.path().join("refs/heads")).unwrap();
+        let cursor = Cursor { value: gix::ObjectId::from_bytes_or_panic(&[1; 20]), ..Cursor::new(kind) };
+        let names = (0..20).flat_map(|number| [format!("refs/heads/{number}"), format!("refs/pull/{number}/head")]);
+        let cursors: BTreeMap<_, _> = names.map(|name| (name.into_bytes(), cursor)).collect();
+        let found = look_within(git_dir.path(), kind, RefScope::BranchesAndTags, &cursors, &BTreeSet::new());
+        assert_eq!(found.disappearance, Some(Disappearance::Mass { known: 20, gone: 20 }));
+    }
 
     /// On ext4 and XFS a new file usually gets the inode that was freed last.
     #[test]
