@@ -39,7 +39,7 @@ impl Tree {
     /// Wikis are always excluded, because forges do not report their edits as pushes.
     pub(crate) fn excludes(&self, path: &Path) -> bool {
         let name = relative_name(&self.root, path);
-        name.ends_with(".wiki") || self.exclude.iter().any(|pattern| pattern.covers(&name))
+        path.to_string_lossy().ends_with(".wiki.git") || self.exclude.iter().any(|pattern| pattern.covers(&name))
     }
 
     /// Fails only if the root cannot be read.
@@ -106,4 +106,16 @@ pub(super) fn name(watch: &Watch, path: &Path) -> Result<RepoName, NameError> {
         segment.char_indices().map(|(at, c)| if is_allowed(at, c) { c } else { '_' }).collect::<String>()
     });
     RepoName::parse(&watch.prefix.iter().cloned().chain(segments).collect::<Vec<_>>().join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_owner_whose_name_ends_in_wiki_is_watched() {
+        let tree = Tree { root: "/forge".into(), exclude: Vec::new(), storage_root: PathBuf::new() };
+        assert!(!tree.excludes(Path::new("/forge/team.wiki")));
+        assert!(tree.excludes(Path::new("/forge/team.wiki/app.wiki.git")));
+    }
 }
