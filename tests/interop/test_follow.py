@@ -196,7 +196,11 @@ def test_missing_refs_need_confirmation(follower, tmp_path):
 
     (bare / "refs/heads").rename(bare / "hidden")
     assert "26" in wait_for("an alert", lambda: alerts(follower).get("remote_refs_missing"))["details"]
+    # A partial restore must not delete the remainder.
+    (bare / "hidden/b1").rename(bare / "b1")
     (bare / "hidden").rename(bare / "refs/heads")
+    assert "no longer lists 1 of" in error_of(follower, "fetch", "local")
+    (bare / "b1").rename(bare / "refs/heads/b1")
     wait_for("the alert to resolve", lambda: not alerts(follower))
 
     follower.surehook("repo", "set-remote", "local", "--paused")

@@ -11,6 +11,7 @@ use secrecy::SecretString;
 use uuid::Uuid;
 
 use super::mirror::{Mirror, in_directory};
+use super::plan::Prune;
 use crate::capture::{folder, snapshot};
 use crate::git::backend::ObjectFormat;
 use crate::git::command::Git;
@@ -59,7 +60,7 @@ impl Storage {
         let staged = self.hosted.create(id, format).await.map_err(HostingError::from)?;
         let registered = async {
             let mirror = Mirror::lock(staged.path(), id).await?;
-            mirror.sync(&git, &upstream, listing, false).await?;
+            mirror.sync(&git, &upstream, listing, Prune::IfFew).await?;
             let cursors = if new.send_existing { Cursors::new() } else { baseline(staged.path(), mirror.hash).await? };
             Ok::<_, FollowError>(self.register_mirror(id, new, format, &cursors).await?)
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use gix::hash::Kind;
 use uuid::Uuid;
 
-use super::plan::Plan;
+use super::plan::{Plan, Prune};
 use crate::capture::folder;
 use crate::capture::refs::{RefState, Refs};
 use crate::git::command::Git;
@@ -57,7 +57,7 @@ impl Mirror {
         git: &Git,
         upstream: &Upstream<'_>,
         mut listing: Listing,
-        prune: bool,
+        prune: Prune,
     ) -> Result<Synced, PollError> {
         if let Some(other) = listing.refs.values().find(|id| id.kind() != self.hash) {
             let (theirs, ours) = (other.kind(), self.hash);

@@ -3,6 +3,17 @@
 use crate::capture::transitions::{Disappearance, judge_disappearance};
 use crate::git::remote::RefValues;
 
+/// When to delete the refs that are missing upstream.
+#[derive(Clone, Copy)]
+pub(super) enum Prune {
+    /// Unless all or most are missing, as in a damaged or half-restored upstream.
+    IfFew,
+    /// Deletions already await confirmation. New or restored refs must not release them by changing the proportion.
+    Never,
+    /// An operator has confirmed them.
+    Always,
+}
+
 /// The changes to apply to a mirror.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Plan {
@@ -15,14 +26,18 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// An upstream that lacks all or most refs may be damaged or half restored, so those deletions require `prune`.
-    pub(super) fn new(mirror: &RefValues, upstream: &RefValues, prune: bool) -> Self {
+    pub(super) fn new(mirror: &RefValues, upstream: &RefValues, prune: Prune) -> Self {
         let changed = upstream.iter().filter(|(name, id)| mirror.get(*name) != Some(*id));
         let mut updates: RefValues = changed.map(|(name, id)| (name.clone(), *id)).collect();
         let missing = mirror.iter().filter(|(name, _)| !upstream.contains_key(*name));
         let deletions: RefValues = missing.map(|(name, id)| (name.clone(), id.kind().null())).collect();
         let is_ordinary = judge_disappearance(mirror.len(), deletions.len()) == Disappearance::Ordinary;
-        if prune || (is_ordinary && !upstream.is_empty()) {
+        let may_delete = match prune {
+            Prune::IfFew => is_ordinary && !upstream.is_empty(),
+            Prune::Never => false,
+            Prune::Always => true,
+        };
+        if may_delete {
             return Self { updates, deletions, withheld: 0 };
         }
         updates.retain(|name, _| !conflicts(name, &deletions));

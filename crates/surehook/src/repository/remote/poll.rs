@@ -7,7 +7,7 @@ use secrecy::SecretString;
 use surehook_outbox::DatabaseError;
 
 use super::mirror::{Mirror, Synced, read_refs};
-use super::plan::Plan;
+use super::plan::{Plan, Prune};
 use crate::capture::announce::Announcer;
 use crate::git::remote::Upstream;
 use crate::model::remote::{PollError, RemoteProblem};
@@ -62,9 +62,14 @@ impl Poller {
         self.require_unchanged(remote).await?;
         let git = self.storage.git_as_owner()?;
         let upstream = Upstream::resolve(&git, &remote.settings, credential.as_ref()).await?;
+        let prune = match (mode, remote.last_error.as_ref().map(|error| error.problem)) {
+            (PollMode::Prune, _) => Prune::Always,
+            (_, Some(RemoteProblem::RefsMissing)) => Prune::Never,
+            _ => Prune::IfFew,
+        };
         if mode == PollMode::Check {
             let listed = upstream.list_refs().await?;
-            let plan = Plan::new(&read_refs(&path, remote.repository.hash_kind()).await?, &listed, false);
+            let plan = Plan::new(&read_refs(&path, remote.repository.hash_kind()).await?, &listed, prune);
             if plan.is_empty() {
                 return Ok(Synced { withheld: plan.withheld, ..Synced::default() });
             }
@@ -73,7 +78,7 @@ impl Poller {
         let mirror = Mirror::lock(&path, id).await?;
         self.require_unchanged(remote).await?;
         // Listing under the lock keeps a slow poll from undoing a newer one.
-        let synced = mirror.sync(&git, &upstream, upstream.list().await?, mode == PollMode::Prune).await?;
+        let synced = mirror.sync(&git, &upstream, upstream.list().await?, prune).await?;
         let captured = match mode {
             PollMode::Prune => self.announcer.confirm_held(id).await,
             PollMode::Check | PollMode::Fetch => self.announcer.capture_push(id).await,
