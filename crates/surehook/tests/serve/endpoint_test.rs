@@ -23,7 +23,8 @@ async fn prints_the_request_as_sent_and_the_response() {
         let text = world.run(&["endpoint", "test", format]);
         let request = receiver.requests().pop().unwrap();
         let signature = format!("> x-signature: {}", request.header("x-signature").unwrap());
-        for part in [&receiver.url("/hook?job=***"), &signature, request.text(), "< x-jobs: 0", "No job\nmatches"] {
+        let body = request.text().replace("?job=1", "?job=***");
+        for part in [&receiver.url("/hook?job=***"), &signature, body.as_str(), "< x-jobs: 0", "No job\nmatches"] {
             assert!(text.contains(part), "{part} is missing from:\n{text}");
         }
         assert!(!text.contains(SECRET) && !text.contains('\x1b'), "{text}");

@@ -85,10 +85,7 @@ impl TestReport {
             attempt.error = attempt.error.as_deref().map(|error| mask.text(error));
             if let Some(request) = &mut attempt.request {
                 request.url = mask.url(&request.url);
-                // GitHub's ping repeats the endpoint's URL.
-                if self.event_id.is_none() {
-                    request.body = mask.text(&request.body);
-                }
+                request.body = mask_ping(&request.body, mask);
                 for (name, value) in request.headers.iter_mut().filter(|(name, _)| self.custom_headers.contains(name)) {
                     *value = mask.header(name, value).to_owned();
                 }
@@ -152,6 +149,15 @@ async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject) -> Result
         custom_headers: endpoint.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
         paused_notice: paused_notice(endpoint),
     })
+}
+
+/// GitHub's ping repeats the endpoint's URL. The rest of the body stays as it was sent.
+fn mask_ping(body: &str, mask: Mask) -> String {
+    let ping: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    match ping["hook"]["config"]["url"].as_str() {
+        Some(url) => body.replace(&json!(url).to_string(), &json!(mask.url(url)).to_string()),
+        None => body.to_owned(),
+    }
 }
 
 fn hint(name: &str, subject: TestSubject, failed: &TestAttempt) -> String {
