@@ -114,7 +114,7 @@ async fn the_lane_has_the_columns_that_the_page_explains() {
         .await
         .unwrap();
     let there: Words = rows.iter().map(|row| row.get(0)).collect();
-    let (_, rest) = PAGE.split_once("| column | what it says |\n").expect("the page has the table of columns");
+    let (_, rest) = PAGE.split_once("| Column | Meaning |\n").expect("the page has the table of columns");
     for row in rest.lines().take_while(|line| line.starts_with('|')).skip(1) {
         let first_cell = row.split('|').nth(1).expect("a table row has cells");
         for column in first_cell.split('`').skip(1).step_by(2) {

@@ -65,7 +65,7 @@ async fn a_cancelled_job_holds_nothing_and_cannot_go_on_when_the_weeks_are_gone(
     outbox.turn().await;
     assert_eq!(old_weeks(&outbox).await, Vec::<i32>::new());
     let OnJob::Refused { why } = resume(&outbox.database, job.job_id).await.unwrap() else { panic!("weeks are gone") };
-    assert!(why.contains("removed"), "{why}");
+    assert!(why.contains("retention has deleted"), "{why}");
     let Err(BackfillError::Removed { oldest }) = backfill(&outbox, late, 9).await else { panic!("weeks are gone") };
     assert!(oldest > weeks_ago(&outbox, 6).await, "{oldest}");
     let since = oldest;
