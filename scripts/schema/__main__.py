@@ -5,14 +5,12 @@ import difflib
 import os
 import sys
 
-from postgres import Server, run, temporary_server
+from postgres import Database, Server, run, temporary_server
 from render import render
 from sources import FUNCTION_SETTINGS, ROOT, read_components
 
 COMMAND = "python3 scripts/schema"
 SCHEMA = ROOT / "schema.sql"
-# schema.sql is ordered for reading, so a statement with a forward reference succeeds only on a later pass.
-LOAD_PASSES = 3
 
 
 def require_equal(old: str, new: str, source: str, message: str) -> None:
@@ -21,12 +19,20 @@ def require_equal(old: str, new: str, source: str, message: str) -> None:
         sys.exit(message)
 
 
+def load(database: Database, schema: str) -> None:
+    """Repeats until nothing changes: schema.sql is ordered for reading, so it has forward references."""
+    previous = None
+    while (current := database.dump()) != previous:
+        database.execute(schema, stop_on_error=False)
+        previous = current
+
+
 def compare_with_binary(server: Server, schema: str, binary: str) -> None:
     """Uses pg_dump as an independent check that schema.sql has everything that the binary installs."""
     installed, described = server.create_database("installed"), server.create_database("described")
     for arguments in ([], ["--receiver"]):
         installed.execute(run([binary, "migrate", "--print", *arguments]))
-    described.execute(schema * LOAD_PASSES, stop_on_error=False)
+    load(described, schema)
     described.execute("CREATE TABLE surehook_migrations ();\n" + FUNCTION_SETTINGS.read_text("utf-8"))
     require_equal(
         described.dump(),
