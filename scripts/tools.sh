@@ -66,3 +66,13 @@ python_tools() (
     fi
     echo "$prefix/bin"
 )
+
+# cargo_tool NAME VERSION: builds that version of a crate's programs once, and prints their bin directory.
+cargo_tool() (
+    prefix=$tools/cargo
+    if ! grep -qsF "\"$1 $2 (" "$prefix/.crates.toml"; then
+        # These tools run for seconds, so optimizing them would take longer than it saves.
+        cargo install --quiet --debug --locked --root "$prefix" "$1@$2" >&2 || exit 1
+    fi
+    echo "$prefix/bin"
+)
