@@ -29,6 +29,7 @@ mod migrate;
 mod network;
 mod output;
 mod receive;
+mod reference;
 pub mod replay;
 pub mod repo;
 mod services;
@@ -214,6 +215,10 @@ pub enum Command {
     Ring(import::RingArgs),
     /// Create or upgrade the database tables, or print the SQL that does
     Migrate(migrate::MigrateArgs),
+    /// Print a shell completion script
+    Completions(reference::CompletionsArgs),
+    /// Write a man page for every command
+    ManPages(reference::ManPagesArgs),
 }
 
 /// Parses the arguments of this process and runs them. Unlike parsing a [`Cli`] directly, this accepts id prefixes.
@@ -232,10 +237,12 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     if let Some(directory) = crate::config::crash_points() {
         surehook_outbox::crash::watch(directory);
     }
-    // These two stay small by not starting the async runtime.
+    // These need neither the configuration nor the async runtime.
     let cli = match cli.command {
         Command::ReceiveRunner(args) => return runner::main(args),
         Command::Ring(args) => return import::ring(&args),
+        Command::Completions(args) => return exit_code(reference::completions(&args, Out::new(cli.globals.json))),
+        Command::ManPages(args) => return exit_code(reference::man_pages(&args, Out::new(cli.globals.json))),
         command => Cli { command, ..cli },
     };
     raise_open_files();
@@ -252,6 +259,10 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     let result = runtime.block_on(dispatch(cli, abbreviated));
     // The timeout keeps a thread that is blocked on terminal input from delaying the exit.
     runtime.shutdown_timeout(Duration::from_secs(1));
+    exit_code(result)
+}
+
+fn exit_code(result: Result<ExitCode, CliError>) -> ExitCode {
     result.unwrap_or_else(|failure| failure.report())
 }
 
@@ -328,5 +339,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Audit(command) => audit::run(&globals, command, out).await,
         Command::ReceiveRunner(args) => Ok(runner::main(args)),
         Command::Ring(args) => Ok(import::ring(&args)),
+        Command::Completions(args) => reference::completions(&args, out),
+        Command::ManPages(args) => reference::man_pages(&args, out),
     }
 }

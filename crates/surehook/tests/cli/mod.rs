@@ -6,6 +6,7 @@ mod input;
 mod lists;
 mod receive_filters;
 mod records;
+mod reference;
 mod world;
 
 use std::process::Command;

@@ -75,7 +75,10 @@ pub(super) fn require_local(globals: &Globals) -> Result<(), CliError> {
 /// Decides between a server and a local installation. A typed option overrides the environment, and services ignore
 /// `SUREHOOK_SERVER`.
 pub(super) fn select_installation(cli: &mut Cli, matches: &ArgMatches) -> Result<(), &'static str> {
-    use Command::{Demo, Drill, Receive, ReceiveRunner, Ring, Serve, Worker};
+    use Command::{Completions, Demo, Drill, ManPages, Receive, ReceiveRunner, Ring, Serve, Worker};
+    if matches!(cli.command, Completions(_) | ManPages(_)) {
+        return Ok(());
+    }
     let is_service =
         matches!(cli.command, Serve(_) | Worker(_) | Receive(_) | Demo(_) | Drill(_) | ReceiveRunner(_) | Ring(_));
     let remote = matches.value_source("server").filter(|_| cli.globals.server.as_deref() != Some(""));

@@ -1,0 +1,60 @@
+//! `surehook completions` and `surehook man-pages`. Both are generated from the parser, and need no configuration or
+//! database.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Command, CommandFactory as _};
+use clap_complete::Shell;
+use serde_json::json;
+
+use super::{Cli, CliError, Out};
+
+/// Options of `surehook completions`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  source <(surehook completions bash)\n  \
+                        surehook completions zsh > \"${fpath[1]}/_surehook\"\n  \
+                        surehook completions fish > ~/.config/fish/completions/surehook.fish")]
+pub struct CompletionsArgs {
+    /// The shell that will load the script
+    #[arg(value_enum)]
+    shell: Shell,
+}
+
+/// Options of `surehook man-pages`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  surehook man-pages ~/.local/share/man/man1")]
+pub struct ManPagesArgs {
+    /// Directory for the pages, created if missing
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+}
+
+pub(super) fn completions(args: &CompletionsArgs, out: Out) -> Result<ExitCode, CliError> {
+    // The generator panics if a write fails, so it gets a buffer instead of standard output.
+    let mut script = Vec::new();
+    clap_complete::generate(args.shell, &mut without_hidden_commands(), "surehook", &mut script);
+    let script = String::from_utf8_lossy(&script);
+    out.verbatim(&json!({ "script": script }), || script.trim_end().to_owned())?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn man_pages(args: &ManPagesArgs, out: Out) -> Result<ExitCode, CliError> {
+    let directory = args.directory.to_string_lossy();
+    std::fs::create_dir_all(&args.directory)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.directory))
+        .map_err(|error| {
+        CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
+    })?;
+    out.verbatim(&json!({ "directory": directory }), || format!("Wrote man pages to {directory}."))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The generated scripts would otherwise offer the internal commands too.
+fn without_hidden_commands() -> Command {
+    let full = Cli::command();
+    Command::new("surehook")
+        .version(env!("CARGO_PKG_VERSION"))
+        .args(full.get_arguments())
+        .subcommands(full.get_subcommands().filter(|command| !command.is_hide_set()))
+}
