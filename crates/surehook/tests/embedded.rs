@@ -75,6 +75,22 @@ async fn two_share_one_server_and_the_last_one_out_ends_it() {
 }
 
 #[tokio::test]
+async fn the_socket_is_in_the_data_directory_if_its_path_allows() {
+    let (_folder, mut data) = place("new");
+    postgres::open(&data, Role::Surehook).await.unwrap().stop().await.unwrap();
+    data = data.canonicalize().unwrap();
+    let longest = 107 - "/surehook-123456/.s.PGSQL.5432".len() - (data.as_os_str().len() - "new".len());
+    for (name, is_inside) in [("d".repeat(longest), true), ("d".repeat(longest + 1), false), ("a,b".into(), false)] {
+        std::fs::rename(&data, data.with_file_name(&name)).unwrap();
+        data.set_file_name(&name);
+        let server = postgres::open(&data, Role::Surehook).await.unwrap();
+        let socket = PathBuf::from(one(server.url(), "SHOW unix_socket_directories").await);
+        server.stop().await.unwrap();
+        assert_eq!((socket.starts_with(&data), socket.exists()), (is_inside, false), "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_killed_postmaster_comes_back_at_the_same_url() {
     let (_folder, data) = place("data");
     let embedded = postgres::open(&data, Role::Surehook).await.unwrap();

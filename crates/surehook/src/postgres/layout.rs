@@ -8,7 +8,7 @@
 //! <data>/postgres.users       share-locked by every process that uses the server
 //! <data>/postgres.socket      names the directory of the socket
 //! <data>/postgres.log(.old)   the server's log
-//! /run or /tmp/surehook-…/    the socket's directory: short, because a socket's path has at most 107 bytes
+//! <data>/surehook-…/          the socket's directory; in /run or /tmp if <data> cannot hold a socket
 //! ```
 //!
 //! Root writes beside the cluster, not inside it, and does not follow links, so that the server's account cannot
@@ -20,7 +20,8 @@ use std::{
     io::{self, Write as _},
     os::unix::{
         ffi::{OsStrExt as _, OsStringExt as _},
-        fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown},
+        fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, lchown},
+        net::UnixListener,
     },
     path::{Path, PathBuf},
 };
@@ -149,11 +150,20 @@ impl Layout {
         {
             return Ok(recorded);
         }
-        // Services may have a private /tmp, but they share /run.
-        let parent = if self.account.is_some() && Path::new("/run").is_dir() { "/run" } else { "/tmp" };
-        let directory = self.private_directory(SOCKET_PREFIX, Path::new(parent))?;
+        let directory = self.private_directory(SOCKET_PREFIX, self.socket_parent())?;
         self.record_socket(&directory)?;
         Ok(directory)
+    }
+
+    /// Prefers the data directory, because a sandboxed service has a private /tmp and cannot write to /run.
+    fn socket_parent(&self) -> &Path {
+        if can_hold_socket(&self.data) {
+            &self.data
+        } else if self.account.is_some() && Path::new("/run").is_dir() {
+            Path::new("/run")
+        } else {
+            Path::new("/tmp")
+        }
     }
 
     /// The socket's directory as it was last recorded.
@@ -211,7 +221,7 @@ impl Layout {
         let made = builder.prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent);
         let directory = made.map_err(EmbeddedError::file("create a directory in", parent))?.keep();
         if let Some(account) = &self.account {
-            chown(&directory, Some(account.user), Some(account.group))
+            lchown(&directory, Some(account.user), Some(account.group))
                 .map_err(EmbeddedError::file("change the owner of", &directory))?;
         }
         Ok(directory)
@@ -246,6 +256,15 @@ fn create_for_group(data: &Path, group: u32) -> io::Result<()> {
         Err(rustix::io::Errno::INVAL) => std::fs::rename(staged.path(), data),
         renamed => renamed.map_err(io::Error::from),
     }
+}
+
+/// PostgreSQL parses the directory as a list, a socket's path has at most 107 bytes, and some file systems have no
+/// sockets. The probe's path is as long as the real one.
+fn can_hold_socket(data: &Path) -> bool {
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-".contains(byte);
+    let mut probe = tempfile::Builder::new();
+    probe.prefix(SOCKET_PREFIX).suffix("-.s.PGSQL.5432");
+    data.as_os_str().as_bytes().iter().all(is_plain) && probe.make_in(data, |path| UnixListener::bind(path)).is_ok()
 }
 
 fn remove_socket_files(directory: &Path) {
