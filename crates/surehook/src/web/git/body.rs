@@ -25,8 +25,8 @@ pub(super) enum BodyFault {
     Gone,
     #[error("the compressed request is damaged or incomplete")]
     Gzip,
-    #[error("the request is too large")]
-    TooLarge,
+    #[error("the request is larger than {0} bytes")]
+    TooLarge(u64),
     #[error("timed out waiting for the request body")]
     Idle,
     #[error("the server is stopping; try again in a moment")]
@@ -43,15 +43,15 @@ pub(super) enum BodyFault {
     BlindDeletion,
     #[error("invalid Git request: {0}")]
     Refused(&'static str),
-    #[error("{0}")]
-    OverLimit(&'static str),
+    #[error("{0} (limit: {1}); nothing was pushed")]
+    OverLimit(&'static str, usize),
 }
 
 impl From<BodyFault> for Refused {
     fn from(fault: BodyFault) -> Self {
         let status = match fault {
             BodyFault::Gone | BodyFault::Gzip | BodyFault::Refused(_) => StatusCode::BAD_REQUEST,
-            BodyFault::TooLarge | BodyFault::OverLimit(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            BodyFault::TooLarge(_) | BodyFault::OverLimit(..) => StatusCode::PAYLOAD_TOO_LARGE,
             BodyFault::Idle => StatusCode::REQUEST_TIMEOUT,
             BodyFault::Stopping
             | BodyFault::Unrecorded
@@ -68,6 +68,7 @@ impl From<BodyFault> for Refused {
 /// The pieces of a body.
 pub(super) struct RequestBody {
     pieces: BoxStream<'static, Result<Bytes, BodyFault>>,
+    bytes_max: u64,
     bytes_left: u64,
     idle_max: Duration,
 }
@@ -101,7 +102,7 @@ impl RequestBody {
                 ));
             }
         };
-        Ok(Self { pieces, bytes_left: bytes_max, idle_max })
+        Ok(Self { pieces, bytes_max, bytes_left: bytes_max, idle_max })
     }
 
     /// The next non-empty chunk, or `None` at the end. Do not call it again after an error.
@@ -116,7 +117,7 @@ impl RequestBody {
                 Err(fault) => return Some(Err(fault)),
             };
             return match self.bytes_left.checked_sub(piece.len() as u64) {
-                None => Some(Err(BodyFault::TooLarge)),
+                None => Some(Err(BodyFault::TooLarge(self.bytes_max))),
                 Some(left) => {
                     self.bytes_left = left;
                     Some(Ok(piece))

@@ -5,6 +5,7 @@
 
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::header::USER_AGENT;
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
@@ -97,6 +98,8 @@ pub(super) async fn receive_pack(
         granted,
         ref_lock: Mutex::new(ref_lock.map(Arc::new)),
         head: Mutex::new(head),
+        limits,
+        hides_error_bodies: parts.headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"git/")),
         creating_head: Mutex::default(),
         fault: Mutex::new(None),
     };
@@ -140,6 +143,9 @@ struct Push {
     /// Taken out when git has ended.
     ref_lock: Mutex<Option<Arc<RefLock>>>,
     head: Mutex<HeadParser>,
+    limits: HeadLimits,
+    /// Whether the client is Git itself, which would print only the status of a 413.
+    hides_error_bodies: bool,
     creating_head: Mutex<Option<Creating>>,
     /// Set before Git's input is closed, so that Git's resulting error is not forwarded.
     fault: Mutex<Option<BodyFault>>,
@@ -187,7 +193,7 @@ impl Push {
     }
 
     fn inspect(&self, piece: &[u8]) -> Result<Passage, BodyFault> {
-        let mut head = lock(&self.head);
+        let (mut head, limits) = (lock(&self.head), self.limits);
         match head.push(piece) {
             // git does nothing before it has the last command.
             Ok(Progress::Complete) => Ok(Passage::AfterRecording),
@@ -195,10 +201,16 @@ impl Push {
             Err(HeadError::BlindDeletion) => Err(BodyFault::BlindDeletion),
             Err(HeadError::NotAPush) => Err(BodyFault::Refused("it does not start with commands for distinct refs")),
             Err(HeadError::Signed) => Err(BodyFault::Refused("it is signed; push without --signed")),
-            Err(HeadError::TooLong) => Err(BodyFault::OverLimit("the command list is too long")),
-            Err(HeadError::TooManyRefs) => Err(BodyFault::OverLimit("too many refs in one push")),
-            Err(HeadError::NameTooLong) => Err(BodyFault::OverLimit("a ref name is too long")),
-            Err(HeadError::OptionsTooLong) => Err(BodyFault::OverLimit("the push options are too long")),
+            Err(HeadError::TooLong) => {
+                Err(BodyFault::OverLimit("the command list has too many bytes", limits.bytes_max))
+            }
+            Err(HeadError::TooManyRefs) => Err(BodyFault::OverLimit("too many refs in one push", limits.refs_max)),
+            Err(HeadError::NameTooLong) => {
+                Err(BodyFault::OverLimit("a ref name has too many bytes", limits.name_bytes_max))
+            }
+            Err(HeadError::OptionsTooLong) => {
+                Err(BodyFault::OverLimit("the push options have too many bytes", limits.option_bytes_max))
+            }
         }
     }
 
@@ -368,7 +380,7 @@ impl Push {
         match (ending, fault) {
             (_, Some(fault)) => {
                 let refused = Refused::from(fault);
-                match refused.temporary_message() {
+                match refused.temporary_message().or(refused.limit_message().filter(|_| self.hides_error_bodies)) {
                     Some(message) if !client.has_begun() && self.framing() == Framing::SideBand => {
                         client.send(fatal_response(message)).await;
                         client.end();

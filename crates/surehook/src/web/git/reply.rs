@@ -59,6 +59,11 @@ impl Refused {
         (self.status == StatusCode::SERVICE_UNAVAILABLE).then_some(&self.text)
     }
 
+    /// The message, if the request exceeds a limit.
+    pub(super) fn limit_message(&self) -> Option<&str> {
+        (self.status == StatusCode::PAYLOAD_TOO_LARGE).then_some(&self.text)
+    }
+
     pub(super) fn into_response(self) -> Response<Body> {
         let mut response = Response::new(Body::from(format!("{}\n", self.text)));
         *response.status_mut() = self.status;
