@@ -7,9 +7,9 @@ from harness.surehook import start
 
 @pytest.fixture(scope="session")
 def prompt_alerts(tmp_path_factory):
-    """The option that makes alerts open within a second."""
+    """The option that makes alerts open within a second, and lets every wrong token get its 401."""
     config = tmp_path_factory.mktemp("config") / "surehook.toml"
-    config.write_text("[alerts]\nevery_s = 1\n")
+    config.write_text("[alerts]\nevery_s = 1\n[http]\nauth_failures_per_minute = 0\n")
     return f"--config={config}"
 
 

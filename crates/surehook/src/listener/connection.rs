@@ -16,8 +16,9 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustix::net::sockopt::set_tcp_user_timeout;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +29,12 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
 /// How long sent data may stay unacknowledged.
 const WRITE_TIMEOUT_MS: u32 = 300_000;
+/// Enough for large cookies and Kerberos tickets. It is also the size of a connection's buffers.
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// How long input is discarded after the last response, in total and without any arriving.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
+const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
+const LINGER_BUFFER_BYTES: usize = 16 * 1024;
 
 /// The address at the other end of the connection. Every request has it as an extension.
 #[derive(Clone, Copy)]
@@ -41,14 +48,19 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn serve(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
+    pub(super) async fn serve(self, mut stream: TcpStream, tls: Option<TlsAcceptor>) {
         // Small responses must not wait for earlier acknowledgements.
         let _ = stream.set_nodelay(true);
         // Disconnects a client that stops reading.
         let _ = set_tcp_user_timeout(&stream, WRITE_TIMEOUT_MS);
+        let serving = async {
+            let ended = self.negotiate(&mut stream, tls).await;
+            self.closing.run_until_cancelled(timeout(LINGER_TIMEOUT, linger(stream))).await;
+            ended
+        };
         let ended = tokio::select! {
             biased;
-            ended = self.negotiate(stream, tls) => ended,
+            ended = serving => ended,
             () = self.activity.evicted() => Err(io::Error::other("it was idle at the connection limit")),
         };
         if let Err(error) = ended {
@@ -56,14 +68,14 @@ impl Connection {
         }
     }
 
-    async fn negotiate(&self, stream: TcpStream, tls: Option<TlsAcceptor>) -> io::Result<()> {
+    async fn negotiate(&self, stream: &mut TcpStream, tls: Option<TlsAcceptor>) -> io::Result<()> {
         let Some(tls) = tls else { return self.serve_requests(stream).await };
-        let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream));
+        let handshake = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream));
         let Some(stream) = self.closing.run_until_cancelled(handshake).await else { return Ok(()) };
         self.serve_requests(stream??).await
     }
 
-    async fn serve_requests(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> io::Result<()> {
+    async fn serve_requests(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin) -> io::Result<()> {
         let (peer, activity) = (self.peer, Arc::clone(&self.activity));
         let router = TowerToHyperService::new(self.router.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
@@ -74,6 +86,8 @@ impl Connection {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
+            .max_header_size(HEAD_BYTES_MAX)
+            .max_buf_size(HEAD_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
         let ended = tokio::select! {
@@ -85,6 +99,14 @@ impl Connection {
         };
         ended.map_err(io::Error::other)
     }
+}
+
+/// Discards the rest of a refused request. Closing with unread input resets the connection, and a client that reads
+/// only after it has sent everything would never see the response.
+async fn linger(mut stream: TcpStream) {
+    let _ = stream.shutdown().await;
+    let mut discarded = vec![0; LINGER_BUFFER_BYTES];
+    while let Ok(Ok(1..)) = timeout(LINGER_IDLE_TIMEOUT, stream.read(&mut discarded)).await {}
 }
 
 /// Makes the body own the guard. Unlike `map_frame`, `map_err` keeps the body's length.

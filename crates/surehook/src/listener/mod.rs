@@ -1,6 +1,7 @@
 //! Serves HTTP/1.1, optionally over TLS, with a connection limit that idle clients cannot exhaust.
 
 mod activity;
+mod body;
 mod connection;
 mod tls;
 
@@ -14,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use self::activity::Activity;
+pub(crate) use self::body::{BodyError, BodyLimit};
 use self::connection::Connection;
 pub(crate) use self::connection::Peer;
 pub(crate) use self::tls::Tls;

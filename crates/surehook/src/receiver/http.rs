@@ -5,12 +5,9 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::Router;
-use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use bytes::{Bytes, BytesMut};
-use http_body_util::BodyExt as _;
 use serde_json::json;
 use surehook_outbox::crash::point;
 use surehook_webhook::body_hash;
@@ -19,7 +16,7 @@ use tokio::net::TcpListener;
 
 use super::Shared;
 use super::push::Push;
-use crate::listener;
+use crate::listener::{self, BodyLimit};
 use crate::model::filter::is_review_ref;
 use crate::receiver::store::{self, NewBuild, Recorded};
 use crate::routing::preview::PING_EVENT;
@@ -28,9 +25,6 @@ use crate::routing::preview::PING_EVENT;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Shorter than the sender's timeout, so that the sender sees the reason for a failure.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much of an oversized body is discarded. A sender reads the response only after it has finished writing.
-const DRAIN_BYTES_MAX: usize = 64 * 1024 * 1024;
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time allowed for in-flight requests at shutdown.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 const RETRY_AFTER_S: &str = "2";
@@ -53,14 +47,10 @@ async fn deliver(State(shared): State<Arc<Shared>>, request: Request) -> Respons
     let Ok(_permit) = shared.requests.acquire().await else {
         return unavailable("the receiver is shutting down");
     };
-    let body = match tokio::time::timeout(BODY_TIMEOUT, read(body, shared.body_bytes_max)).await {
-        Ok(Read::Whole(body)) => body,
-        Ok(Read::TooLong) => {
-            let reason = format!("the body is longer than {} bytes", shared.body_bytes_max);
-            return reject(StatusCode::PAYLOAD_TOO_LARGE, &reason);
-        }
-        Ok(Read::Broken) => return reject(StatusCode::BAD_REQUEST, "the body is incomplete"),
-        Err(_) => return reject(StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
+    let limit = BodyLimit { bytes_max: shared.body_bytes_max, timeout: BODY_TIMEOUT };
+    let body = match limit.read(body).await {
+        Ok(body) => body,
+        Err(error) => return reject(error.status(), &error.to_string()),
     };
     if !is_json(&head.headers) {
         return reject(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/json");
@@ -160,45 +150,6 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
             unavailable("the receiver cannot record deliveries now")
         }
     }
-}
-
-enum Read {
-    Whole(Bytes),
-    TooLong,
-    Broken,
-}
-
-/// Reads a body, or discards it if it exceeds the limit.
-async fn read(mut body: Body, bytes_max: usize) -> Read {
-    let too_long = |length: u64| usize::try_from(length).map_or(true, |length| length > bytes_max);
-    if too_long(http_body::Body::size_hint(&body).lower()) {
-        drain(body).await;
-        return Read::TooLong;
-    }
-    let mut whole = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        let Ok(frame) = frame else { return Read::Broken };
-        let Ok(data) = frame.into_data() else { continue };
-        if whole.len() + data.len() > bytes_max {
-            drain(body).await;
-            return Read::TooLong;
-        }
-        whole.extend_from_slice(&data);
-    }
-    Read::Whole(whole.freeze())
-}
-
-async fn drain(mut body: Body) {
-    let reading = async {
-        let mut bytes = 0;
-        while let Some(Ok(frame)) = body.frame().await {
-            bytes += frame.data_ref().map_or(0, Bytes::len);
-            if bytes > DRAIN_BYTES_MAX {
-                return;
-            }
-        }
-    };
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, reading).await;
 }
 
 /// Parameters such as a charset do not matter: the body is checked for UTF-8 anyway.

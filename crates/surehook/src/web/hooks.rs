@@ -7,16 +7,15 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
-use futures_util::StreamExt as _;
 
 use super::WebState;
 use super::api::Problem;
 use crate::app::remotes::hook::{HOOK_PATH, InboundHook, Proof};
 use crate::app::{AppError, ErrorKind};
+use crate::listener::BodyLimit;
 
 /// GitHub's limit on a payload.
-const BODY_BYTES_MAX: usize = 25 * 1024 * 1024;
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 25 * 1024 * 1024, timeout: Duration::from_secs(10) };
 /// GitHub, Gitea and Forgejo, and another surehook.
 const SIGNATURE_HEADERS: [&str; 3] = ["x-hub-signature-256", "x-gitea-signature", "x-signature"];
 const TOKEN_HEADER: &str = "x-gitlab-token";
@@ -33,9 +32,9 @@ async fn receive(
 ) -> Result<StatusCode, Problem> {
     let unsigned = || AppError::unauthenticated("The webhook is not signed.").hint("Set its secret in the forge.");
     let proof = proof(&headers).ok_or_else(unsigned)?;
+    let _slot = state.admit_anonymous()?;
     let mut hook = InboundHook::open(state.system(), &id).await.map_err(for_sender)?;
-    let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "The body did not arrive in time.");
-    tokio::time::timeout(BODY_TIMEOUT, hash_body(&mut hook, body)).await.map_err(late)??;
+    BODY_LIMIT.stream(body, |chunk| hook.update(chunk)).await?;
     hook.accept(state.system(), proof).await.map_err(for_sender)?;
     Ok(StatusCode::ACCEPTED)
 }
@@ -46,22 +45,6 @@ fn proof(headers: &HeaderMap) -> Option<Proof<'_>> {
         Some(signature) => Some(Proof::Signature(signature.strip_prefix(b"sha256=").unwrap_or(signature))),
         None => value(TOKEN_HEADER).map(Proof::Token),
     }
-}
-
-async fn hash_body(hook: &mut InboundHook, body: Body) -> Result<(), Problem> {
-    let (mut chunks, mut bytes) = (body.into_data_stream(), 0);
-    while let Some(chunk) = chunks.next().await {
-        let chunk = chunk.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "The body is incomplete."))?;
-        bytes += chunk.len();
-        if bytes > BODY_BYTES_MAX {
-            return Err(Problem::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                format!("The body exceeds {BODY_BYTES_MAX} bytes."),
-            ));
-        }
-        hook.update(&chunk);
-    }
-    Ok(())
 }
 
 /// Hides the details of a database failure from a sender that may not be authenticated.

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -17,6 +17,8 @@ use crate::app::{App, AppError};
 
 /// A quarter of the listener's connections, so that waiting requests leave room for pushes.
 const REQUESTS_MAX: usize = 256;
+/// The most of those that may be uploads from clients that have not authenticated.
+const ANONYMOUS_MAX: usize = 64;
 /// How long a request may continue after shutdown has begun.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
@@ -29,6 +31,7 @@ pub(crate) struct WebState {
     pub(crate) public_url: String,
     system: App,
     requests: Arc<Semaphore>,
+    anonymous: Arc<Semaphore>,
     tasks: TaskTracker,
 }
 
@@ -36,12 +39,20 @@ impl WebState {
     /// The owner of `tasks` joins the requests that are in flight at shutdown.
     pub(crate) fn new(app: App, public_url: String, tasks: TaskTracker, closing: CancellationToken) -> Self {
         let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
-        Self { closing, public_url, system: app.via(Channel::Server), requests, tasks }
+        let anonymous = Arc::new(Semaphore::new(ANONYMOUS_MAX));
+        Self { closing, public_url, system: app.via(Channel::Server), requests, anonymous, tasks }
     }
 
     /// The server's own unrestricted access. Use it to authenticate a client, never on behalf of one.
     pub(crate) fn system(&self) -> &App {
         &self.system
+    }
+
+    /// A handler must hold this permit to read a body before authentication, because the client decides how long that takes.
+    pub(super) fn admit_anonymous(&self) -> Result<OwnedSemaphorePermit, AppError> {
+        Arc::clone(&self.anonymous).try_acquire_owned().map_err(|_| {
+            AppError::unavailable("The server is handling too many anonymous requests.").hint("Try again in a moment.")
+        })
     }
 }
 

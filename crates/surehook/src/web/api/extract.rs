@@ -5,11 +5,9 @@ use std::time::Duration;
 use axum::body::HttpBody as _;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::Response;
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -17,11 +15,11 @@ use utoipa::ToSchema;
 
 use super::Problem;
 use crate::app::{App, AppError, Caller, PageRequest, access};
+use crate::listener::BodyLimit;
 use crate::web::WebState;
 
 /// Twice the largest event payload, to leave room for whitespace and escapes.
-const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 2 * 1024 * 1024, timeout: Duration::from_secs(30) };
 const DEFAULT_LIMIT: u32 = 50;
 
 /// The access of an admin token. Other tokens are rejected.
@@ -126,7 +124,7 @@ impl<T: DeserializeOwned> FromRequest<WebState> for Body<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &WebState) -> Result<Self, Problem> {
-        let body = read_body(request).await?;
+        let body = BODY_LIMIT.read(request.into_body()).await?;
         let body = if body.is_empty() { b"{}" } else { &body[..] };
         check_object(body)?;
         let parsed = axum::Json::from_bytes(body);
@@ -139,23 +137,6 @@ fn parse_query<T: DeserializeOwned>(query: &str) -> Result<T, Problem> {
     let uri = format!("/?{query}").parse().map_err(|_| Problem::malformed("The query string is malformed."))?;
     let parsed = axum::extract::Query::try_from_uri(&uri);
     parsed.map(|query| query.0).map_err(|rejection| Problem::malformed(rejection.body_text()))
-}
-
-async fn read_body(request: Request) -> Result<Bytes, Problem> {
-    let mut body = request.into_body();
-    match tokio::time::timeout(BODY_TIMEOUT, Limited::new(&mut body, BODY_BYTES_MAX).collect()).await {
-        Ok(Ok(body)) => Ok(body.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            // Many clients read the response only after they have sent everything, and would see a reset instead.
-            let discard = async { while let Some(Ok(_)) = body.frame().await {} };
-            let _ = tokio::time::timeout(BODY_TIMEOUT, discard).await;
-            Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, format!("The body is larger than {BODY_BYTES_MAX} bytes.")))
-        }
-        Ok(Err(error)) => Err(Problem::malformed(format!("Cannot read the body: {error}."))),
-        Err(_) => {
-            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, format!("The body did not arrive within {BODY_TIMEOUT:?}.")))
-        }
-    }
 }
 
 fn check_object(body: &[u8]) -> Result<(), Problem> {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::app::AppError;
+use crate::listener::BodyError;
 use crate::web::status_of;
 
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
@@ -46,6 +47,12 @@ impl From<AppError> for Problem {
     fn from(error: AppError) -> Self {
         let status = status_of(&error);
         Self { hint: error.hint, ..Self::new(status, error.message) }
+    }
+}
+
+impl From<BodyError> for Problem {
+    fn from(error: BodyError) -> Self {
+        Self::new(error.status(), error.to_string())
     }
 }
 

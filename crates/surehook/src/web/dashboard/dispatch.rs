@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request};
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request, State};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
-use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::header::LOCATION;
 use http::{HeaderMap, Method, StatusCode};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::layout::{self, Screen};
 use super::params::Params;
@@ -17,9 +18,12 @@ use super::visit::Visit;
 use super::{links, security};
 use crate::app::sessions::{self, Session};
 use crate::app::{AppError, ErrorKind};
+use crate::listener::BodyLimit;
 use crate::web::{WebState, status_of};
 
-const FORM_TIMEOUT: Duration = Duration::from_secs(10);
+const FORM_LIMIT: BodyLimit = BodyLimit { bytes_max: 1024 * 1024, timeout: Duration::from_secs(10) };
+/// A decoded field takes many times the memory of its text.
+const FIELDS_MAX: usize = 1_000;
 
 pub(super) type Outcome = Result<Reply, AppError>;
 
@@ -54,7 +58,7 @@ pub(super) fn action<F: Future<Output = Outcome> + Send + 'static>(handler: fn(V
     route(MethodFilter::POST, Arc::new(move |visit| handler(visit).boxed()))
 }
 
-/// A request that has been read but not authenticated.
+/// A request that has been read. As an extractor, it requires no session.
 #[derive(Clone)]
 pub(super) struct Incoming {
     pub(super) state: WebState,
@@ -64,41 +68,38 @@ pub(super) struct Incoming {
     pub(super) query: String,
     pub(super) params: Params,
     is_action: bool,
+    _anonymous_slot: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 impl FromRequest<WebState> for Incoming {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &WebState) -> Result<Self, Response> {
+        Self::read(request, state, None).await.map_err(|rejection| *rejection)
+    }
+}
+
+impl Incoming {
+    async fn read(request: Request, state: &WebState, session: Option<&Session>) -> Result<Self, Box<Response>> {
         let (mut parts, body) = request.into_parts();
+        let slot = (session.is_none() && !body.is_end_stream()).then(|| state.admit_anonymous()).transpose();
+        let _anonymous_slot = slot.map_err(|error| (status_of(&error), error.message).into_response())?.map(Arc::new);
         let in_path =
             RawPathParams::from_request_parts(&mut parts, state).await.map_err(IntoResponse::into_response)?;
         let path = parts.uri.path().strip_prefix("/-/").unwrap_or_default().to_owned();
         let query = parts.uri.query().unwrap_or_default().to_owned();
-        let (headers, is_action) = (parts.headers.clone(), parts.method == Method::POST);
-        let form =
-            read_form(Request::from_parts(parts, body), FORM_TIMEOUT).await.map_err(IntoResponse::into_response)?;
-        let mut params = Params::decode(&[query.as_bytes(), b"&", &form].concat());
+        let (headers, is_action) = (parts.headers, parts.method == Method::POST);
+        let mut params = read_params(&query, body).await.map_err(IntoResponse::into_response)?;
         for (name, value) in &in_path {
             params.set(name, value);
         }
-        let incoming = Self { state: state.clone(), headers, path, query, params, is_action };
+        let incoming = Self { state: state.clone(), headers, path, query, params, is_action, _anonymous_slot };
         if is_action {
             security::check_origin(&incoming.headers, &state.public_url).map_err(|error| incoming.reject(&error))?;
         }
         Ok(incoming)
     }
-}
 
-/// The form is read before authentication, so without a timeout any client could hold a request slot indefinitely.
-async fn read_form(request: Request, timeout: Duration) -> Result<Bytes, (StatusCode, String)> {
-    match tokio::time::timeout(timeout, Bytes::from_request(request, &())).await {
-        Ok(form) => form.map_err(|rejection| (rejection.status(), rejection.body_text())),
-        Err(_) => Err((StatusCode::REQUEST_TIMEOUT, format!("The form did not arrive within {timeout:?}. Try again."))),
-    }
-}
-
-impl Incoming {
     /// The relative URL of `/-/` from this request's URL.
     pub(super) fn base(&self) -> String {
         format!("./{}", "../".repeat(self.path.matches('/').count()))
@@ -128,9 +129,7 @@ impl Incoming {
         (status_of(error), Html(layout::standalone(self, &Screen::error(error)))).into_response()
     }
 
-    async fn authenticate(&self) -> Result<Session, AppError> {
-        let secret = security::session_secret(&self.headers).ok_or_else(|| AppError::unauthenticated("Sign in."))?;
-        let session = sessions::resume(self.state.system(), secret).await?;
+    fn check_csrf_token(&self, session: Session) -> Result<Session, AppError> {
         if self.is_action {
             session.check_csrf_token(self.params.text("csrf"))?;
         }
@@ -138,12 +137,31 @@ impl Incoming {
     }
 }
 
+async fn read_params(query: &str, body: Body) -> Result<Params, (StatusCode, String)> {
+    let form = FORM_LIMIT.read(body).await.map_err(|error| (error.status(), error.to_string()))?;
+    let encoded = [query.as_bytes(), b"&", &form].concat();
+    if url::form_urlencoded::parse(&encoded).nth(FIELDS_MAX).is_some() {
+        return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("The form has more than {FIELDS_MAX} fields.")));
+    }
+    Ok(Params::decode(&encoded))
+}
+
+async fn authenticate(state: &WebState, headers: &HeaderMap) -> Result<Session, AppError> {
+    let secret = security::session_secret(headers).ok_or_else(|| AppError::unauthenticated("Sign in."))?;
+    sessions::resume(state.system(), secret).await
+}
+
 /// Type-erased, so that the code below is compiled once.
 type Handler = Arc<dyn Fn(Visit) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
 fn route(method: MethodFilter, handler: Handler) -> MethodRouter<WebState> {
-    on(method, move |request: Incoming| async move {
-        match request.authenticate().await {
+    on(method, move |State(state): State<WebState>, request: Request| async move {
+        let session = authenticate(&state, request.headers()).await;
+        let request = match Incoming::read(request, &state, session.as_ref().ok()).await {
+            Ok(request) => request,
+            Err(rejection) => return *rejection,
+        };
+        match session.and_then(|session| request.check_csrf_token(session)) {
             Ok(session) => {
                 let visit = Visit { request, session };
                 respond(&visit, handler(visit.clone()).await).await
@@ -175,16 +193,4 @@ async fn respond(visit: &Visit, outcome: Outcome) -> Response {
         session.set_notices(request.state.system(), &[]).await;
     }
     (status, Html(layout::framed(visit, &screen, notices))).into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_stalled_form_times_out() {
-        let body = axum::body::Body::from_stream(futures_util::stream::pending::<std::io::Result<Bytes>>());
-        let (status, _) = read_form(Request::new(body), Duration::ZERO).await.unwrap_err();
-        assert_eq!(status, StatusCode::REQUEST_TIMEOUT);
-    }
 }

@@ -15,15 +15,12 @@ mod ui;
 mod visit;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::middleware::map_response;
 use axum::response::Redirect;
 use axum::routing::get;
 
 pub(crate) use self::links::push_url;
 use super::WebState;
-
-const FORM_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) fn router() -> Router<WebState> {
     let home = get(|| async { Redirect::to("-/") });
@@ -32,6 +29,5 @@ pub(super) fn router() -> Router<WebState> {
         .route("/", home.clone())
         .route("/-", home)
         .route("/-/assets/{version}/{name}", get(assets::serve))
-        .route_layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .route_layer(map_response(security::add_headers))
 }
