@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{Builder, ScopedJoinHandle, scope};
 
 use minijinja::{Environment, UndefinedBehavior, Value};
 
@@ -12,6 +13,10 @@ use crate::payload::formats::{escape_markup, url_encode};
 /// Instructions per rendering: enough to loop over every file of the largest payload.
 const FUEL: u64 = 500_000;
 const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// MiniJinja recurses once per link of a chain such as `a ~ b ~ c`, so the stack that it needs grows with the source.
+const STACK_PER_SOURCE_BYTE: usize = if cfg!(debug_assertions) { 4096 } else { 1024 };
+/// Any thread has this much stack to spare.
+const SPARE_STACK_BYTES: usize = 1024 * 1024;
 
 /// The syntax of the text that a template produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +29,28 @@ pub(super) enum Syntax {
 
 /// Checks the syntax of a template and returns the variables that it reads. `name` appears in errors.
 pub(super) fn variables(name: &str, source: &str) -> Result<HashSet<String>, String> {
+    with_stack_for(name, source, || find_variables(name, source))
+}
+
+/// Renders a template. It can read `context` and nothing else.
+pub(super) fn render(name: &str, source: &str, syntax: Syntax, context: &Value) -> Result<Vec<u8>, String> {
+    with_stack_for(name, source, || evaluate(name, source, syntax, context))
+}
+
+/// A stack overflow would abort the process, and a panic in a filter would abort the transaction of a push.
+fn with_stack_for<T: Send>(name: &str, source: &str, work: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
+    let stack_bytes = source.len() * STACK_PER_SOURCE_BYTE;
+    let outcome = if stack_bytes <= SPARE_STACK_BYTES {
+        catch_unwind(AssertUnwindSafe(work))
+    } else {
+        let thread = Builder::new().stack_size(stack_bytes + SPARE_STACK_BYTES);
+        scope(|scope| thread.spawn_scoped(scope, work).map(ScopedJoinHandle::join))
+            .map_err(|error| format!("cannot start the template engine: {error}"))?
+    };
+    outcome.map_err(|_| format!("the template engine failed (in {name})"))?
+}
+
+fn find_variables(name: &str, source: &str) -> Result<HashSet<String>, String> {
     let environment = Environment::new();
     let template = environment.template_from_named_str(name, source).map_err(|error| describe(&error))?;
     let mut variables = template.undeclared_variables(false);
@@ -31,8 +58,7 @@ pub(super) fn variables(name: &str, source: &str) -> Result<HashSet<String>, Str
     Ok(variables)
 }
 
-/// Renders a template. It can read `context` and nothing else.
-pub(super) fn render(name: &str, source: &str, syntax: Syntax, context: &Value) -> Result<Vec<u8>, String> {
+fn evaluate(name: &str, source: &str, syntax: Syntax, context: &Value) -> Result<Vec<u8>, String> {
     let current = CurrentValue::default();
     let mut output = Output { syntax, current: current.clone(), bytes: Vec::new(), position: JsonPosition::Outside };
     let mut environment = Environment::new();
@@ -48,9 +74,7 @@ pub(super) fn render(name: &str, source: &str, syntax: Syntax, context: &Value) 
         Ok(written?)
     });
     let template = environment.template_from_named_str(name, source).map_err(|error| describe(&error))?;
-    // This runs in the transaction of a push, which a bug in a filter must not abort.
-    catch_unwind(AssertUnwindSafe(|| template.render_captured_to(context, &mut output).map(drop)))
-        .map_err(|_| format!("the template engine failed (in {name})"))?
+    template.render_captured_to(context, &mut output)
         .map_err(|error| describe(&error))?;
     Ok(output.bytes)
 }
