@@ -21,8 +21,7 @@ pub(super) const SECTOR_BYTES: usize = 512;
 const SYNC_EACH_MAX: usize = 64;
 const MARK_READS_MAX: usize = 4;
 
-/// Commits, trees and tags are far smaller. Reading a larger object could exhaust the server's memory.
-const OBJECT_BYTES_MAX: &str = "gitoxide.objects.allocLimit=512m";
+
 
 /// Opens the repository at `git_dir` and verifies its id. The error describes the mismatch.
 ///
@@ -40,7 +39,7 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
         return Err(format!("{shown}/{name} is not a regular file"));
     }
     let repository = crate::git::open_options()
-        .config_overrides(["core.useReplaceRefs=false", OBJECT_BYTES_MAX])
+        .config_overrides(["core.useReplaceRefs=false"])
         .open(git_dir)
         .map_err(|error| format!("{shown} is not a readable repository: {error}"))?;
     if let Some(other) = repository.config_snapshot().string("extensions.refStorage").filter(|kind| *kind != "files") {

@@ -28,7 +28,13 @@ pub mod stale;
 
 pub use crate::compat::in_git::*;
 
+/// The largest commit, tag or tree that is read. Objects are compressed, so a small push can contain a huge one.
+pub(crate) const OBJECT_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
 /// Options that open exactly the given path, regardless of its owner, without user or system configuration.
 pub(crate) fn open_options() -> gix::open::Options {
-    gix::open::Options::isolated().with_enforced_trust(gix::sec::Trust::Full).open_path_as_is(true)
+    gix::open::Options::isolated()
+        .with_enforced_trust(gix::sec::Trust::Full)
+        .open_path_as_is(true)
+        .cli_overrides([format!("gitoxide.objects.allocLimit={OBJECT_BYTES_MAX}")])
 }

@@ -187,7 +187,7 @@ impl Reading<'_, '_> {
     fn head(&mut self, after: ObjectId) {
         match self.objects.peel(after) {
             Ok(head) => self.facts.head_id = head,
-            Err(reason) => self.incomplete(format!("after {after} {reason}")),
+            Err(reason) => self.incomplete(format!("after {}", self.objects.explain(after, reason))),
         }
     }
 
@@ -214,7 +214,7 @@ impl Reading<'_, '_> {
             return;
         }
         for (id, reason) in &found.unreadable {
-            self.incomplete(format!("commit {id} {reason}"));
+            self.incomplete(format!("commit {}", self.objects.explain(*id, *reason)));
         }
         if found.cut {
             self.incomplete(format!(
@@ -241,7 +241,7 @@ impl Reading<'_, '_> {
         match self.objects.peel(before) {
             Ok(commit) => commit,
             Err(reason) => {
-                self.incomplete(format!("before {before} {reason}"));
+                self.incomplete(format!("before {}", self.objects.explain(before, reason)));
                 None
             }
         }
@@ -251,7 +251,7 @@ impl Reading<'_, '_> {
         let bytes = match self.objects.commit(id) {
             Ok(bytes) => bytes,
             Err(reason) => {
-                self.incomplete(format!("commit {id} {reason}"));
+                self.incomplete(format!("commit {}", self.objects.explain(id, reason)));
                 return None;
             }
         };
@@ -289,7 +289,10 @@ impl Reading<'_, '_> {
             Some(parent) => match self.tree_of(*parent) {
                 Ok(tree) => Some(tree),
                 Err(reason) => {
-                    self.incomplete(format!("files of commit {id}: its parent {parent} {reason}"));
+                    self.incomplete(format!(
+                        "files of commit {id}: its parent {}",
+                        self.objects.explain(*parent, reason)
+                    ));
                     return unknown;
                 }
             },
@@ -301,7 +304,7 @@ impl Reading<'_, '_> {
                 changes
             }
             Err((tree, reason)) => {
-                self.incomplete(format!("files of commit {id}: tree {tree} {reason}"));
+                self.incomplete(format!("files of commit {id}: tree {}", self.objects.explain(tree, reason)));
                 unknown
             }
         }

@@ -12,6 +12,10 @@ use super::objects::{Objects, Unreadable};
 const DEPTH_MAX: usize = 256;
 /// The most trees to read for one commit.
 const TREES_MAX: usize = 100_000;
+/// The most bytes of paths to list for one commit. No payload has room for more.
+const LISTED_BYTES_MAX: usize = 1024 * 1024;
+/// The most memory for the entries of a directory and its parents.
+const OPEN_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Paths, as bytes and in the order of the trees.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +45,8 @@ pub fn compare(
     new: Option<ObjectId>,
     files_max: usize,
 ) -> Result<Changes, (ObjectId, Unreadable)> {
-    let mut comparison = Comparison { objects, files_max, trees: 0, changes: Changes::default() };
+    let mut comparison =
+        Comparison { objects, files_max, trees: 0, listed_bytes: 0, open_bytes: 0, changes: Changes::default() };
     comparison.trees(old, new, &mut Vec::new(), 0)?;
     Ok(comparison.changes)
 }
@@ -50,6 +55,8 @@ struct Comparison<'objects, 'repo> {
     objects: &'objects Objects<'repo>,
     files_max: usize,
     trees: usize,
+    listed_bytes: usize,
+    open_bytes: usize,
     changes: Changes,
 }
 
@@ -71,18 +78,17 @@ impl Comparison<'_, '_> {
         if old == new {
             return Ok(());
         }
-        if depth > DEPTH_MAX {
+        if depth > DEPTH_MAX || self.open_bytes > OPEN_BYTES_MAX {
             self.changes.truncated = true;
             return Ok(());
         }
         let (old, new) = (self.entries(old)?, self.entries(new)?);
+        let bytes: usize = old.iter().chain(&new).map(|entry| size_of::<TreeEntry>() + entry.name.len()).sum();
+        self.open_bytes += bytes;
         let (mut left, mut right) = (old.iter().peekable(), new.iter().peekable());
-        loop {
-            if self.changes.truncated {
-                return Ok(());
-            }
+        while !self.changes.truncated {
             let order = match (left.peek(), right.peek()) {
-                (None, None) => return Ok(()),
+                (None, None) => break,
                 (Some(_), None) => std::cmp::Ordering::Less,
                 (None, Some(_)) => std::cmp::Ordering::Greater,
                 (Some(old), Some(new)) => old.sort_key().cmp(new.sort_key()),
@@ -91,6 +97,8 @@ impl Comparison<'_, '_> {
             let new = if order.is_ge() { right.next() } else { None };
             self.entry(old, new, path, depth)?;
         }
+        self.open_bytes -= bytes;
+        Ok(())
     }
 
     fn entry(
@@ -132,7 +140,8 @@ impl Comparison<'_, '_> {
     }
 
     fn record(&mut self, change: Change, path: &[u8]) {
-        if self.changes.count() >= self.files_max {
+        self.listed_bytes += path.len();
+        if self.changes.count() >= self.files_max || self.listed_bytes > LISTED_BYTES_MAX {
             self.changes.truncated = true;
             return;
         }

@@ -7,6 +7,7 @@ use gix::ObjectId;
 use gix::objs::Kind;
 
 use super::object;
+use crate::git::OBJECT_BYTES_MAX;
 
 /// The commit cache is cleared when it reaches this size.
 const LINKS_MAX: usize = 500_000;
@@ -27,7 +28,7 @@ pub struct Link {
 pub enum Unreadable {
     /// It does not exist.
     Missing,
-    /// It is corrupt or has an unexpected type.
+    /// It is corrupt, is too large or has an unexpected type.
     Damaged,
 }
 
@@ -86,6 +87,13 @@ impl<'repo> Objects<'repo> {
             Ok(None) => Err(Unreadable::Missing),
             Err(_) => Err(Unreadable::Damaged),
         }
+    }
+
+    /// Names an object and says why it was not read.
+    pub(super) fn explain(&self, id: ObjectId, reason: Unreadable) -> String {
+        let is_too_large = reason == Unreadable::Damaged
+            && self.repository.find_header(id).is_ok_and(|header| header.size() > OBJECT_BYTES_MAX);
+        if is_too_large { format!("{id} is larger than {OBJECT_BYTES_MAX} bytes") } else { format!("{id} {reason}") }
     }
 
     /// Reads only the type, because a tag may point to a blob that does not fit into memory.
