@@ -11,6 +11,9 @@ use crate::config::input;
 use crate::store::scopes;
 use crate::store::tokens::{self, NewToken, Revoked, Token, TokenError};
 
+/// The note is passed to Git's environment with each push.
+const NOTE_BYTES_MAX: usize = 4096;
+
 /// A new token. It needs at least one permission.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -78,6 +81,9 @@ pub(crate) struct RevokedToken {
 pub(crate) async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
     let details = json!(request);
     let CreateToken { note, is_admin, push, read, expires_at } = request;
+    if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
+        return Err(AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes.")).hint("Shorten it."));
+    }
     if let Some(expiry) = expires_at
         && expiry <= time::now(app).await?
     {

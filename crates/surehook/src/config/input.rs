@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
 
 /// A secret has at most 512 bytes, so a much longer file is the wrong one.
 const SECRET_FILE_BYTES_MAX: u64 = 4096;
+const TEXT_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Parses `90s`, `5 min`, `1h30m`, `7D` or `PT5M`. A day has 24 hours. `-2h` and `2h ago` are negative.
 pub(crate) fn duration(text: &str) -> Result<SignedDuration, String> {
@@ -55,14 +56,20 @@ pub(crate) fn listen_address(text: &str) -> Result<SocketAddr, String> {
 
 /// Reads a text file: UTF-8 with or without a byte order mark, or UTF-16 with one.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    decode(&std::fs::read(path)?)
+    read_limited(std::fs::File::open(path)?, TEXT_FILE_BYTES_MAX)
 }
 
 /// Reads a secret file. A valid secret is ASCII without outer whitespace, so trimming never changes one.
 pub(crate) fn read_secret(file: impl Read) -> io::Result<String> {
+    Ok(read_limited(file, SECRET_FILE_BYTES_MAX)?.trim().to_owned())
+}
+
+fn read_limited(file: impl Read, bytes_max: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
-    file.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(decode(&bytes)?.trim().to_owned())
+    if file.take(bytes_max + 1).read_to_end(&mut bytes)? as u64 > bytes_max {
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {bytes_max} bytes")));
+    }
+    decode(&bytes)
 }
 
 fn decode(bytes: &[u8]) -> io::Result<String> {

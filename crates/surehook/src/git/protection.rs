@@ -13,7 +13,7 @@ use super::hooks;
 
 const HOOK: &str = include_str!("protection.sh");
 const PATTERNS_KEY: &str = "surehook.protectedBranches";
-const PATTERN_BYTES_MAX: usize = 255;
+pub(crate) const PATTERN_BYTES_MAX: usize = 255;
 
 /// Parses a branch name in which `*` matches any text. Git forbids the shell's other pattern characters in names.
 pub(crate) fn parse_pattern(text: &str) -> Option<String> {

@@ -13,6 +13,9 @@ use crate::payload::formats::template;
 use crate::routing::Routing;
 use crate::routing::configure::{self, ConfigureError};
 
+/// Per filter. Each pattern is compiled to a regular expression.
+const PATTERNS_MAX: usize = 256;
+
 /// Endpoint settings. An omitted one keeps its value, or its default in a new endpoint. Lists replace the stored list.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -221,6 +224,10 @@ fn replace_patterns(
     let parse =
         |glob: &String| parse(glob).map_err(|reason| AppError::invalid(format!("Invalid glob {glob:?}: {reason}.")));
     if let Some(globs) = globs {
+        if globs.len() > PATTERNS_MAX {
+            return Err(AppError::invalid(format!("A filter can have at most {PATTERNS_MAX} patterns."))
+                .hint("Combine some with * or {a,b}."));
+        }
         *stored = globs.iter().map(parse).collect::<Result<_, _>>()?;
     }
     Ok(())

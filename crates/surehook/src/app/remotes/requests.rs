@@ -148,7 +148,9 @@ impl RemoteAccess {
                 Ok(())
             } else if !applies {
                 Err(AppError::invalid(format!("The {label} cannot be used with {} URLs.", <&str>::from(transport))))
-            } else if value.len() > FILE_BYTES_MAX || value.contains('\0') || !is_valid(value) {
+            } else if value.len() > FILE_BYTES_MAX {
+                Err(AppError::invalid(format!("Invalid {label}: longer than {FILE_BYTES_MAX} bytes.")))
+            } else if value.contains('\0') || !is_valid(value) {
                 Err(AppError::invalid(format!("Invalid {label}: expected {expected}.")))
             } else {
                 Ok(())
@@ -156,7 +158,7 @@ impl RemoteAccess {
         };
         let (is_https, is_ssh) = (transport == Transport::Https, transport == Transport::Ssh);
         let is_http = is_https || transport == Transport::Http;
-        check("token", &self.token, is_http, is_one_line, "a single short line")?;
+        check("token", &self.token, is_http, is_one_line, &format!("one line of up to {TOKEN_BYTES_MAX} bytes"))?;
         check("user name", &self.username, is_http, |name| is_one_line(name) && !name.contains(':'), "no colon")?;
         check("CA certificates", &self.ca_certificates, is_https, |pem| pem.contains("BEGIN CERTIFICATE"), "PEM")?;
         check(

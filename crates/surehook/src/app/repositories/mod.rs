@@ -169,8 +169,10 @@ fn parse_protected(patterns: &[String]) -> Result<Vec<String>, AppError> {
         return Err(AppError::invalid(format!("At most {PROTECTED_PATTERNS_MAX} branch patterns can be protected.")));
     }
     let invalid = |text: &str| {
-        AppError::invalid(format!("Invalid branch pattern {text:?}."))
-            .hint("Use one name, with * as the only wildcard.")
+        AppError::invalid(format!("Invalid branch pattern {text:?}.")).hint(format!(
+            "Use one name of up to {} bytes, with * as the only wildcard.",
+            protection::PATTERN_BYTES_MAX
+        ))
     };
     patterns.iter().map(|text| protection::parse_pattern(text).ok_or_else(|| invalid(text))).collect()
 }
