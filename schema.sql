@@ -1447,6 +1447,7 @@ END $function$;
 --   9. crates/surehook/migrations/20261226_remotes.sql
 --  10. crates/surehook/migrations/20261226_dashboard_sessions.sql
 --  11. crates/surehook/migrations/20261226_access.sql
+--  12. crates/surehook/migrations/20261227_remote_holds.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1615,6 +1616,8 @@ CREATE TABLE remotes (
     problem text,
     -- The description of the last failure. NULL after a success.
     last_error text,
+    -- Whether deletions need confirmation. Only a successful poll clears it.
+    deletions_held boolean NOT NULL DEFAULT false,
     CONSTRAINT remotes_pkey PRIMARY KEY (repository_id),
     CONSTRAINT remotes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT remotes_check CHECK (num_nulls(NULLIF(failures, 0), failing_since, problem, last_error) = ANY (ARRAY[0,

@@ -216,6 +216,27 @@ def test_missing_refs_need_confirmation(follower, tmp_path):
     follower.surehook("repo", "delete", "local")
 
 
+def test_a_hold_outlasts_failed_polls(upstream, follower):
+    clone, name, link = upstream.clone, upstream.name, upstream.link
+    tags = [f"refs/tags/{number}" for number in range(20)]
+    clone.git("push", clone.remotes[0], *(f"main:{tag}" for tag in tags))
+    upstream.follow()
+    upstream.repo("set-remote", "--paused")
+    clone.git("push", "--delete", clone.remotes[0], *tags)
+    upstream.push()
+    # The only poll that sees the whole loss fails during its download.
+    link.cuts_packs = True
+    assert "no longer lists" not in error_of(follower, "fetch", name)
+    link.cuts_packs = False
+    clone.git("push", clone.remotes[0], *(f"main^:{tag}" for tag in tags[1:]))
+    for status, expected in [(None, "no longer lists 1 of"), (503, "503"), (None, "no longer lists 1 of")]:
+        link.overrides = itertools.repeat(status)
+        assert expected in error_of(follower, "fetch", name)
+    assert upstream.repo("fetch", "--prune")["deleted"] == 1
+    clone.git("push", "--delete", clone.remotes[0], tags[1])
+    assert upstream.repo("fetch")["deleted"] == 1
+
+
 def test_the_api_refuses_local_paths_and_private_addresses(upstream, follower):
     token = follower.surehook("token", "create", "--admin")["token"]
 

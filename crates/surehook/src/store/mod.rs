@@ -50,6 +50,7 @@ pub const REPOSITORIES: &[Migration] = &[
         sql: include_str!("../../migrations/20261226_dashboard_sessions.sql"),
     },
     Migration { name: "20261226_access", sql: include_str!("../../migrations/20261226_access.sql") },
+    Migration { name: "20261227_remote_holds", sql: include_str!("../../migrations/20261227_remote_holds.sql") },
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -9,7 +9,7 @@ use surehook_outbox::DatabaseError;
 use super::mirror::{Mirror, Synced, read_refs};
 use super::plan::{Plan, Prune};
 use crate::capture::announce::Announcer;
-use crate::git::remote::Upstream;
+use crate::git::remote::{RefValues, Upstream};
 use crate::model::remote::{PollError, RemoteProblem};
 use crate::repository::hosted::Storage;
 use crate::repository::maintenance::GiveWay;
@@ -25,6 +25,16 @@ pub(crate) enum PollMode {
     Fetch,
     /// Also applies deletions that need confirmation.
     Prune,
+}
+
+impl PollMode {
+    fn prune(self, remote: &Remote) -> Prune {
+        match self {
+            Self::Prune => Prune::Always,
+            Self::Check | Self::Fetch if remote.deletions_held => Prune::Never,
+            Self::Check | Self::Fetch => Prune::IfFew,
+        }
+    }
 }
 
 /// Polls the remotes of one storage.
@@ -62,23 +72,19 @@ impl Poller {
         self.require_unchanged(remote).await?;
         let git = self.storage.git_as_owner()?;
         let upstream = Upstream::resolve(&git, &remote.settings, credential.as_ref()).await?;
-        let prune = match (mode, remote.last_error.as_ref().map(|error| error.problem)) {
-            (PollMode::Prune, _) => Prune::Always,
-            (_, Some(RemoteProblem::RefsMissing)) => Prune::Never,
-            _ => Prune::IfFew,
-        };
         if mode == PollMode::Check {
-            let listed = upstream.list_refs().await?;
-            let plan = Plan::new(&read_refs(&path, remote.repository.hash_kind()).await?, &listed, prune);
+            let plan = self.compare(remote, &upstream.list_refs().await?, mode.prune(remote)).await?;
             if plan.is_empty() {
                 return Ok(Synced { withheld: plan.withheld, ..Synced::default() });
             }
         }
         self.give_way.ask(id);
         let mirror = Mirror::lock(&path, id).await?;
-        self.require_unchanged(remote).await?;
+        let prune = mode.prune(&self.require_unchanged(remote).await?);
         // Listing under the lock keeps a slow poll from undoing a newer one.
-        let synced = mirror.sync(&git, &upstream, upstream.list().await?, prune).await?;
+        let listing = upstream.list().await?;
+        self.compare(remote, &listing.refs, prune).await?;
+        let synced = mirror.sync(&git, &upstream, listing, prune).await?;
         let captured = match mode {
             PollMode::Prune => self.announcer.confirm_held(id).await,
             PollMode::Check | PollMode::Fetch => self.announcer.capture_push(id).await,
@@ -86,15 +92,27 @@ impl Poller {
         captured.map(|_| synced).map_err(PollError::local)
     }
 
+    /// Compares the mirror with a listing. A hold is saved at once, because the rest of the poll may fail.
+    async fn compare(&self, remote: &Remote, listed: &RefValues, prune: Prune) -> Result<Plan, PollError> {
+        let (repository, storage) = (&remote.repository, &self.storage);
+        let mirrored = read_refs(&repository.git_dir(&storage.root), repository.hash_kind()).await?;
+        let plan = Plan::new(&mirrored, listed, prune);
+        if plan.withheld > 0 {
+            polls::hold_deletions(&storage.database, repository.repository_id).await.map_err(PollError::local)?;
+        }
+        Ok(plan)
+    }
+
     async fn credential(&self, remote: &Remote) -> Result<Option<SecretString>, DatabaseError> {
         let session = self.storage.database.session().await?;
         secrets::read(&session, remote.repository.repository_id, SecretKind::Credential).await
     }
 
-    async fn require_unchanged(&self, remote: &Remote) -> Result<(), PollError> {
+    /// Returns the remote's current state, unless its settings have changed.
+    async fn require_unchanged(&self, remote: &Remote) -> Result<Remote, PollError> {
         let session = self.storage.database.session().await.map_err(PollError::local)?;
         match remotes::find(&session, remote.repository.repository_id).await.map_err(PollError::local)? {
-            Some(current) if current.settings == remote.settings => Ok(()),
+            Some(current) if current.settings == remote.settings => Ok(current),
             _ => Err(PollError::unreachable("the remote was changed or removed during the poll")),
         }
     }

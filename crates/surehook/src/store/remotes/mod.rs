@@ -34,6 +34,8 @@ pub(crate) struct Remote {
     /// Consecutive failed polls.
     pub(crate) failures: i32,
     pub(crate) last_error: Option<PollError>,
+    /// Refs have gone missing, and have been neither restored nor confirmed as deleted.
+    pub(crate) deletions_held: bool,
     pub(crate) last_hook_at: Option<Timestamp>,
     pub(crate) last_poll_at: Timestamp,
     pub(crate) last_success_at: Timestamp,
@@ -135,6 +137,7 @@ fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
         signals: row.try_get("signals")?,
         failures: row.try_get("failures")?,
         last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { problem, message }),
+        deletions_held: row.try_get("deletions_held")?,
         last_hook_at: row.try_get("last_hook_at")?,
         last_poll_at: row.try_get("last_poll_at")?,
         last_success_at: row.try_get("last_success_at")?,

@@ -32,6 +32,12 @@ pub(crate) async fn signal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseEr
     client.execute(sql, &[&id]).await.map(drop)
 }
 
+/// Makes deletions need confirmation until a poll succeeds.
+pub(crate) async fn hold_deletions(database: &Database, id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "UPDATE remotes SET deletions_held = true WHERE repository_id = $1 AND NOT deletions_held";
+    database.session().await?.execute(sql, &[&id]).await.map(drop)
+}
+
 /// Records a poll that started from the state `polled`, and schedules the next one.
 ///
 /// An alert opens if a problem persists for `alert_after`, or if one that needs an operator occurs twice in a row.
@@ -46,6 +52,7 @@ pub(crate) async fn record(
         UPDATE remotes AS m
            SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4,
                failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
+               deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
                failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
                last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
                next_poll_at = coalesce(
