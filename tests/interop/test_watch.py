@@ -61,6 +61,12 @@ def move(source, target):
     return source.rename(target)
 
 
+def trigger_capture(bare):
+    lock = bare / "refs/heads/trigger.lock"
+    lock.touch()
+    lock.unlink()
+
+
 def stderr_of(watcher, *args, status=1):
     done = subprocess.run([*watcher.surehook.command, *args], capture_output=True, text=True, env=environment())
     assert done.returncode == status, done
@@ -137,6 +143,55 @@ def test_a_move_keeps_the_identity_and_a_copy_gets_its_own(watcher, root):
     wait_for("the deletion", lambda: watcher.repositories().keys() == {"copy"})
     assert len(watcher.surehook("event", "list", "--repo", "other/renamed")) == 3
     assert watcher.surehook("alert", "list") == []
+
+
+@pytest.mark.parametrize("first_removed", ["packed-refs", "refs/heads/main"])
+def test_a_capture_during_a_removal_sends_nothing(watcher, root, first_removed):
+    name = f"removed{next(NUMBERS)}"
+    clone, bare = create(root, name), root / f"{name}.git"
+    watcher.surehook("repo", "watch", root)
+    main = push(clone)
+    git(bare, "branch", "packed")
+    watcher.expect(name, main, replace(main, ref="refs/heads/packed"))
+    git(bare, "pack-refs", "--all")
+    watcher.expect(name, push(clone))
+    start = len(watcher.log.read_text())
+
+    def wait_for_log(message):
+        wait_for(message, lambda: message in watcher.log.read_text()[start:])
+
+    (bare / first_removed).unlink()
+    trigger_capture(bare)
+    wait_for_log("checking for a removal")
+    shutil.rmtree(bare)
+    wait_for_log("cannot capture the repository")
+    wait_for("the removal", lambda: name not in watcher.repositories())
+    assert len(watcher.surehook("event", "list", "--repo", name)) == 3
+    assert watcher.surehook("alert", "list") == []
+
+
+def test_only_current_accepted_deletions_are_exempt_from_the_hold(watcher, root):
+    clone, bare = create(root, "held"), root / "held.git"
+    main = push(clone)
+    branches = [replace(main, ref=f"refs/heads/topic/{number}") for number in range(22)]
+    clone.git("push", "origin", *(f"main:{branch.ref}" for branch in branches))
+    watcher.surehook("repo", "watch", root)
+    recreated, unhooked = branches[0], branches.pop()
+    git(bare, "update-ref", "-d", recreated.ref)
+    git(bare, "-c", f"core.hooksPath={os.devnull}", "update-ref", "-d", unhooked.ref)
+    watcher.expect("held", *(replace(branch, before=main.after, after=ZERO) for branch in (recreated, unhooked)))
+    git(bare, "update-ref", recreated.ref, main.after)
+    watcher.expect("held", recreated)
+
+    git(bare, "config", "receive.denyDeletes", "true")
+    with pytest.raises(AssertionError, match="deletion prohibited"):
+        clone.git("push", "--delete", "origin", *(branch.ref for branch in branches))
+    move(bare / "refs/heads/topic", root.parent / "lost")
+    trigger_capture(bare)
+    [alert] = wait_for("the hold", lambda: watcher.surehook("alert", "list"))
+    assert "21 of 22 refs" in alert["details"]
+    move(root.parent / "lost", bare / "refs/heads/topic")
+    watcher.expect("held", push(clone))
 
 
 def test_an_unmounted_volume_is_not_a_deletion(watcher, root):

@@ -49,6 +49,12 @@ impl Backlog {
         Self { batch, current: CurrentPush::default(), later: group_by_push(updates).into(), known, seqs }
     }
 
+    /// The updates of this batch and of all later ones.
+    pub(super) fn updates(&self) -> impl Iterator<Item = &RefTransition> {
+        let batch = self.batch.steps.iter().map(|prepared| &prepared.step);
+        batch.chain(self.current.updates.iter().map(|(step, _)| step)).chain(self.later.iter().flatten())
+    }
+
     /// Moves updates into the batch until it is full. Blocking.
     pub(super) fn fill(&mut self, repository: &gix::Repository, limits: &Limits, cache: &FactsCache) {
         let mut objects = Objects::new(repository);

@@ -22,10 +22,13 @@ impl Run<'_> {
         Ok(records)
     }
 
-    /// Reads the records of the updates just found, and saves the URL and id that they report. Call it before locking
-    /// the repository's row, which also reads its identity.
-    pub(super) async fn detect_forge(&self, transaction: Option<&impl Sql>) -> Result<(), AnnounceError> {
-        let records = self.read_hook_records().await?;
+    /// Saves the URL and id that the records report. Call it before locking the repository's row, which also reads its
+    /// identity.
+    pub(super) async fn detect_forge(
+        &self,
+        records: &Records,
+        transaction: Option<&impl Sql>,
+    ) -> Result<(), AnnounceError> {
         let Some(record) = records.forge(&self.git_dir) else { return Ok(()) };
         let url = urls::public_url(&record.url).ok().filter(|url| !url.is_empty());
         let detected = identity::Detected { url: url.as_deref(), path: &record.path, forge_id: record.forge_id };

@@ -22,6 +22,7 @@ mod provenance;
 mod read;
 pub mod reflog;
 pub mod refs;
+mod removal;
 pub(crate) mod reservation;
 mod run;
 pub mod snapshot;

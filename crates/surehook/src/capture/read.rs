@@ -65,12 +65,24 @@ impl Run<'_> {
                 None => self.read_database(&self.announcer.database.session().await?, names.take()).await?,
             });
             point("announce.cursors_read");
-            if let Some(backlog) = self.read_disk(scope, Arc::clone(&recorded)).await? {
-                break (recorded, backlog);
+            match self.read_disk(scope, Arc::clone(&recorded)).await {
+                Ok(Some(backlog)) => break (recorded, backlog),
+                Ok(None) => {}
+                Err(held @ AnnounceError::Held(_)) => {
+                    // Git may have recorded the deletions since the records were read.
+                    let records = self.read_hook_records().await?;
+                    if records.deletions().all(|name| recorded.deletions.contains(name)) {
+                        return Err(held);
+                    }
+                }
+                Err(error) => return Err(error),
             }
         };
         if !backlog.is_empty() {
-            self.detect_forge(transaction).await?;
+            let before = Arc::clone(&self.noted().hook_records);
+            let after = self.read_hook_records().await?;
+            self.rule_out_removal(&backlog, [&before, &after]).await?;
+            self.detect_forge(&after, transaction).await?;
         }
         let found = &backlog.batch.found;
         let (unknown, aside) = (found.unknown.clone(), recorded.aside.clone());

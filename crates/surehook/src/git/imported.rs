@@ -25,7 +25,7 @@ const HOOKS_ADDED_KEY: &str = "surehook.addedHooksFolder";
 /// Set if a watch enabled the reflogs of branches.
 const BRANCH_LOGS_ADDED_KEY: &str = "surehook.addedBranchReflogs";
 /// The storage that watches the repository. It identifies the installation after its database is restored.
-const WATCHED_BY_KEY: &str = "surehook.watchedBy";
+pub(crate) const WATCHED_BY_KEY: &str = "surehook.watchedBy";
 
 /// Why a repository cannot be imported or detached.
 #[derive(Debug, thiserror::Error)]

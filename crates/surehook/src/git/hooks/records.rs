@@ -53,6 +53,8 @@ pub(crate) struct Records {
     records: Vec<Record>,
     /// The index of each record that mentions a target, with the ref's previous value.
     updates: HashMap<Target, Vec<(usize, ObjectId)>>,
+    /// The last value that Git accepted for each ref.
+    accepted: HashMap<Vec<u8>, ObjectId>,
     /// The files that can be deleted once the refs, read after these records, are captured.
     pub(crate) expired: Vec<PathBuf>,
 }
@@ -98,9 +100,14 @@ impl Records {
         Some(Attribution { record, before, options: received.map_or(&[], |(push, _)| &push.options) })
     }
 
-    /// The refs that Git was asked to delete.
+    /// The refs that Git has deleted and not created again.
     pub(crate) fn deletions(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.updates.keys().filter(|(_, after)| after.is_null()).map(|(name, _)| name)
+        self.accepted.iter().filter(|(_, after)| after.is_null()).map(|(name, _)| name)
+    }
+
+    /// Whether the last update that Git accepted for a ref set it to `value`.
+    pub(crate) fn explains(&self, name: &[u8], value: ObjectId) -> bool {
+        self.accepted.get(name) == Some(&value)
     }
 
     /// The newest record that names the repository on its forge, and does not predate a rename or copy.
@@ -123,6 +130,9 @@ impl Records {
                 b"option" => record.options.push(value.to_vec()),
                 b"updates" => {
                     for (before, target) in value.lines().filter_map(parse_update) {
+                        if record.is_prepared {
+                            self.accepted.insert(target.0.clone(), target.1);
+                        }
                         self.updates.entry(target).or_default().push((self.records.len(), before));
                     }
                     self.records.push(std::mem::take(&mut record));

@@ -112,8 +112,8 @@ impl RefMonitor {
     }
 }
 
-/// Git ends every ref update by renaming or deleting a lock file. Other deletions are ignored, because capturing a
-/// repository while it is being removed would report its branches as deleted.
+/// Git ends every ref update by renaming or deleting a lock file. Other deletions are ignored, because they usually
+/// mean that the repository is being removed.
 fn is_ref_update(event: &Event<'_>) -> bool {
     let is_lock = event.file_name().is_some_and(|name| name.to_bytes().ends_with(b".lock"));
     (is_lock && event.events().intersects(ReadFlags::MOVED_FROM | ReadFlags::DELETE))
