@@ -1,5 +1,6 @@
 """Follows repositories on a second surehook and on the local disk."""
 
+import base64
 import itertools
 import json
 import ssl
@@ -9,8 +10,9 @@ from urllib.parse import urlsplit
 
 import pytest
 from harness import watch
-from harness.follow import catch_up, link_to, push_through_kills, send
+from harness.follow import assert_not_exposed, catch_up, link_to, push_through_kills, send
 from harness.history import ZERO, Clone, Push
+from harness.network import tunneling_proxy
 from harness.processes import run, wait_for
 from harness.surehook import Repository, Surehook
 
@@ -63,6 +65,15 @@ def upstream(surehook, follower, tmp_path):
 
 def error_of(follower, *arguments):
     return run(["sh", "-c", '"$@" 2>&1', "sh", *follower.surehook.command, "repo", *arguments], status=1)
+
+
+def localhost_tls(directory):
+    certificate, key = directory / "ca.pem", directory / "key.pem"
+    subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
+    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *subject, "-keyout", key, "-out", certificate])
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+    return certificate, tls
 
 
 def alerts(follower):
@@ -269,12 +280,42 @@ def test_the_api_refuses_local_paths_and_private_addresses(upstream, follower):
     assert api("GET", "audit")[1]["items"][0]["action"] == "remote.unfollow"
 
 
+def test_fetches_use_the_outbound_proxy(upstream, surehook, tmp_path):
+    certificate, tls = localhost_tls(tmp_path)
+    name, direct, token = upstream.name, upstream.url, f"--token-file={upstream.token_file}"
+    with tunneling_proxy() as proxy, link_to(surehook.port, tls) as link:
+        config = f'[outbound]\nproxy = "http://bot:hunter2@127.0.0.1:{proxy.port}"\nno_proxy = ["127.0.0.1"]\n'
+        with watch.start(tmp_path / "log", config) as follower:
+            follower.surehook.command.append(f"--config={tmp_path / 'log.toml'}")
+            upstream.follower, upstream.url = follower, f"{link.url}/{name}.git"
+            follower.surehook("repo", "follow", direct, token, "--name=direct")
+            assert "not a public address" in error_of(follower, "follow", upstream.url, "--allow-private=false")
+            assert proxy.requests == []
+            error = error_of(follower, "follow", upstream.url)
+            assert f"proxy http://127.0.0.1:{proxy.port}" in error and "hunter2" not in error
+
+            proxy.target = upstream.link.server_port
+            follower.surehook("repo", "follow", direct.replace("127.0.0.1", "localhost"), token, "--name=plain")
+            follower.surehook("repo", "delete", "plain")
+            assert proxy.requests[-1] == (
+                f"localhost:{proxy.target}",
+                "Basic " + base64.b64encode(b"bot:hunter2").decode(),
+            )
+
+            proxy.target = link.server_port
+            assert "certificate is not trusted" in error_of(follower, "follow", upstream.url)
+            upstream.follow(f"--ca-file={certificate}", interval="1s")
+            with link.stalling() as stalled:
+                push = upstream.push()
+                wait_for("a fetch", stalled.is_set)
+                assert_not_exposed("hunter2", follower, name)
+            follower.expect(name, push)
+            proxy.target = None
+            wait_for("the server's poll to fail", lambda: "proxy" in str(upstream.repo("remotes")["last_error"]))
+
+
 def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehook, tmp_path):
-    certificate, key = tmp_path / "ca.pem", tmp_path / "key.pem"
-    subject = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
-    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", *subject, "-keyout", key, "-out", certificate])
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(certificate, key)
+    certificate, tls = localhost_tls(tmp_path)
     with link_to(surehook.port, tls) as link, tempfile.TemporaryDirectory(dir="/var/tmp") as data:
         upstream.url = f"{link.url}/{upstream.name}.git"
         assert "certificate is not trusted" in error_of(follower, "follow", upstream.url)

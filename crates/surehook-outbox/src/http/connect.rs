@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http::Uri;
+use hyper_util::client::proxy::matcher::Intercept;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
+use tower::BoxError;
 
 use super::proxy;
 use crate::model::ranges::AddressRanges;
@@ -80,22 +82,45 @@ impl tower::Service<Uri> for Connector {
     }
 }
 
+/// A server behind the installed [`Proxy`](super::Proxy), for other clients that should connect as webhooks do.
+#[derive(Debug)]
+pub struct ProxiedServer {
+    via: Intercept,
+    uri: Uri,
+    ranges: Option<AddressRanges>,
+}
+
+impl ProxiedServer {
+    /// Returns `None` if the server of this HTTP or HTTPS URL is reached directly.
+    pub fn of(uri: Uri, allow_private: bool) -> Option<Self> {
+        Some(Self { via: proxy::select(&uri)?, uri, ranges: (!allow_private).then(AddressRanges::default) })
+    }
+
+    /// Opens a tunnel, without a timeout. Fails if the address is not allowed, or the proxy is unreachable or refuses.
+    pub async fn connect(&self) -> io::Result<TcpStream> {
+        connect_via(&self.via, &self.uri, self.ranges.as_ref()).await.map_err(io::Error::other)
+    }
+}
+
 /// Connects to an endpoint, through the proxy if there is one for it.
-pub(super) async fn open(origin: Origin) -> Result<TokioIo<TcpStream>, Box<dyn std::error::Error + Send + Sync>> {
+pub(super) async fn open(origin: Origin) -> Result<TokioIo<TcpStream>, BoxError> {
     let ranges = (!origin.allow_private).then_some(&origin.allowed_ranges);
-    let (host, port) = host_and_port(&origin.uri)?;
     let stream = match proxy::select(&origin.uri) {
         None => connect(&origin.uri, ranges).await?,
-        // With nothing to check, the proxy resolves the name, which this machine may be unable to do.
-        Some(via) if origin.allow_private => proxy::tunnel(&via, format!("{host}:{port}"))
-            .await
-            .map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?,
-        Some(via) => {
-            let addresses = permitted(host, resolve(host, port).await, ranges)?;
-            race(host, addresses, |address| proxy::tunnel(&via, address.to_string())).await?
-        }
+        Some(via) => connect_via(&via, &origin.uri, ranges).await?,
     };
     Ok(TokioIo::new(stream))
+}
+
+async fn connect_via(via: &Intercept, uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, BoxError> {
+    let (host, port) = host_and_port(uri)?;
+    if ranges.is_none() {
+        // With nothing to check, the proxy resolves the name, which this machine may be unable to do.
+        let tunnel = proxy::tunnel(via, format!("{host}:{port}")).await;
+        return tunnel.map_err(|error| format!("cannot connect to {host}:{port}: {error}").into());
+    }
+    let addresses = permitted(host, resolve(host, port).await, ranges)?;
+    Ok(race(host, addresses, |address| proxy::tunnel(via, address.to_string())).await?)
 }
 
 async fn connect(uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream, ConnectError> {

@@ -27,7 +27,7 @@ use crate::model::retry::{Answer, parse_retry_after};
 use crate::model::target::Target;
 
 pub use crate::compat::in_http::*;
-pub use connect::{ConnectError, Connector};
+pub use connect::{ConnectError, Connector, ProxiedServer};
 pub use inspect::{Exchange, SentRequest};
 pub use proxy::Proxy;
 

@@ -18,6 +18,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use surehook_outbox::model::address::is_public;
 use tokio::process::Command;
 
+use super::relay::Relay;
 use crate::git::command::Git;
 use crate::model::remote::{PollError, RemoteSettings, Transport};
 
@@ -41,6 +42,7 @@ pub(super) struct Access<'a> {
     credential: Option<&'a SecretString>,
     /// The checked addresses, IPv4 first. Empty if Git may resolve the host itself.
     pinned: Vec<IpAddr>,
+    relay: Option<Relay>,
 }
 
 impl<'a> Access<'a> {
@@ -55,7 +57,14 @@ impl<'a> Access<'a> {
             pinned.sort_by_key(IpAddr::is_ipv6);
             require_public(host, &pinned)?;
         }
-        Ok(Self { settings, credential, pinned })
+        let relay = Relay::bind(settings).await.map_err(PollError::local)?;
+        Ok(Self { settings, credential, pinned, relay })
+    }
+
+    /// Must run alongside every command. Returns at once if the remote needs no proxy.
+    pub(super) async fn serve_relay(&self) -> Result<(), PollError> {
+        let Some(relay) = &self.relay else { return Ok(()) };
+        relay.serve().await.map_err(|error| PollError::unreachable(error.to_string()))
     }
 
     pub(super) fn url(&self) -> &str {
@@ -85,6 +94,7 @@ impl<'a> Access<'a> {
         } else {
             config.extend(self.basic_auth().map(|value| ("http.extraHeader", format!("Authorization: Basic {value}"))));
             config.extend(self.http_pin().map(|pin| ("http.curloptResolve", pin)));
+            config.extend(self.relay.as_ref().map(|relay| ("http.proxy", relay.url())));
             if let Some(certificates) = &self.settings.ca_certificates {
                 config.push(("http.sslCAInfo", format!("/proc/self/fd/{}", inherit(certificates)?)));
             }
@@ -176,7 +186,8 @@ mod tests {
             interval_s: 60,
             paused: false,
         };
-        let access = Access { settings: &settings, credential: None, pinned: addresses("192.0.2.1 2001:db8::1") };
+        let access =
+            Access { settings: &settings, credential: None, pinned: addresses("192.0.2.1 2001:db8::1"), relay: None };
         assert_eq!(access.http_pin().unwrap(), "example.com:8443:192.0.2.1,[2001:db8::1]");
         assert_eq!(access.ssh_pin().unwrap(), "-o HostName=192.0.2.1 -o 'HostKeyAlias=[example.com]:8443'");
     }

@@ -5,6 +5,7 @@
 mod access;
 mod failure;
 mod listing;
+mod relay;
 
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
@@ -74,7 +75,11 @@ impl<'a> Upstream<'a> {
     }
 
     async fn run(&self, name: &'static str, command: Command, timeout: Duration) -> Result<Vec<u8>, PollError> {
-        Git::finish_within(name, command, timeout, OUTPUT_BYTES_MAX).await.map_err(|error| match error {
+        let finished = tokio::select! {
+            finished = Git::finish_within(name, command, timeout, OUTPUT_BYTES_MAX) => finished,
+            Err(error) = self.access.serve_relay() => return Err(error),
+        };
+        finished.map_err(|error| match error {
             GitError::Failed { stderr, .. } if !stderr.is_empty() => failure::explain(&self.access.redact(stderr)),
             error => PollError::unreachable(surehook_outbox::error_chain(&error)),
         })
