@@ -6,7 +6,7 @@ import json
 import ssl
 import tempfile
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import urljoin, urlsplit
 
 import pytest
 from harness import watch
@@ -15,6 +15,7 @@ from harness.history import ZERO, Clone, Push
 from harness.network import tunneling_proxy
 from harness.processes import run, wait_for
 from harness.surehook import Repository, Surehook
+from harness.web import recorder
 
 pytestmark = pytest.mark.follow
 NUMBERS = itertools.count()
@@ -142,6 +143,21 @@ def test_a_mirror_reports_its_upstream_and_is_read_only_until_unfollowed(upstrea
         upstream.push()
     assert upstream.repo("unfollow")["origin"] == "hosted"
     assert not follower.expect(name, upstream.push())[0]["reconstructed"]
+
+
+def test_forge_formats_mark_only_fetched_events(upstream, follower):
+    upstream.follow()
+    formats = ("github", "gitea", "gitlab")
+    with recorder() as (url, requests):
+        upstream.repository.add_endpoint(urljoin(url, "/hosted"), "github")
+        for name in formats:
+            target = ["--repo", upstream.name, "--url", urljoin(url, f"/{name}"), "--allow-private"]
+            follower.surehook("endpoint", "add", name, "--format", name, *target)
+        upstream.push()
+        upstream.repo("fetch")
+        wait_for("the webhooks", lambda: len({request.path for request in requests}) == 4)
+    marks = {request.path: request.headers.get("x-event-reconstructed") for request in requests}
+    assert marks == {"/hosted": None} | {f"/{name}": "true" for name in formats}
 
 
 def test_a_failed_fetch_changes_nothing(upstream, follower):

@@ -73,8 +73,14 @@ impl Forge {
         }
     }
 
-    /// Renders one event. A shortened payload lists no files at all, because receivers take any list to be complete.
+    /// Renders one event. `reconstructed` becomes a header, because strict receivers reject unknown fields.
     pub(crate) fn render(self, kind: ForgeEvent, push: &Push) -> Webhook {
+        let webhook = self.render_within_limit(kind, push);
+        if push.event.reconstructed { webhook.with_header("X-Event-Reconstructed", "true") } else { webhook }
+    }
+
+    /// A shortened payload lists no files at all, because receivers take any list to be complete.
+    fn render_within_limit(self, kind: ForgeEvent, push: &Push) -> Webhook {
         let (render, mut commits_max): (fn(ForgeEvent, &Push) -> Webhook, usize) = match self {
             Self::GitHub => (github::render, usize::MAX),
             Self::Gitea => (gitea::render, usize::MAX),
