@@ -234,6 +234,26 @@ def test_changes_while_the_server_is_down(watcher, root):
         assert watcher.discovered(new) == ids[old]
 
 
+def test_a_copy_sends_only_its_own_pushes_after_the_original_has_changed(watcher, root):
+    clone, bare = create(root, "busy"), root / "busy.git"
+    push(clone)
+    clone.git("push", "origin", "main:unlogged", "main:refs/tags/moved")
+    watcher.surehook("repo", "watch", root)
+    shared = push(clone)
+    clone.git("push", "origin", "main:logged", "main:deleted")
+    copy = shutil.copytree(bare, root / ".incoming")
+    clone.commit("Only in the original")
+    clone.git("push", "--force", "origin", "main", "main:logged", "main:unlogged", "main:refs/tags/moved", ":deleted")
+    git(bare, "branch", "last")
+    wait_for("the capture", lambda: any(request.payload["ref"] == "refs/heads/last" for request in watcher.requests))
+    clone.git("reset", "--hard", shared.after)
+    own = push(clone, copy)
+    move(copy, root / "busy-copy.git")
+    watcher.discovered("busy-copy")
+    watcher.expect("busy-copy", own, push(clone, root / "busy-copy.git"))
+    assert watcher.repositories()["busy-copy"]["last_sequence"] == 2
+
+
 def test_unwatch_restores_the_repositories_and_a_new_watch_resumes_them(watcher, root):
     clone, bare = create(root, "undo"), root / "undo.git"
     push(clone)

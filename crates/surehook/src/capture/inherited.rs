@@ -4,15 +4,16 @@
 //! the files cannot distinguish the two, the ref produces an event.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use gix::ObjectId;
 use jiff::Timestamp;
 
-use super::reflog::{Log, Place};
+use super::reflog::{Log, Place, Update};
 use super::refs::{open_file, read_packed, ref_path};
 use super::snapshot::{self, log_path};
+use crate::git::hooks::records::Records;
 use crate::git::scope::RefScope;
 
 /// A value and reflog position for each ref. A ref that has none is captured from the start of its reflog.
@@ -23,8 +24,11 @@ pub(crate) enum Inherited {
     Everything,
     /// Those that are older than the watch, or were cloned.
     Before(Timestamp),
-    /// Those that have these values in the repository that it was copied from.
-    CopiedFrom(BTreeMap<Vec<u8>, ObjectId>),
+    /// Those that it shares with the repository that it was copied from, which may have changed since.
+    CopiedFrom {
+        original: PathBuf,
+        captured: BTreeMap<Vec<u8>, ObjectId>,
+    },
 }
 
 impl Inherited {
@@ -35,9 +39,16 @@ impl Inherited {
         cursors.retain(|name, _| scope.includes(name));
         match self {
             Self::Everything => {}
-            Self::CopiedFrom(original) => {
-                let changed = cursors.iter_mut().filter(|(name, (value, _))| original.get(*name) != Some(value));
-                changed.for_each(|(_, (value, _))| *value = kind.null());
+            Self::CopiedFrom { original, captured } => {
+                let records = Records::read(original);
+                let mut previous = records.previous_values();
+                for (name, cursor) in cursors.iter_mut().filter(|(name, (value, _))| captured.get(*name) != Some(value))
+                {
+                    let mut values = previous.remove(name.as_slice()).unwrap_or_default();
+                    values.extend(captured.get(name));
+                    let logs = [git_dir, original.as_path()].map(|directory| logged_updates(directory, name, kind));
+                    *cursor = cursor_when_copied(*cursor, &logs, &values).unwrap_or((kind.null(), cursor.1));
+                }
             }
             Self::Before(start) => {
                 let cloned = cloned_refs(&repository)?;
@@ -52,10 +63,41 @@ impl Inherited {
     }
 }
 
+/// Whether the repository was created before `start`, and so was moved here or copied with its modification times.
+pub(crate) fn predates(git_dir: &Path, start: Timestamp) -> bool {
+    modified(&git_dir.join("HEAD")).is_some_and(|written| written < SystemTime::from(start))
+}
+
 /// Whether the repository looks like a clone that has not written its refs yet.
 pub(crate) fn is_unfinished_clone(repository: &gix::Repository) -> bool {
     has_origin(repository)
         && snapshot::baseline(repository.git_dir(), repository.object_hash()).is_ok_and(|refs| refs.is_empty())
+}
+
+/// Finds the point at which a copy's ref diverged from the original's, given both reflogs and further values that the
+/// original's ref has had. Returns `None` if they have nothing in common.
+fn cursor_when_copied(
+    current: (ObjectId, Place),
+    [copy, original]: &[Vec<(Update, Place)>; 2],
+    values: &[ObjectId],
+) -> Option<(ObjectId, Place)> {
+    let is_inherited = |value: ObjectId| {
+        values.contains(&value) || original.iter().any(|(update, _)| update.old == value || update.new == value)
+    };
+    // Deleting the original's ref also deleted the lines that they shared.
+    if original.is_empty() && is_inherited(current.0) {
+        return Some(current);
+    }
+    let last_shared = copy.iter().rposition(|(ours, _)| original.iter().any(|(theirs, _)| ours == theirs));
+    let (next, place) = last_shared.map_or((0, Place::START), |index| (index + 1, copy[index].1));
+    let cursor = copy.get(next).map_or(current, |(first_own, _)| (first_own.old, place));
+    (!cursor.0.is_null() && is_inherited(cursor.0)).then_some(cursor)
+}
+
+/// The valid lines of a ref's reflog, oldest first. Empty if it is missing or unreadable.
+fn logged_updates(git_dir: &Path, name: &[u8], kind: gix::hash::Kind) -> Vec<(Update, Place)> {
+    let log = open_file(&log_path(git_dir, name)).and_then(|file| Log::read(&file, None, kind)).unwrap_or(Log::EMPTY);
+    log.lines.into_iter().filter_map(|line| Some((line.update?, line.place))).collect()
 }
 
 /// Moves a ref's cursor back to before the updates that were made since `start`.
@@ -70,9 +112,7 @@ fn rewind(
     if written.is_some_and(|written| written < SystemTime::from(start)) {
         return Some((value, place));
     }
-    let log = open_file(&log_path(git_dir, name)).and_then(|file| Log::read(&file, None, value.kind())).ok();
-    let first_logged = log.and_then(|log| Some(log.lines.first()?.update.as_ref()?.seconds));
-    if first_logged.is_some_and(|seconds| seconds < start.as_second()) {
+    if logged_updates(git_dir, name, value.kind()).first().is_some_and(|(first, _)| first.seconds < start.as_second()) {
         // Report the current value once, instead of replaying years of history.
         return Some((cloned.copied().unwrap_or_else(|| value.kind().null()), place));
     }

@@ -110,6 +110,15 @@ impl Records {
         self.accepted.get(name) == Some(&value)
     }
 
+    /// The values that each ref had before its recorded updates.
+    pub(crate) fn previous_values(&self) -> HashMap<&[u8], Vec<ObjectId>> {
+        let mut values: HashMap<&[u8], Vec<ObjectId>> = HashMap::new();
+        for ((name, _), updates) in &self.updates {
+            values.entry(name).or_default().extend(updates.iter().map(|(_, before)| *before));
+        }
+        values
+    }
+
     /// The newest record that names the repository on its forge, and does not predate a rename or copy.
     pub(crate) fn forge(&self, git_dir: &Path) -> Option<&Record> {
         // Gitea's directory names are in lower case.

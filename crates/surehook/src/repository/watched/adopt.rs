@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::directory::{self, Fate};
 use super::{Discovery, Pass, blocking, scope, tree};
 use crate::capture::folder;
-use crate::capture::inherited::{Cursors, Inherited, is_unfinished_clone};
+use crate::capture::inherited::{Cursors, Inherited, is_unfinished_clone, predates};
 use crate::git::command::{Git, GitSettings};
 use crate::git::hooks;
 use crate::git::imported::{ImportedError, ImportedRepository};
@@ -29,7 +29,7 @@ use crate::store::{scopes, watches};
 const QUIET: Duration = Duration::from_secs(1);
 /// Continuous pushes delay the registration of a new repository by at most this long.
 const SETTLE_MAX: Duration = Duration::from_secs(4);
-/// A clone without refs is assumed to be still running for this long.
+/// A clone without refs, or a copy that keeps changing, is assumed to be still running for this long.
 const CLONE_MAX: Duration = Duration::from_secs(600);
 const URL_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
 
@@ -165,8 +165,9 @@ impl Discovery<'_> {
             Some(_) if is_initial => Ok(Identity::New(new.repository_id, inherited)),
             Some(original) => {
                 let importer = Importer { storage: self.storage, database: self.database };
-                let values = importer.captured_values(&original).await?;
-                Ok(Identity::New(new.repository_id, Inherited::CopiedFrom(values)))
+                let captured = importer.captured_values(&original).await?;
+                let original = original.git_dir(&self.storage.root);
+                Ok(Identity::New(new.repository_id, Inherited::CopiedFrom { original, captured }))
             }
         }
     }
@@ -195,10 +196,13 @@ impl Discovery<'_> {
         if matches!(self.pass, Pass::Initial | Pass::Command) {
             return Ok(true);
         }
-        let is_new = found.id.is_none();
+        let (is_new, start) = (found.id.is_none(), self.watch.created_at);
         as_owner(found, move |git_dir| {
             let is_younger = |period| directory::changed_within(&git_dir.join("config"), period);
-            let is_busy = (!is_new || is_younger(SETTLE_MAX)) && directory::tree_changed_within(git_dir, QUIET);
+            let is_recent_copy =
+                predates(git_dir, start) && directory::changed_within(&git_dir.join("HEAD"), CLONE_MAX);
+            let is_busy =
+                (!is_new || is_recent_copy || is_younger(SETTLE_MAX)) && directory::tree_changed_within(git_dir, QUIET);
             if is_new {
                 // This can lose a race with the forge's own hooks. Registration installs them again.
                 let _ = hooks::install_recording(git_dir);
