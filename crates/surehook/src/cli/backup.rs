@@ -11,7 +11,8 @@ use super::{CliError, Globals};
 use crate::app::App;
 use crate::app::backup::{self, BackupRequest, Restore};
 use crate::app::wording::count;
-use crate::postgres::Role;
+use crate::git::owner::Owner;
+use crate::postgres::{Role, data_directory};
 
 /// Options of `backup` and `restore`.
 #[derive(Clone, Debug, Args)]
@@ -51,10 +52,11 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
     let connected = connect_unmigrated(globals, Role::Surehook).await?;
     let restored = restore.run(&connected.database).await;
     connected.close().await;
+    let account = data_directory::account_of(&data_dir(globals)).unwrap_or_else(Owner::of_process).name();
     out.with_warnings(&restored?, |manifest| {
         let repositories = count(manifest.repositories, "repository", "repositories");
         format!(
-            "Restored the database and {repositories} from the backup of {:.0}.\nStart the server with: surehook serve",
+            "Restored the database and {repositories} from the backup of {:.0}.\nThe data belongs to {account}. As that account, start the server with: surehook serve",
             manifest.database_time
         )
     })?;

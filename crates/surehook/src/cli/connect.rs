@@ -88,7 +88,7 @@ async fn open(
     let data = data_dir(globals);
     let data = std::path::absolute(&data).unwrap_or(data);
     let is_embedded = globals.database_url.is_none();
-    let is_new_cluster = is_embedded && crate::postgres::is_absent(&data);
+    let is_new_cluster = is_embedded && crate::postgres::is_absent(&data, role);
     if is_new_cluster {
         if_missing.report(&data.display())?;
     }

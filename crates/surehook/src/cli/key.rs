@@ -2,7 +2,7 @@
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -11,16 +11,18 @@ use secrecy::ExposeSecret as _;
 use serde_json::json;
 use surehook_outbox::store::MasterKeys;
 
-use super::connect::connect_existing;
+use super::connect::{connect_existing, data_dir};
 use super::output::Out;
 use super::{CliError, Globals};
 use crate::app::App;
 use crate::app::encryption::{self, EncryptionStatus, KeyChange};
+use crate::git::owner::Owner;
+use crate::postgres::data_directory;
 
 /// The master key.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Write a new random key to a file that only you can read
+    /// Write a new random key to a private file; root gives it to the data directory's owner
     #[command(after_help = "Example:\n  surehook key generate /etc/surehook/master.key")]
     Generate {
         /// The key file; an existing one is never overwritten
@@ -59,7 +61,7 @@ pub enum KeyCommand {
 
 pub(super) async fn run(globals: &Globals, command: KeyCommand, out: Out) -> Result<ExitCode, CliError> {
     let change = match command {
-        KeyCommand::Generate { file, add } => return generate(&file, add, out),
+        KeyCommand::Generate { file, add } => return generate(globals, &file, add, out),
         KeyCommand::Status => None,
         KeyCommand::Encrypt => Some(KeyChange::Encrypt),
         KeyCommand::Rotate => Some(KeyChange::Rotate),
@@ -87,8 +89,9 @@ fn status_text(status: &EncryptionStatus) -> String {
     }
 }
 
-fn generate(file: &Path, add: bool, out: Out) -> Result<ExitCode, CliError> {
-    let key_id = write_key(file, add).map_err(|error| {
+fn generate(globals: &Globals, file: &Path, add: bool, out: Out) -> Result<ExitCode, CliError> {
+    let owner = data_directory::account_of(&data_dir(globals)).filter(|_| !add);
+    let key_id = write_key(file, add, owner).map_err(|error| {
         let advice = match error.kind() {
             io::ErrorKind::AlreadyExists => "To add a key for a rotation, pass --add.",
             _ => "Check the path and its permissions.",
@@ -101,19 +104,23 @@ fn generate(file: &Path, add: bool, out: Out) -> Result<ExitCode, CliError> {
         "Set SUREHOOK_MASTER_KEY_FILE to this file for every server, worker and command."
     };
     out.one(&json!({ "key_id": key_id }), || {
-        format!("Wrote key {key_id} to {}. Keep a copy: backups do not include it.\n{next}", file.display())
+        let account = owner.map(|owner| format!(" for the account {}", owner.name())).unwrap_or_default();
+        format!("Wrote key {key_id} to {}{account}. Keep a copy: backups do not include it.\n{next}", file.display())
     })?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the key's id once it is durable. Appending keeps the file's owner, and cannot damage the keys in use.
-fn write_key(path: &Path, add: bool) -> io::Result<String> {
+fn write_key(path: &Path, add: bool, owner: Option<Owner>) -> io::Result<String> {
     if add {
         MasterKeys::read(path)?;
     }
     let (id, key) = MasterKeys::generate()?;
     let separator = if add && !std::fs::read(path)?.ends_with(b"\n") { "\n" } else { "" };
     let mut file = OpenOptions::new().append(true).create_new(!add).mode(0o600).open(path)?;
+    if let Some(Owner { user, group }) = owner {
+        fchown(&file, Some(user), Some(group))?;
+    }
     file.write_all(format!("{separator}{}\n", key.expose_secret()).as_bytes())?;
     file.sync_all()?;
     if let Some(directory) = path.canonicalize()?.parent() {

@@ -12,6 +12,7 @@ use super::connect::{connect_service, data_dir};
 use super::network::{NetworkArgs, use_proxy};
 use super::{CliError, Connected, Globals, LogFormat};
 use crate::config::file::{self, Config};
+use crate::repository::hosted::root_service::RootService;
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 use crate::telemetry::logs::{self, Style};
 use surehook_outbox::error_chain;
@@ -99,6 +100,7 @@ pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode,
             return Err(error.into());
         }
     };
+    let _root_service = RootService::detect(&data_dir(&globals));
     println!("surehook serves on {scheme}://{}", server.address);
     Ok(until_stopped(server, connected, signals).await)
 }

@@ -105,7 +105,7 @@ impl Owner {
     }
 }
 
-/// If this process is root, recursively gives `path` to the owner of its parent directory, so that a server running
+/// If this process is root, gives root's files in `path` to the owner of its parent directory, so that a server running
 /// under that account can write to it.
 ///
 /// It uses file descriptors and changes children before their directory. Only root can modify a directory until then,
@@ -136,6 +136,9 @@ impl Owner {
             }
         } else if found.st_nlink > 1 {
             // A hard link may lead to a file outside the tree.
+            return Ok(());
+        }
+        if found.st_uid != 0 {
             return Ok(());
         }
         let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));

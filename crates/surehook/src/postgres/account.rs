@@ -21,16 +21,19 @@ pub(super) struct Account {
     pub(super) name: String,
     pub(super) user: u32,
     pub(super) group: u32,
+    pub(super) home: PathBuf,
 }
 
 /// Returns `None` if the current user runs the server. `data` need not exist yet.
 pub(super) fn choose(data: &Path, cluster: &Path) -> Result<Option<Account>, EmbeddedError> {
     let current_user = rustix::process::geteuid().as_raw();
     let owner_of = |path: &Path| std::fs::symlink_metadata(path).ok().map(|found| (found.uid(), found.gid()));
+    // A link to the data directory usually belongs to root, whoever owns the directory.
+    let data_owner = owner_of(data.canonicalize().as_deref().unwrap_or(data));
     if current_user != 0 {
         // PostgreSQL requires ownership of the cluster. The data directory only has to be writable.
         let writable = |path: &Path| rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
-        return match (owner_of(cluster), owner_of(data)) {
+        return match (owner_of(cluster), data_owner) {
             (Some((owner, _)), _) if owner != current_user => {
                 Err(EmbeddedError::NotOurs { path: cluster.to_owned(), owner })
             }
@@ -46,7 +49,7 @@ pub(super) fn choose(data: &Path, cluster: &Path) -> Result<Option<Account>, Emb
             Err(EmbeddedError::ClusterOfRoot { cluster: cluster.to_owned(), account })
         }
         Some((user, group)) => Ok(Some(of_user(user, group))),
-        None => match owner_of(data) {
+        None => match data_owner {
             Some((user, group)) if user != 0 => Ok(Some(of_user(user, group))),
             _ => default_account().map(Some),
         },
@@ -61,15 +64,17 @@ fn default_account() -> Result<Account, EmbeddedError> {
 
 fn of_user(user: u32, group: u32) -> Account {
     let known = accounts().into_iter().find(|account| account.user == user);
-    known.unwrap_or_else(|| Account { name: format!("uid {user}"), user, group })
+    known.unwrap_or_else(|| Account { name: format!("uid {user}"), user, group, home: PathBuf::new() })
 }
 
-fn accounts() -> Vec<Account> {
+/// The accounts in `/etc/passwd`.
+pub(super) fn accounts() -> Vec<Account> {
     let Ok(bytes) = std::fs::read("/etc/passwd") else { return Vec::new() };
     let line = |line: &str| {
         let mut fields = line.split(':');
         let name = fields.next()?.to_owned();
-        Some(Account { name, user: fields.nth(1)?.parse().ok()?, group: fields.next()?.parse().ok()? })
+        let (user, group) = (fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
+        Some(Account { name, user, group, home: fields.nth(1)?.into() })
     };
     String::from_utf8_lossy(&bytes).lines().filter_map(line).collect()
 }

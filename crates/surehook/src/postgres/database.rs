@@ -45,13 +45,17 @@ pub(super) async fn probe(socket: &Path) -> Readiness {
     }
 }
 
-/// Creates the database if it is missing. Safe to call concurrently.
-pub(super) async fn ensure(socket: &Path, database: &str) -> Result<(), EmbeddedError> {
+/// Whether the cluster has this database.
+pub(super) async fn exists(socket: &Path, database: &str) -> Result<bool, EmbeddedError> {
+    let found = connect(socket, "postgres", async |client| {
+        Ok(client.query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database]).await?.is_some())
+    });
+    found.await.map_err(|source| EmbeddedError::Database { database: database.to_owned(), source })
+}
+
+/// Creates the database. Safe to call concurrently.
+pub(super) async fn create(socket: &Path, database: &str) -> Result<(), EmbeddedError> {
     let made = connect(socket, "postgres", async |client| {
-        let existing = client.query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database]).await?;
-        if existing.is_some() {
-            return Ok(());
-        }
         let statement = format!("CREATE DATABASE {database} ENCODING 'UTF8' TEMPLATE template0");
         match client.batch_execute(&statement).await {
             // Another surehook was faster.

@@ -24,7 +24,7 @@ pub enum EmbeddedError {
     },
     /// The cluster needs a version that is not installed.
     #[error(
-        "the data in {} was created by PostgreSQL {wanted}, which is not installed{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted})",
+        "the data in {} was created by PostgreSQL {wanted}, which is not installed{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted}) or add its programs to PATH; moving to a newer version needs both (see docs/upgrading.md)",
         .cluster.display(), version_list(.found)
     )]
     OtherVersion {
@@ -36,7 +36,7 @@ pub enum EmbeddedError {
         found: Vec<u32>,
     },
     /// `PG_VERSION` is invalid or unsupported.
-    #[error("{} is not a supported PostgreSQL cluster (PG_VERSION is {version:?}); move it away to start with an empty one", .cluster.display())]
+    #[error("{} is not a supported PostgreSQL cluster (PG_VERSION is {version:?}); restore a backup into a new data directory", .cluster.display())]
     NoCluster {
         /// The directory.
         cluster: PathBuf,
@@ -140,7 +140,7 @@ pub enum EmbeddedError {
         waited: Duration,
     },
     /// Another process supervises the server, which does not respond.
-    #[error("another surehook process is using {}, but its PostgreSQL server did not respond within {waited:?}; check or stop that process", .data.display())]
+    #[error("another surehook process or a PostgreSQL upgrade is using {}, and its PostgreSQL server did not respond within {waited:?}; wait for the upgrade, or check that process", .data.display())]
     Silent {
         /// The data directory.
         data: PathBuf,

@@ -1,7 +1,7 @@
 //! The embedded server's files and their ownership.
 //!
 //! ```text
-//! <data>/                     0700; if root creates it, 0710 with the group of the account that runs the server
+//! <data>/                     0700; if root owns it, 0710 with the group of the account that runs the server
 //! <data>/postgres/            the cluster, owned by that account
 //! <data>/postgres.new-…/      a cluster being initialized
 //! <data>/postgres.lock        held by the supervisor
@@ -31,6 +31,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use super::{
     EmbeddedError,
     account::{self, Account},
+    data_directory,
 };
 
 const LOG_BYTES_MAX: u64 = 10 << 20;
@@ -47,6 +48,8 @@ impl Layout {
     /// Creates the data directory if needed, and checks that the server can reach it.
     pub(super) fn prepare(data: &Path) -> Result<Self, EmbeddedError> {
         let absolute = std::path::absolute(data).map_err(EmbeddedError::file("find", data))?;
+        data_directory::create_for_account(&absolute)
+            .map_err(EmbeddedError::file("create the data directory", &absolute))?;
         let account = account::choose(&absolute, &absolute.join("postgres"))?;
         if !absolute.is_dir() {
             make_data(&absolute, account.as_ref())?;
@@ -230,9 +233,7 @@ impl Layout {
 
 fn make_data(data: &Path, account: Option<&Account>) -> Result<(), EmbeddedError> {
     let make = || {
-        if let Some(parent) = data.parent() {
-            std::fs::create_dir_all(parent)?;
-        }
+        data_directory::create_parents(data)?;
         let created = match account {
             Some(account) => create_for_group(data, account.group),
             None => DirBuilder::new().mode(0o700).create(data),

@@ -17,9 +17,11 @@
 
 mod account;
 mod binaries;
+pub(crate) mod data_directory;
 mod database;
 pub mod dump;
 mod error;
+mod existing_data;
 mod layout;
 mod locks;
 mod processes;
@@ -37,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use error::EmbeddedError;
 
+use existing_data::ExistingData;
 use layout::Layout;
 use locks::{LockAttempt, Locks};
 use supervision::{Duty, Supervision};
@@ -73,14 +76,15 @@ pub struct Embedded {
 }
 
 /// Joins or starts the server of the data directory `data`. Creates the directory, the cluster and the database of
-/// `role` if they are missing.
+/// `role` if they are missing, unless the directory has repositories that belong to another database.
 ///
 /// The server accepts connections at [`Embedded::url`] until [`Embedded::stop`]. After an error, a server that no other
 /// handle uses is stopped. Safe to call concurrently, within and across processes.
 pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
+    existing_data::check_cluster(data, role)?;
     let layout = Layout::prepare(data)?;
     let locks = Locks::open(&layout)?;
-    let mut supervision = Supervision::new(layout, locks);
+    let mut supervision = Supervision::new(layout, locks, role);
     let opened = bring_up_or_join(&mut supervision, role).await;
     let url = match opened {
         Ok(url) => url,
@@ -96,9 +100,9 @@ pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
     Ok(Embedded { url, supervision, stop, task: Mutex::new(Some(task)) })
 }
 
-/// Whether `data` certainly has no cluster. If it cannot be inspected, [`open`] reports why.
-pub(crate) fn is_absent(data: &Path) -> bool {
-    matches!(data.join("postgres").try_exists(), Ok(false))
+/// Whether `data` certainly has no installation. If it cannot be inspected or has lost its cluster, [`open`] reports that.
+pub(crate) fn is_absent(data: &Path, role: Role) -> bool {
+    matches!(data.join("postgres").try_exists(), Ok(false)) && existing_data::check_cluster(data, role).is_ok()
 }
 
 async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<String, EmbeddedError> {
@@ -121,7 +125,13 @@ async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<S
         }
         poll_delay().await;
     };
-    database::ensure(&socket, role.database()).await?;
+    let existing = ExistingData::of_database(supervision.layout().data(), role);
+    if !database::exists(&socket, role.database()).await? {
+        if let Some(existing) = existing {
+            return Err(existing.into_error());
+        }
+        database::create(&socket, role.database()).await?;
+    }
     Ok(database::url(&socket, role.database()))
 }
 

@@ -7,7 +7,7 @@ use tokio::{sync::Mutex, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    EmbeddedError,
+    EmbeddedError, Role, existing_data,
     layout::Layout,
     locks::{LockAttempt, Locks},
     server::{self, Server},
@@ -32,6 +32,7 @@ pub(super) enum Duty {
 pub(super) struct Supervision {
     layout: Layout,
     locks: Locks,
+    role: Role,
     duty: Duty,
     server: Option<Server>,
     /// [`Supervision::leave`] has been called, successfully or not.
@@ -39,8 +40,8 @@ pub(super) struct Supervision {
 }
 
 impl Supervision {
-    pub(super) fn new(layout: Layout, locks: Locks) -> Self {
-        Self { layout, locks, duty: Duty::Joined, server: None, has_left: false }
+    pub(super) fn new(layout: Layout, locks: Locks, role: Role) -> Self {
+        Self { layout, locks, role, duty: Duty::Joined, server: None, has_left: false }
     }
 
     pub(super) fn layout(&self) -> &Layout {
@@ -65,6 +66,8 @@ impl Supervision {
             // Only the supervisor stops the server, so the other holder is only probing and will release the lock.
             super::poll_delay().await;
         }
+        // The cluster may have been moved since this handle was opened.
+        existing_data::check_cluster(self.layout.data(), self.role)?;
         server::bring_up(&self.layout, &mut self.server).await
     }
 

@@ -33,7 +33,9 @@ use uuid::Uuid;
 use self::directory::{Locking, create_private, lock_file};
 use self::prune::Pruner;
 use self::runner::RunnerCommand;
+use crate::git::owner::hand_over;
 use crate::model::filter::RefFilter;
+use crate::postgres::data_directory;
 
 /// The default limit for a request body.
 pub const BODY_BYTES_MAX: usize = 5 * 1024 * 1024;
@@ -209,6 +211,8 @@ fn open_directory(data_dir: &Path) -> Result<(PathBuf, File, Uuid), ReceiverErro
         move |source| ReceiverError::Folder { path, source }
     };
     let root = std::path::absolute(data_dir.join("receive")).map_err(failed(data_dir))?;
+    let is_new = !root.exists();
+    data_directory::create_for_account(data_dir).map_err(failed(data_dir))?;
     create_private(&root.join("builds")).map_err(failed(&root))?;
     let lock_path = root.join("lock");
     let lock = match lock_file(&lock_path).map_err(failed(&lock_path))? {
@@ -217,6 +221,15 @@ fn open_directory(data_dir: &Path) -> Result<(PathBuf, File, Uuid), ReceiverErro
     };
     let id_path = root.join("receiver-id");
     let receiver_id = read_or_make_id(&id_path).map_err(failed(&id_path))?;
+    if is_new {
+        hand_over(&root).map_err(failed(&root))?;
+    }
+    if let Some(owner) = data_directory::account_of(data_dir) {
+        tracing::warn!(
+            account = owner.name(),
+            "builds run as root, so the data directory's owner cannot read or resume them"
+        );
+    }
     Ok((root, lock, receiver_id))
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct BackupManifest {
     /// The key that encrypts the secrets in the dump. The key itself is not in the backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) master_key_id: Option<String>,
+    /// The account that owned the data directory.
+    pub(crate) account: Option<String>,
 }
 
 impl BackupManifest {

@@ -19,6 +19,7 @@ use utoipa::ToSchema;
 use self::manifest::{BackupManifest, FORMAT};
 pub(crate) use self::restore::Restore;
 use super::{App, AppError, WithWarnings};
+use crate::git::owner::{Owner, hand_over};
 use crate::postgres::{EmbeddedError, dump};
 use crate::repository::backup::{Copied, copy_storage, coverage};
 use crate::repository::hosted::freeze_layout;
@@ -86,6 +87,7 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
     let omitted = coverage::omitted(database, expected, &copy).await?;
     let surehook = env!("CARGO_PKG_VERSION").to_owned();
     let schema = database.settings().schema().map(ToString::to_string);
+    let owner = owner_of_parent(from);
     let manifest = BackupManifest {
         format: FORMAT,
         surehook,
@@ -96,9 +98,18 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
         omitted,
         schema,
         master_key_id,
+        account: owner.map(Owner::name),
     };
     manifest.write(to).map_err(|error| file_error(to, &error))?;
+    // Only the account that can already read the data may be given its backup.
+    if owner.zip(owner_of_parent(to)).is_some_and(|(source, destination)| source.user == destination.user) {
+        hand_over(to).map_err(|error| file_error(to, &error))?;
+    }
     Ok(WithWarnings { value: manifest, warnings })
+}
+
+fn owner_of_parent(path: &Path) -> Option<Owner> {
+    Owner::of(std::path::absolute(path).ok()?.parent()?).ok()
 }
 
 /// A backup contains token hashes and endpoint secrets.

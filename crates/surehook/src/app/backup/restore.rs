@@ -10,7 +10,7 @@ use surehook_outbox::store::{Schema, diagnostics, migrate, repeats};
 use super::{BackupManifest, BackupRequest, DUMP, REPOSITORIES, file_error, program_error, require_direct_connection};
 use crate::app::{AppError, WithWarnings, encryption};
 use crate::git::owner::hand_over;
-use crate::postgres::dump;
+use crate::postgres::{data_directory, dump};
 use crate::repository::backup::copy_storage;
 use crate::repository::hosted::STORAGE_DIRECTORY;
 
@@ -32,6 +32,8 @@ impl Restore {
             return Err(AppError::conflict(format!("{} is not empty.", storage_root.display()))
                 .hint("Move its contents away, or restore into another --data."));
         }
+        data_directory::create_for_restore(data, &request.directory, manifest.account.as_deref())
+            .map_err(|error| file_error(data, &error))?;
         Ok(Self { source: request.directory, storage_root, manifest: WithWarnings { value: manifest, warnings } })
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod coverage;
 
 use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -105,7 +106,7 @@ impl Copied {
             Ok(metadata) if metadata.is_symlink() => {
                 fs::read_link(from).and_then(|target| std::os::unix::fs::symlink(target, to)).map(|()| 0)
             }
-            Ok(_) => fs::copy(from, to),
+            Ok(metadata) => copy_writable(from, to, metadata.permissions().mode()),
             Err(error) => Err(error),
         };
         match bytes {
@@ -119,6 +120,16 @@ impl Copied {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Backups are often made read-only, but Git must be able to append to the restored reflogs.
+fn copy_writable(from: &Path, to: &Path, mode: u32) -> io::Result<u64> {
+    const OWNER_WRITE: u32 = 0o200;
+    let bytes = fs::copy(from, to)?;
+    if mode & OWNER_WRITE == 0 {
+        fs::set_permissions(to, fs::Permissions::from_mode(mode | OWNER_WRITE))?;
+    }
+    Ok(bytes)
 }
 
 /// Whether `path` is a directory or a link to one outside `root`, such as on another volume. A link to a directory that

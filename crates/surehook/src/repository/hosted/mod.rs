@@ -5,6 +5,7 @@ mod branch;
 mod drain;
 mod error;
 mod moves;
+pub(crate) mod root_service;
 mod trash;
 
 use std::os::unix::ffi::OsStrExt;
@@ -27,6 +28,7 @@ use crate::git::hosted::{HostedError, HostedRepositories, NewRepository as NewOn
 use crate::git::lock::{self, Locked};
 use crate::git::name::RepoName;
 use crate::git::owner;
+use crate::postgres::data_directory;
 use crate::store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
 
 /// The storage's location within a data directory.
@@ -119,6 +121,7 @@ impl Storage {
             }
         }
         let is_new = !root.exists();
+        data_directory::create_for_account(data).map_err(unusable)?;
         // Repositories must not be readable by other users.
         std::fs::create_dir_all(data).map_err(unusable)?;
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&root).map_err(unusable)?;
