@@ -144,6 +144,16 @@ class UpgradeTest(unittest.TestCase):
         self.assert_pending_work_arrived()
         self.assert_repositories_work(address)
 
+    def test_doctor_and_backup_accept_the_upgraded_installation(self):
+        self.load()
+        self.drain()
+        findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
+        failed = {finding["check"] for finding in findings if finding["result"] == "fail"}
+        # The alerts about the fixture's dead letters and old deliveries may not have resolved yet.
+        self.assertEqual(failed - {"oldest_pending", "dead_letters"}, set())
+        released = json.loads((self.site.root / "backup/backup.json").read_text())
+        self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
+
     def test_backup_restores(self):
         self.unpack("backup", "imported.git")
         self.site.cli("restore backup")

@@ -32,7 +32,7 @@ def call(url: str, body: Any = None, method: str | None = None, **headers: str) 
 
 
 @contextmanager
-def recorder(port: int = 0) -> Iterator[tuple[str, list[Request]]]:
+def recorder(port: int = 0, status: int = 204) -> Iterator[tuple[str, list[Request]]]:
     """Yields a URL and the growing list of requests sent to it."""
     requests: list[Request] = []
 
@@ -40,7 +40,7 @@ def recorder(port: int = 0) -> Iterator[tuple[str, list[Request]]]:
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
             requests.append(Request(self.path, {name.lower(): value for name, value in self.headers.items()}, body))
-            self.send_response_only(204)
+            self.send_response_only(status)
             self.end_headers()
 
     with ThreadingHTTPServer(("127.0.0.1", port), Handler) as httpd:
