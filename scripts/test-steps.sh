@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade interop api browser drill demo readme'
-long_steps='pooled slow properties kills drills naive newest interop-long schemathesis first-run benches package'
+standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade ownership interop api browser drill demo readme'
+long_steps='pooled slow properties kills drills naive newest postgres-upgrade interop-long schemathesis first-run benches package'
 
 prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
@@ -92,6 +92,11 @@ step_tests() {
 step_upgrade() {
     binaries
     PATH="${TEST_POSTGRES_BIN:-$(postgres_bin)}:$PATH" python3 -m unittest discover --start-directory tests/upgrade
+}
+
+step_ownership() {
+    binaries
+    tests/interop/run ownership
 }
 
 step_interop() {
@@ -191,6 +196,11 @@ step_newest() {
     cargo_tests --tests
     step_schema
     step_upgrade
+}
+
+step_postgres_upgrade() {
+    binaries
+    tests/interop/run postgres-upgrade
 }
 
 step_interop_long() {
