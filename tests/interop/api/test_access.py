@@ -64,7 +64,10 @@ def test_the_token_of_another_repository_learns_nothing(api, world):
         checks += [
             ("GET", f"/events?repository={guarded.repository}", 404),
             ("GET", "/events?repository=api-test/guardde", 404),
-            ("GET", "/deliveries?endpoint=guardde", 404),
+            ("GET", "/deliveries?endpoint=guardde", 200),
+            ("GET", f"/deliveries?endpoint={guarded.name}", 200),
+            ("GET", "/attempts?endpoint=guardde", 200),
+            ("GET", f"/attempts?endpoint={guarded.name}", 200),
             ("GET", f"/events?aggregate_id={guarded.repository_id}", 200),
             ("GET", f"/deliveries?event_id={guarded.event}", 200),
             ("GET", f"/search?q={guarded.failed}", 200),

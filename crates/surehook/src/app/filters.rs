@@ -1,5 +1,6 @@
 //! Resolves the names in list filters to ids.
 
+use surehook_outbox::store::endpoints;
 use uuid::Uuid;
 
 use super::{App, AppError};
@@ -48,7 +49,14 @@ pub(super) fn is_visible(app: &App, aggregate_id: &str) -> bool {
     app.visible_aggregates().is_none_or(|ids| ids.iter().any(|id| id == aggregate_id))
 }
 
+/// For a repository token, an unknown endpoint matches nothing, like an endpoint of another repository.
 pub(super) async fn endpoint_id(app: &App, name: Option<String>) -> Result<Option<Uuid>, AppError> {
     let Some(name) = name else { return Ok(None) };
-    Ok(Some(super::endpoints::find(app, &name).await?.endpoint_id))
+    if app.actor.is_admin {
+        return Ok(Some(super::endpoints::find(app, &name).await?.endpoint_id));
+    }
+    match endpoints::find(&app.database, &name).await {
+        Err(endpoints::EndpointError::NotFound(_)) => Ok(Some(Uuid::nil())),
+        found => Ok(Some(found?.endpoint_id)),
+    }
 }
