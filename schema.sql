@@ -45,6 +45,7 @@
 --  28. crates/surehook-outbox/migrations/20261226_history.sql
 --  29. crates/surehook-outbox/migrations/20261226_encryption.sql
 --  30. crates/surehook-outbox/migrations/20261226_allowed_ranges.sql
+--  31. crates/surehook-outbox/migrations/20261227_template_encryption.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -136,6 +137,9 @@ CREATE TABLE endpoints (
     ciphertext text,
     -- Private networks that the URL may resolve to although allow_private is false.
     allowed_ranges cidr[] NOT NULL DEFAULT '{}'::cidr[],
+    -- The URL template, if routing has /*** in its place, and the keys of the :path headers rendered from it. Encrypted
+    -- with key_id.
+    template_secrets text,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))

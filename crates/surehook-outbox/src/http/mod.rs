@@ -155,7 +155,7 @@ impl Sender {
         }
         let is_duplicate = head.status == StatusCode::CONFLICT && is_marked_duplicate(&head.headers, &body);
         let redactor = target.redactor(delivery);
-        let mut sent = Sent::from_response(head.status, retry_after, redactor.bytes(body), started);
+        let mut sent = Sent::from_response(head.status, retry_after, redactor.body(body, is_whole), started);
         if let Some(location) = redirect::location(head.status, &head.headers) {
             sent.error = sent.error.map(|error| format!("{error} (Location: {})", redactor.text(location)));
         }

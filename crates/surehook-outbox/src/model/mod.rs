@@ -1,12 +1,14 @@
 //! Types and rules that several layers share. Nothing here performs I/O.
 
 pub mod address;
+pub(crate) mod aead;
 pub mod clock;
 pub(crate) mod credentials;
 pub mod delivery;
 pub mod endpoint;
 pub mod mask;
 pub mod pace;
+pub(crate) mod path_keys;
 pub mod ranges;
 pub mod retry;
 pub mod routing;

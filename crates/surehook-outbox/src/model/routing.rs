@@ -12,6 +12,11 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::path_keys::PathKeys;
+
+/// Replaces an encrypted URL template in the stored routing settings. Routers see it only if the template was discarded.
+pub const HIDDEN_TEMPLATE: &str = "/***";
+
 /// An event to route.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -45,6 +50,26 @@ pub struct Subscription {
     pub event_types: Option<Vec<String>>,
     /// Its routing settings, a JSON object; `None` if it is not routed.
     pub routing: Option<String>,
+    pub(crate) path_keys: PathKeys,
+}
+
+impl Subscription {
+    /// A webhook name for a rendering that other endpoints of the format must not share.
+    pub fn private_name(&self) -> String {
+        private_name(&self.format, self.endpoint_id)
+    }
+
+    /// The headers to store. The path of a private rendering is encrypted if the endpoint's URL template is.
+    pub(crate) fn stored_headers(&self, webhook: &Webhook) -> Result<String, String> {
+        let Some(path) = webhook.headers.get(":path").filter(|_| webhook.name == self.private_name()) else {
+            return Ok(webhook.headers_json());
+        };
+        Ok(webhook.clone().with_path(self.path_keys.encrypt(path)?).headers_json())
+    }
+}
+
+pub(crate) fn private_name(format: &str, endpoint_id: Uuid) -> String {
+    format!("{format}:{endpoint_id}")
 }
 
 /// The result of routing one event to one endpoint.
@@ -95,7 +120,7 @@ impl Webhook {
         self.headers.get(":error").map(String::as_str)
     }
 
-    /// The headers as they are stored: a JSON object.
+    /// The headers as a JSON object.
     pub fn headers_json(&self) -> String {
         serde_json::json!(self.headers).to_string()
     }

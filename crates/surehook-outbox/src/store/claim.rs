@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ_NATIVE, SCENE};
 use super::encryption::EndpointSecrets;
+use super::encryption::template::TemplateSecrets;
 use super::{DatabaseError, Session, Sql, column};
 pub use crate::compat::in_claim::*;
 use crate::model::clock::milliseconds;
@@ -88,9 +89,9 @@ pub(crate) async fn readable_scene(
     let rows = session.query(SCENE, &[&known]).await?;
     let (mut endpoints, mut decrypted) = (Vec::with_capacity(rows.len()), Ok(()));
     for row in &rows {
-        match EndpointSecrets::from_row(session, row) {
-            Ok(secrets) => endpoints.push(EndpointSeen {
-                target: target(row, secrets),
+        match target(session, row) {
+            Ok(target) => endpoints.push(EndpointSeen {
+                target,
                 version: row.get("updated_at"),
                 due_since: row.get("due_since"),
                 has_suspect: row.get("has_suspect"),
@@ -104,7 +105,7 @@ pub(crate) async fn readable_scene(
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
 pub async fn target_of(session: &Session, endpoint_id: Uuid) -> Result<Option<Target>, DatabaseError> {
     let row = session.query_opt(super::claim_statements::TARGET, &[&endpoint_id]).await?;
-    row.map(|row| Ok(target(&row, EndpointSecrets::from_row(session, &row)?))).transpose()
+    row.map(|row| target(session, &row)).transpose()
 }
 
 /// How many lanes to take from an endpoint.
@@ -316,8 +317,9 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
     })
 }
 
-fn target(row: &Row, secrets: EndpointSecrets) -> Target {
-    let EndpointSecrets { url, url_credentials, headers, secret, secret_next } = secrets;
+fn target(session: &Session, row: &Row) -> Result<Target, DatabaseError> {
+    let EndpointSecrets { url, url_credentials, headers, secret, secret_next } =
+        EndpointSecrets::from_row(session, row)?;
     let milliseconds = |name: &str| Duration::from_millis(u64::try_from(row.get::<_, i32>(name)).unwrap_or(0));
     let count = |name: &str| u32::try_from(row.get::<_, i32>(name)).unwrap_or(0);
     let format: String = row.get("format");
@@ -327,7 +329,7 @@ fn target(row: &Row, secrets: EndpointSecrets) -> Target {
         _ => Conflict::SuccessIfMayHaveArrived,
     };
     let secrets = secret.into_iter().chain(secret_next);
-    Target {
+    Ok(Target {
         endpoint_id: row.get("endpoint_id"),
         name: row.get("name"),
         url,
@@ -349,11 +351,12 @@ fn target(row: &Row, secrets: EndpointSecrets) -> Target {
         },
         route: Prepared::with(Options {
             credentials: url_credentials.map(Into::into),
+            path_keys: TemplateSecrets::from_row(session, row)?.path_keys,
             ca_certificates: row.get::<_, Option<&str>>("ca_certificates").map(Into::into),
             allowed_ranges: super::options::allowed_ranges(row),
             accept_statuses: super::options::accept_statuses(row),
             signature_prefix: row.get("signature_prefix"),
             adaptive_timeout: row.get("adaptive_timeout"),
         }),
-    }
+    })
 }

@@ -32,7 +32,7 @@ macro_rules! option_columns {
     () => {
         concat!(
             "e.key_id, e.ciphertext, e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix,
-             e.allowed_ranges::text[] AS allowed_ranges, ",
+             e.template_secrets, e.allowed_ranges::text[] AS allowed_ranges, ",
             timeout_is_adaptive!(),
             " AS adaptive_timeout"
         )

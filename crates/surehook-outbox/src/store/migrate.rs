@@ -76,6 +76,10 @@ pub const OUTBOX: &[Migration] = &[
     Migration { name: "20261226_history", sql: include_str!("../../migrations/20261226_history.sql") },
     Migration { name: "20261226_encryption", sql: include_str!("../../migrations/20261226_encryption.sql") },
     Migration { name: "20261226_allowed_ranges", sql: include_str!("../../migrations/20261226_allowed_ranges.sql") },
+    Migration {
+        name: "20261227_template_encryption",
+        sql: include_str!("../../migrations/20261227_template_encryption.sql"),
+    },
 ];
 
 /// From this migration on, `functions.sql` applies.

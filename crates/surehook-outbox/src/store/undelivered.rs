@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{DatabaseError, Sql};
-use crate::model::routing::Webhook;
+use crate::model::routing::{Subscription, Webhook};
 
 /// A dead letter or a pending delivery.
 #[derive(Debug)]
@@ -45,6 +45,7 @@ pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<Undelivere
 /// its body and only follows the new URL.
 pub async fn replace_rendering(
     client: &impl Sql,
+    subscription: &Subscription,
     delivery: &Undelivered,
     webhook: &Webhook,
 ) -> Result<(), DatabaseError> {
@@ -57,7 +58,7 @@ pub async fn replace_rendering(
          UPDATE outbox_bodies {SET} WHERE event_id = $5 AND created_at = $6 AND webhook_name = $7"
     );
     let Undelivered { delivery_id, event_id, event_created_at, is_dead } = delivery;
-    let (body, headers) = (&webhook.body[..], webhook.headers_json());
+    let (body, headers) = (&webhook.body[..], subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?);
     client.execute(&sql, &[is_dead, &body, &headers, delivery_id, event_id, event_created_at, &webhook.name]).await?;
     Ok(())
 }

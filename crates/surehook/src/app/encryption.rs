@@ -4,7 +4,6 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::model::mask::hidden_parts;
 use surehook_outbox::store::encryption::{self, IfUnreadable, Rekey};
 use surehook_outbox::store::{MasterKeys, endpoints};
 use surehook_outbox::{Database, DatabaseError};
@@ -47,7 +46,13 @@ pub(crate) async fn require_key(database: &Database) -> Result<(), AppError> {
 pub(crate) async fn activate(database: &Database) -> Result<(), AppError> {
     let current = read(database).await?;
     if current.key_id.is_some() {
-        return require_key(database).await;
+        require_key(database).await?;
+        let has_plain_templates = encryption::has_plain_templates(&database.session().await?).await?;
+        // A damaged secret prevents the conversion, but must not stop the other endpoints.
+        if has_plain_templates && let Err(error) = change(&App::new(database.clone()), KeyChange::Encrypt).await {
+            tracing::warn!(%error, "cannot encrypt the URL templates");
+        }
+        return Ok(());
     }
     if let Some(key_id) = current.available_key_ids.last() {
         let encrypted = change(&App::new(database.clone()), KeyChange::Encrypt).await?;
@@ -143,23 +148,14 @@ async fn rekey(
     Ok(endpoints.chain(remotes).collect())
 }
 
-/// Decrypts every secret, and returns a warning for each URL template that may contain one.
-async fn check_secrets(database: &Database) -> Result<Vec<String>, DatabaseError> {
-    let endpoints = endpoints::list(database, false).await?;
+/// Decrypts every secret, and returns a warning if some are not encrypted.
+async fn check_secrets(database: &Database) -> Result<Option<String>, DatabaseError> {
+    let ids: Vec<_> = endpoints::list(database, false).await?.iter().map(|endpoint| endpoint.endpoint_id).collect();
     let session = database.session().await?;
     remote_secrets::verify(&session).await?;
-    let mut warnings = Vec::new();
-    for endpoint in endpoints {
-        let routing = Routing::load(&session, endpoint.endpoint_id).await?;
-        warnings.extend(check_template(&endpoint.name, &routing));
-    }
-    Ok(warnings)
-}
-
-/// Templates and their output are stored unencrypted.
-pub(super) fn check_template(name: &str, routing: &Routing) -> Option<String> {
-    let has_fixed_value = hidden_parts(routing.template.path.as_deref()?).iter().any(|part| !part.contains(['{', '}']));
-    has_fixed_value.then(|| format!("The URL template of endpoint {name} is not encrypted. If it contains a token, send that in a header instead."))
+    Routing::load_many(&session, &ids).await?;
+    let has_plain_templates = encryption::has_plain_templates(&session).await?;
+    Ok(has_plain_templates.then(|| "URL templates are not encrypted yet. Run: surehook key encrypt".into()))
 }
 
 fn check_permissions(keys: &MasterKeys) -> Option<String> {

@@ -156,7 +156,7 @@ pub(crate) async fn render_undelivered(database: &Database, endpoint_id: Uuid) -
             result.failed += 1;
             continue;
         }
-        undelivered::replace_rendering(&session, &delivery, &webhook).await?;
+        undelivered::replace_rendering(&session, &subscription, &delivery, &webhook).await?;
         result.dead_letters += i64::from(delivery.is_dead);
     }
     Ok(result)

@@ -28,7 +28,7 @@ impl<'a> Rule<'a> {
         let event = source.event;
         let webhook = match (self.format, &self.routing) {
             (Some(Format::Native), _) => Webhook::new(event.event_type, source.payload.clone()),
-            (_, Err(error)) => Webhook::failed(self.private_name(), error),
+            (_, Err(error)) => Webhook::failed(self.subscription.private_name(), error),
             (Some(Format::Forge(forge)), _) => return self.decide_forge(forge, source),
             (Some(Format::Slack), _) => match (&source.push, source.json()) {
                 (Ok(push), _) => slack::push(push),
@@ -42,7 +42,7 @@ impl<'a> Rule<'a> {
     }
 
     pub(super) fn render_template(&self, context: Result<Context, String>) -> Webhook {
-        let name = self.private_name();
+        let name = self.subscription.private_name();
         context
             .and_then(|context| self.routing.as_ref()?.template.render(&name, &context))
             .unwrap_or_else(|error| Webhook::failed(&name, &format!("the template failed: {error}")))
@@ -50,12 +50,7 @@ impl<'a> Rule<'a> {
 
     pub(super) fn unsupported(&self) -> Webhook {
         let message = format!("surehook cannot render this event in the {} format", self.subscription.format);
-        Webhook::failed(self.private_name(), &message)
-    }
-
-    /// A webhook name for a rendering that other endpoints of the format must not share.
-    fn private_name(&self) -> String {
-        format!("{}:{}", self.subscription.format, self.subscription.endpoint_id)
+        Webhook::failed(self.subscription.private_name(), &message)
     }
 
     /// Filters apply to pushes only.

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use self::redactor::Redactor;
 use self::route::Route;
+use crate::model::delivery::Delivery;
 use crate::model::retry::Policy;
 
 /// The format whose body is the event's payload. Other formats are rendered and stored separately.
@@ -66,6 +67,7 @@ impl Prepared {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     pub(crate) credentials: Option<SecretString>,
+    pub(crate) path_keys: super::path_keys::PathKeys,
     pub(crate) ca_certificates: Option<Arc<str>>,
     pub(crate) allowed_ranges: super::ranges::AddressRanges,
     pub(crate) accept_statuses: Vec<u16>,
@@ -76,6 +78,11 @@ pub(crate) struct Options {
 impl Target {
     pub(crate) fn options(&self) -> &Options {
         &self.route.1
+    }
+
+    /// Whether the settings must be read again before this delivery can be decrypted.
+    pub(crate) fn is_older_than(&self, delivery: &Delivery) -> bool {
+        route::stored_path(delivery).is_some_and(|path| self.options().path_keys.are_older_than(&path))
     }
 
     /// The error describes the invalid setting.

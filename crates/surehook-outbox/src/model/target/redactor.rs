@@ -7,12 +7,16 @@ use std::cmp::Reverse;
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::Target;
+use super::route::stored_path;
 use crate::model::credentials;
-use crate::model::delivery::{Delivery, parse_headers};
+use crate::model::delivery::Delivery;
 use crate::model::mask::{self, HIDDEN};
 
 /// Shorter values would match ordinary text.
 const SECRET_BYTES_MIN: usize = 8;
+
+/// Each JSON and HTML encoder has its own escapes for these characters.
+const ESCAPED: [char; 8] = ['"', '\'', '\\', '&', '<', '>', '+', '='];
 
 /// The values to hide, longest first, because one may contain another.
 #[derive(Clone, Debug, Default)]
@@ -21,10 +25,8 @@ pub(crate) struct Redactor(Vec<SecretString>);
 impl Target {
     pub(crate) fn redactor(&self, delivery: &Delivery) -> Cow<'_, Redactor> {
         let mut redactor = Cow::Borrowed(self.route.2.get_or_init(|| Redactor::new(self)));
-        if delivery.headers.contains(":path") {
-            for (_, path) in parse_headers(&delivery.headers).iter().filter(|(name, _)| name == ":path") {
-                redactor.to_mut().add(mask::hidden_parts(&format!("{}{path}", self.url.trim_end_matches('/'))));
-            }
+        if let Some(Ok(path)) = stored_path(delivery).map(|path| self.options().path_keys.decrypt(&path)) {
+            redactor.to_mut().add(mask::hidden_parts(&format!("{}{path}", self.url.trim_end_matches('/'))));
         }
         redactor
     }
@@ -47,14 +49,15 @@ impl Redactor {
         redactor
     }
 
-    /// Also adds the forms in which URLs and JSON repeat a value.
+    /// Also adds the forms in which URLs and JSON repeat a value, and its parts between characters that may be escaped.
     fn add<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
         for value in values {
             let decoded = percent_encoding::percent_decode_str(value).decode_utf8_lossy().into_owned();
             let encoded: String = url::form_urlencoded::byte_serialize(value.as_bytes()).collect();
             if decoded.len() >= SECRET_BYTES_MIN {
-                let forms =
+                let mut forms =
                     std::collections::BTreeSet::from([value.to_owned(), decoded, encoded, value.replace('/', "\\/")]);
+                forms.extend(value.split(ESCAPED).filter(|part| part.len() >= SECRET_BYTES_MIN).map(String::from));
                 self.0.extend(forms.into_iter().map(SecretString::from));
             }
         }
@@ -67,8 +70,19 @@ impl Redactor {
         })
     }
 
+    /// Redacts a response body. An incomplete one can end in the middle of a credential.
+    pub(crate) fn body(&self, mut body: Vec<u8>, is_whole: bool) -> Vec<u8> {
+        let secrets = self.0.iter().map(|secret| secret.expose_secret().as_bytes());
+        let prefixes = secrets.flat_map(|secret| (SECRET_BYTES_MIN..secret.len()).map(move |length| &secret[..length]));
+        if !is_whole && let Some(length) = prefixes.filter(|prefix| body.ends_with(prefix)).map(<[u8]>::len).max() {
+            body.truncate(body.len() - length);
+            body.extend_from_slice(HIDDEN.as_bytes());
+        }
+        self.bytes(body)
+    }
+
     /// Keeps bytes that are not UTF-8.
-    pub(crate) fn bytes(&self, bytes: Vec<u8>) -> Vec<u8> {
+    fn bytes(&self, bytes: Vec<u8>) -> Vec<u8> {
         let mixed = match String::from_utf8(bytes) {
             Ok(text) => return self.text(text).into_bytes(),
             Err(error) => error.into_bytes(),

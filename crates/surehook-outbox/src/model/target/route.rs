@@ -11,6 +11,7 @@ use surehook_webhook::{Forge, envelope};
 use super::{PAGERDUTY, Target, event_headers};
 use crate::model::credentials;
 use crate::model::delivery::{Delivery, parse_headers};
+use crate::model::path_keys::PathKeys;
 use crate::model::ranges::AddressRanges;
 
 /// Sent with every delivery.
@@ -30,10 +31,19 @@ const HEADERS_PER_DELIVERY: usize = 9;
 
 /// Why the delivery's event could not be rendered, if it could not.
 pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {
-    if !delivery.headers.contains(ERROR) {
+    pseudo_header(delivery, ERROR)
+}
+
+/// The delivery's own path and query, which may be encrypted.
+pub(super) fn stored_path(delivery: &Delivery) -> Option<String> {
+    pseudo_header(delivery, PATH)
+}
+
+fn pseudo_header(delivery: &Delivery, wanted: &str) -> Option<String> {
+    if !delivery.headers.contains(wanted) {
         return None;
     }
-    parse_headers(&delivery.headers).into_iter().find(|(name, _)| name == ERROR).map(|(_, message)| message)
+    parse_headers(&delivery.headers).into_iter().find(|(name, _)| name == wanted).map(|(_, value)| value)
 }
 
 /// The pool key: requests with equal origins may share a connection.
@@ -60,6 +70,7 @@ impl std::hash::Hash for Origin {
 pub(crate) struct Route {
     pub(crate) origin: Origin,
     path: Uri,
+    path_keys: PathKeys,
     headers: HeaderMap,
     secrets: Secrets,
     is_pagerduty: bool,
@@ -106,6 +117,7 @@ impl Route {
                 ca_certificates: options.ca_certificates.clone(),
             },
             path: Uri::from(path),
+            path_keys: options.path_keys.clone(),
             headers,
             secrets: secrets(target)?,
             is_pagerduty: target.format == PAGERDUTY,
@@ -128,7 +140,7 @@ impl Route {
             for (name, value) in parse_headers(&delivery.headers) {
                 match name.as_str() {
                     ERROR => return Err(value),
-                    PATH => path = rendered_path(&value)?,
+                    PATH => path = rendered_path(&self.path_keys.decrypt(&value)?)?,
                     _ => insert(&mut headers, &name, &value)?,
                 }
             }

@@ -1,18 +1,14 @@
-//! Converts between a secret and its stored form: the base64 of a random nonce and the XChaCha20-Poly1305 ciphertext.
+//! Converts between a secret and its stored form, with the master key that the database names.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use chacha20poly1305::XNonce;
-use chacha20poly1305::aead::{Aead as _, Payload};
 use secrecy::SecretString;
 
+use crate::model::aead;
 use crate::store::master_keys::Key;
 use crate::store::session::master_keys;
 use crate::store::{DatabaseError, Sql};
 
 /// The key id of unencrypted secrets.
 pub(super) const NO_KEY: &str = "none";
-const NONCE_BYTES: usize = 24;
 
 /// Encrypts and decrypts with one master key. For the key id `none`, it leaves values unchanged.
 #[derive(Clone, Debug)]
@@ -47,24 +43,13 @@ impl Cipher {
     /// Returns the stored form. `owner` identifies the value, so that a copy in another row cannot be decrypted.
     pub fn encrypt(&self, owner: &str, secret: &str) -> Result<String, DatabaseError> {
         let Some(key) = &self.0 else { return Ok(secret.to_owned()) };
-        let failed =
-            |error: &dyn std::fmt::Display| DatabaseError::Unsuitable(format!("cannot encrypt {owner}: {error}"));
-        let mut nonce = [0_u8; NONCE_BYTES];
-        getrandom::fill(&mut nonce).map_err(|error| failed(&error))?;
-        let payload = Payload { msg: secret.as_bytes(), aad: owner.as_bytes() };
-        let ciphertext = key.aead.encrypt(&XNonce::from(nonce), payload).map_err(|error| failed(&error))?;
-        Ok(STANDARD.encode([nonce.as_slice(), ciphertext.as_slice()].concat()))
+        aead::encrypt(&key.aead, owner, secret).map_err(DatabaseError::Unsuitable)
     }
 
     /// Reverses [`Self::encrypt`]. Fails if the value was modified or has another owner.
     pub fn decrypt(&self, owner: &str, stored: &str) -> Result<SecretString, DatabaseError> {
         let Some(key) = &self.0 else { return Ok(stored.into()) };
-        let secret = STANDARD.decode(stored).ok().and_then(|bytes| {
-            let (nonce, msg) = bytes.split_first_chunk::<NONCE_BYTES>()?;
-            String::from_utf8(key.aead.decrypt(&XNonce::from(*nonce), Payload { msg, aad: owner.as_bytes() }).ok()?)
-                .ok()
-        });
-        secret.map(SecretString::from).ok_or_else(|| damaged(owner))
+        aead::decrypt(&key.aead, owner, stored).map(SecretString::from).ok_or_else(|| damaged(owner))
     }
 }
 

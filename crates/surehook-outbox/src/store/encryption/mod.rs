@@ -6,10 +6,13 @@
 mod cipher;
 mod endpoint;
 mod rekey;
+mod renderings;
+pub(super) mod template;
 
 pub use self::cipher::Cipher;
 pub(super) use self::endpoint::EndpointSecrets;
 pub use self::rekey::{IfUnreadable, Rekey};
+pub use self::template::has_plain_templates;
 use super::{DatabaseError, Sql};
 
 /// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.

@@ -1,13 +1,18 @@
 //! Changes the master key of a running installation in one transaction.
 
+use std::collections::HashMap;
+
 use secrecy::ExposeSecret as _;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::cipher::{Cipher, NO_KEY};
 use super::endpoint::{COLUMNS, EndpointSecrets};
+use super::renderings;
+use super::template::{self, TemplateSecrets};
 use crate::model::endpoint::generate_secret;
 use crate::model::mask;
+use crate::model::routing::private_name;
 use crate::store::{DatabaseError, Transaction, column};
 
 /// The treatment of a secret that cannot be decrypted.
@@ -38,21 +43,33 @@ impl Rekey {
         if_unreadable: IfUnreadable,
     ) -> Result<Self, DatabaseError> {
         let cipher = Cipher::with_key(transaction, key_id.unwrap_or(NO_KEY))?;
-        let lock = format!("SELECT name, {COLUMNS} FROM endpoints ORDER BY endpoint_id FOR NO KEY UPDATE");
+        let lock = format!(
+            "SELECT name, format, routing::text, template_secrets, {COLUMNS}
+               FROM endpoints ORDER BY endpoint_id FOR NO KEY UPDATE"
+        );
         transaction.batch_execute("SET CONSTRAINTS ALL DEFERRED").await?;
         // Updates lock their endpoint and then the key. The second read finds endpoints that were added in between.
         transaction.query(&lock, &[]).await?;
         transaction.execute("UPDATE outbox_master_key SET key_id = $1", &[&cipher.key_id()]).await?;
         let mut rekey = Self { cipher, discarded: Vec::new() };
+        let mut path_keys = HashMap::new();
         for row in transaction.query(&lock, &[]).await? {
-            let secrets = match EndpointSecrets::from_row(transaction, &row) {
+            let stored = EndpointSecrets::from_row(transaction, &row)
+                .and_then(|secrets| Ok((secrets, TemplateSecrets::from_row(transaction, &row)?)));
+            let (secrets, mut template) = match stored {
                 Err(_) if if_unreadable == IfUnreadable::Discard => rekey.discard(transaction, &row).await?,
-                secrets => secrets?,
+                stored => stored?,
             };
             let endpoint_id: Uuid = row.try_get("endpoint_id")?;
             rekey.write(transaction, endpoint_id, secrets).await?;
+            if row.try_get::<_, &str>("format")? == template::FORMAT {
+                let routing = template.reveal(row.try_get("routing")?)?;
+                template.write(transaction, &rekey.cipher, endpoint_id, routing.as_deref()).await?;
+                path_keys.insert(private_name(template::FORMAT, endpoint_id), template.path_keys);
+            }
         }
         if key_id.is_some() {
+            renderings::encrypt(transaction, &path_keys).await?;
             mask_dead_letters(transaction).await?;
         }
         Ok(rekey)
@@ -79,7 +96,11 @@ impl Rekey {
     }
 
     /// Pauses the endpoint, whose receiver would reject the replacement secret.
-    async fn discard(&mut self, transaction: &Transaction<'_>, row: &Row) -> Result<EndpointSecrets, DatabaseError> {
+    async fn discard(
+        &mut self,
+        transaction: &Transaction<'_>,
+        row: &Row,
+    ) -> Result<(EndpointSecrets, TemplateSecrets), DatabaseError> {
         let sql =
             "UPDATE endpoints SET state = 'paused', state_reason = 'its URL, headers and secret could not be decrypted'
                     WHERE endpoint_id = $1 AND state <> 'removed' AND url LIKE 'http%'";
@@ -88,7 +109,10 @@ impl Rekey {
             self.discarded.push(row.try_get("name")?);
         }
         let secret = generate_secret().map_err(DatabaseError::Unsuitable)?.expose_secret().to_owned();
-        Ok(EndpointSecrets { secret: Some(secret), ..EndpointSecrets::empty(row.try_get("url")?) })
+        // Without a newer key, workers would wait for the discarded ones.
+        let mut template = TemplateSecrets::default();
+        template.add_key(transaction).await?;
+        Ok((EndpointSecrets { secret: Some(secret), ..EndpointSecrets::empty(row.try_get("url")?) }, template))
     }
 }
 

@@ -13,7 +13,7 @@ use super::older_transactions::{self, OlderTransactions};
 use super::scan::Scanner;
 use super::step::Progress;
 use super::{Job, JobState, fragments, hold, routed};
-use crate::store::routing::Router;
+use crate::store::routing::{Router, is_unreadable};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.
@@ -245,19 +245,7 @@ pub(crate) async fn release_lane_routed(
 ) -> Result<Option<i64>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let row = transaction
-        .query_opt(
-            "SELECT l.lane_id, l.ordering_key, l.last_seq, l.held_since, l.endpoint_id,
-                    (SELECT p.format FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id) AS format
-               FROM outbox_lanes AS l
-              WHERE l.held_since IS NOT NULL
-                AND NOT EXISTS (SELECT FROM outbox_jobs AS j WHERE j.kind = 'backfill' AND j.state = 'running' AND j.endpoint_id = l.endpoint_id)
-                AND ($1 OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id AND p.routing IS NOT NULL))
-              ORDER BY l.endpoint_id, l.lane_id LIMIT 1 FOR UPDATE OF l SKIP LOCKED",
-&[&router.is_some()],
-        )
-        .await?;
-    let Some(row) = row else { return Ok(None) };
+    let Some(row) = lock_held_lane(&transaction, router.is_some()).await? else { return Ok(None) };
     let lane = read_lane(&row)?;
     let format: Option<&str> = row.try_get("format")?;
     if format.is_some()
@@ -273,4 +261,25 @@ pub(crate) async fn release_lane_routed(
     transaction.execute(MOVE_END, &[&lane.lane_id, &filled.deliveries, &filled.all, &filled.last_at]).await?;
     transaction.commit().await?;
     Ok(Some(filled.deliveries))
+}
+
+/// Locks the next held lane that this process can release.
+async fn lock_held_lane(transaction: &Transaction<'_>, has_router: bool) -> Result<Option<Row>, DatabaseError> {
+    const NEXT: &str = "
+        SELECT l.lane_id, l.ordering_key, l.last_seq, l.held_since, l.endpoint_id,
+               (SELECT p.format FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id) AS format
+          FROM outbox_lanes AS l
+         WHERE l.held_since IS NOT NULL AND l.endpoint_id <> ALL ($2)
+           AND NOT EXISTS (SELECT FROM outbox_jobs AS j WHERE j.kind = 'backfill' AND j.state = 'running' AND j.endpoint_id = l.endpoint_id)
+           AND ($1 OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id AND p.routing IS NOT NULL))
+         ORDER BY l.endpoint_id, l.lane_id LIMIT 1 FOR UPDATE OF l SKIP LOCKED";
+    let mut unreadable: Vec<Uuid> = Vec::new();
+    while let Some(row) = transaction.query_opt(NEXT, &[&has_router, &unreadable]).await? {
+        let endpoint_id = row.try_get("endpoint_id")?;
+        if !is_unreadable(transaction, Some(endpoint_id)).await? {
+            return Ok(Some(row));
+        }
+        unreadable.push(endpoint_id);
+    }
+    Ok(None)
 }

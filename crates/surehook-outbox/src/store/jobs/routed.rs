@@ -145,12 +145,13 @@ async fn append(
 ) -> Result<i64, DatabaseError> {
     let mut added = 0;
     for webhook in &event.missing {
+        let headers = scanner.subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
         let values: [&(dyn tokio_postgres::types::ToSql + Sync); 9] = [
             &event.cursor.event_id,
             &event.cursor.created_at,
             &webhook.name,
             &scanner.subscription.format,
-            &webhook.headers_json(),
+            &headers,
             &&webhook.body[..],
             &lane.lane_id,
             &(lane.last_seq + appended + added + 1),

@@ -11,7 +11,7 @@ use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::pace;
 use crate::store::operate::SubjectOf;
-use crate::store::routing::Router;
+use crate::store::routing::{Router, is_unreadable};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// The result of [`step`].
@@ -55,7 +55,7 @@ pub(super) struct Progress {
     pub(super) skipped: BTreeMap<&'static str, i64>,
     /// The final state, if the job ends.
     pub(super) ends: Option<JobState>,
-    /// The job is waiting for another transaction.
+    /// The job is waiting for another transaction, or for a master key.
     pub(super) waits: bool,
     /// The job examines its items again, so the counts of skipped ones start over.
     pub(super) restarts: bool,
@@ -141,6 +141,9 @@ async fn work(
 ) -> Result<Progress, DatabaseError> {
     let progress = match job.kind {
         JobKind::Replay => replay_step::work(transaction, job, subject_of).await?,
+        JobKind::Backfill if is_unreadable(transaction, job.endpoint_id).await? => {
+            Progress { waits: true, ..Progress::default() }
+        }
         JobKind::Backfill => backfill_step::work(transaction, job, router).await?,
     };
     let mut skipped = if progress.restarts { BTreeMap::new() } else { job.skipped.clone() };

@@ -31,7 +31,7 @@ use crate::store::claim::{ClaimedLane, Range};
 use crate::store::record::Release;
 use crate::store::workers::Freed;
 
-/// A delivery dead-lettered-lettered after this many worker crashes.
+/// A delivery is dead-lettered after this many worker crashes.
 const CRASHES_MAX: i32 = 3;
 
 /// A lane yields after this many deliveries if other lanes of its endpoint are waiting.
@@ -137,6 +137,8 @@ impl LaneRun {
         let mut sent = 0;
         while !self.should_release(sent) {
             let found = match self.next(done).await {
+                // The next claim has the current settings.
+                Upcoming::Delivery(delivery) if self.target.is_older_than(&delivery) => break,
                 Upcoming::Delivery(delivery) => Some(*delivery),
                 Upcoming::Missing => None,
                 Upcoming::Nothing => break,

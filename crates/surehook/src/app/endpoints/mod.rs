@@ -12,6 +12,7 @@ mod status;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use surehook_outbox::store::endpoints::{self, EndpointError};
 use utoipa::ToSchema;
 
@@ -22,6 +23,7 @@ pub(crate) use self::settings::EndpointSettings;
 pub(crate) use self::status::{ConcurrencyView, EndpointHealth};
 use super::mask::HIDDEN;
 use super::{App, AppError};
+use crate::routing::Routing;
 use crate::routing::configure::ConfigureError;
 
 pub(crate) const DEFAULT_PAUSE_REASON: &str = "paused by an operator";
@@ -44,8 +46,9 @@ pub(crate) async fn pause(app: &App, name: &str, reason: &str) -> Result<Endpoin
 
 /// Resumes delivery. Idempotent.
 pub(crate) async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
-    let Endpoint { name: target, url, .. } = find(app, name).await?;
-    if url.ends_with(HIDDEN) {
+    let Endpoint { endpoint_id, name: target, url, .. } = find(app, name).await?;
+    let template = Routing::load(&app.database.session().await?, endpoint_id).await?.template;
+    if url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
         return Err(AppError::conflict(format!("The URL of endpoint {target} was discarded by a key reset."))
             .hint("Set its URL and secret again, then resume it."));
     }

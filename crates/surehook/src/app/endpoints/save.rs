@@ -18,7 +18,7 @@ use super::settings::{EndpointSettings, invalid_choice};
 use crate::app::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::app::time::TimeSpec;
 use crate::app::wording::count;
-use crate::app::{App, AppError, encryption};
+use crate::app::{App, AppError};
 use crate::model::alert::{ALERT_EVENT, PAGERDUTY_URL};
 use crate::payload::formats::Format;
 use crate::payload::formats::template::Template;
@@ -210,11 +210,7 @@ impl CreateEndpoint {
     }
 }
 
-async fn saved(app: &App, endpoint: Endpoint, mut warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
-    if app.database.settings().master_keys().is_some() {
-        let routing = Routing::load(&app.database.session().await?, endpoint.endpoint_id).await?;
-        warnings.extend(encryption::check_template(&endpoint.name, &routing));
-    }
+async fn saved(app: &App, endpoint: Endpoint, warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
     let mut detail = detail(app, endpoint).await?;
     detail.warnings.extend(warnings);
     Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
