@@ -62,7 +62,9 @@ pub(super) async fn create(socket: &Path, database: &str) -> Result<(), Embedded
             Err(error) if matches!(error.code(), Some(&SqlState::DUPLICATE_DATABASE | &SqlState::UNIQUE_VIOLATION)) => {
                 Ok(())
             }
-            made => made,
+            Err(error) => Err(error),
+            // The details of an error can quote a row with secrets. Clients still receive them.
+            Ok(()) => client.batch_execute(&format!("ALTER DATABASE {database} SET log_error_verbosity = terse")).await,
         }
     });
     made.await.map_err(|source| EmbeddedError::Database { database: database.to_owned(), source })
