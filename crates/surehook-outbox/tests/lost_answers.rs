@@ -172,7 +172,8 @@ async fn a_commit_whose_answer_is_lost_is_said_again_and_written_once() {
 #[tokio::test]
 async fn a_stop_right_after_a_lost_claim_leaves_no_lane_behind() {
     let outbox = Outbox::new().await;
-    outbox.endpoint("ci", "http://127.0.0.1:9/", "timeout_ms = 60000").await;
+    let receiver = Receiver::start(|_| Answer::status(503)).await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
     for n in 0..20 {
         outbox.tell_quietly(&format!("key-{n}"), b"{}").await;
     }

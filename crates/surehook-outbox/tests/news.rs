@@ -123,7 +123,8 @@ async fn eavesdrop(outbox: &Outbox) -> (tokio_postgres::Client, mpsc::UnboundedR
 #[tokio::test]
 async fn the_transaction_that_enqueues_tells_nobody() {
     let outbox = Outbox::new().await;
-    outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let receiver = Receiver::start(|_| Answer::status(503)).await;
+    outbox.endpoint("ci", &receiver.url("/"), "").await;
     let (_listens, mut heard) = eavesdrop(&outbox).await;
     outbox.count("SELECT count(*) FROM (SELECT outbox_enqueue('Happened', 'a', '{}')) AS e").await;
     outbox.tell_quietly("a", b"{}").await;

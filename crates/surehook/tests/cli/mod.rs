@@ -112,7 +112,11 @@ fn wrong_usage_is_exit_code_2() {
 
 #[test]
 fn an_unreachable_database_is_told_in_two_lines() {
-    for url in ["host=/nowhere user=nobody dbname=none", "postgres://nobody@127.0.0.1:1/none", "mysql://x"] {
+    // A socket that is bound but not listening refuses connections, and keeps other programs off its port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let refused = format!("postgres://nobody@{}/none", socket.local_addr().unwrap());
+    for url in ["host=/nowhere user=nobody dbname=none", refused.as_str(), "mysql://x"] {
         let output = program().args(["token", "list", "--database-url", url]).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{stderr}");
