@@ -1,8 +1,8 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade ownership interop api browser drill demo readme'
-long_steps='pooled slow properties kills drills naive newest postgres-upgrade interop-long schemathesis first-run benches package'
+standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade ownership interop api limits browser drill demo readme'
+long_steps='pooled slow properties kills drills naive newest postgres-upgrade interop-long schemathesis timeouts first-run benches package'
 
 prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
@@ -114,6 +114,11 @@ step_api() {
     tests/interop/run api
 }
 
+step_limits() {
+    binaries
+    tests/interop/run limits
+}
+
 step_drill() {
     binaries
     drill everything --duration 30s --settle 80s --forge github
@@ -206,6 +211,11 @@ step_postgres_upgrade() {
 step_interop_long() {
     binaries
     tests/interop/run long
+}
+
+step_timeouts() {
+    binaries
+    tests/interop/run timeouts
 }
 
 step_schemathesis() {

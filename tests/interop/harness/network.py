@@ -18,7 +18,7 @@ from .surehook import Surehook
 
 
 def execute(surehook: Surehook, sql: str) -> None:
-    run(["psql", "--no-psqlrc", database_url(surehook), "--command", sql])
+    run(["psql", "--no-psqlrc", "--set=VERBOSITY=verbose", database_url(surehook), "--command", sql])
 
 
 def certificate(directory: Path, name: str) -> tuple[Path, Path]:

@@ -1,0 +1,146 @@
+"""Names, settings, templates, published events and files."""
+
+import os
+
+import pytest
+from harness.installation import stderr_of
+from harness.limits import LIMITS, MEMORY_CAP, covers, covers_each
+from harness.network import certificate, execute
+
+pytestmark = pytest.mark.limits
+ENDPOINT = "PATCH /endpoints/idle"
+REPOSITORIES = "POST /repositories"
+REPOSITORY = "PATCH /repositories/empty"
+KEYS = ("aggregate_id", "aggregate_name", "ordering_key", "idempotency_key")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def idle(api, routes):
+    """The settings of an endpoint whose repository gets no pushes."""
+    settings = {"url": f"{api.url}/", "repository": "empty", "allow_private": True}
+    api("POST", "/endpoints", {"name": "idle", "format": "template", "settings": settings | {"body_template": "1"}})
+    return settings
+
+
+def numbered(prefix, count):
+    return [f"{prefix}{number}" for number in range(count)]
+
+
+def assert_boundary(api, operation, body, limit):
+    refused = api.send(*operation.split(), body(limit + 1))
+    refused.assert_problem(422)
+    assert str(limit) in refused.text
+    api(*operation.split(), body(limit))
+
+
+@covers_each(
+    "operation,body",
+    ("Repository name", REPOSITORIES, lambda n: {"name": f"{'a' * 80}/{'b' * 80}/".ljust(n, "c")}),
+    ("Repository name segment", REPOSITORIES, lambda n: {"name": "s" * n}),
+    ("Repository name segments", REPOSITORIES, lambda n: {"name": "/".join("p" * n)}),
+    ("Protected branch patterns", REPOSITORY, lambda n: {"protected_branches": numbered("b", n)}),
+    ("Protected branch pattern", REPOSITORY, lambda n: {"protected_branches": ["b" * n]}),
+    ("Token note", "POST /tokens", lambda n: {"read": ["empty"], "note": "n" * n}),
+    ("Signing secret", ENDPOINT, lambda n: {"secret": "s" * n}),
+    ("Custom headers", ENDPOINT, lambda n: {"headers": dict.fromkeys(numbered("X-", n), "v")}),
+    ("Custom header name", ENDPOINT, lambda n: {"headers": {"h" * n: "v"}}),
+    ("Custom header value", ENDPOINT, lambda n: {"headers": {"h": "v" * n}}),
+    ("Allowed ranges", ENDPOINT, lambda n: {"allowed_ranges": numbered("127.0.0.", n), "allow_private": False}),
+    ("Patterns per filter", ENDPOINT, lambda n: {"branches": numbered("b", n)}),
+    ("Filter pattern", ENDPOINT, lambda n: {"branches": ["b" * n]}),
+    ("Template source", ENDPOINT, lambda n: {"body_template": "1".ljust(n)}),
+    ("Event payload", "POST /events", lambda n: {"event_type": "t", "aggregate_id": "a", "payload": "p" * (n - 2)}),
+    ("Remote token", "PATCH /remotes/mirror", lambda n: {"access": {"token": "t" * n}}),
+)
+def test_settings(api, limit, operation, body):
+    assert_boundary(api, operation, body, limit)
+
+
+@covers("Endpoint name")
+def test_endpoint_name(api, idle, limit):
+    assert_boundary(api, "POST /endpoints", lambda n: {"name": "e" * n, "settings": idle}, limit)
+
+
+@covers("URL")
+def test_urls(api, idle, limit):
+    for operation, field in ((ENDPOINT, "url"), (REPOSITORY, "web_url")):
+        assert_boundary(api, operation, lambda n, field=field: {field: idle["url"].ljust(n, "u")}, limit)
+
+
+@covers("Endpoint CA certificates")
+def test_endpoint_certificates(api, tmp_path, limit):
+    pem = certificate(tmp_path, "ca")[0].read_text()
+    api(*ENDPOINT.split(), {"ca_certificates": pem})
+    refused = api.send(*ENDPOINT.split(), {"ca_certificates": pem * (limit // len(pem) + 1)})
+    assert refused.status == 422 and str(limit) in refused.text
+
+
+@covers("Remote key, known hosts or CA certificates")
+def test_remote_files(api, limit):
+    for scheme, field in (("ssh", "ssh_key"), ("ssh", "known_hosts"), ("https", "ca_certificates")):
+        remote = {"url": f"{scheme}://127.0.0.1:{api.port}/a.git", "access": {field: "x" * (limit + 1)}}
+        refused = api.send("POST", "/remotes", remote)
+        assert refused.status == 422 and f"longer than {limit} bytes" in refused.text
+
+
+@covers("Rendered path and query")
+def test_rendered_path(api, limit):
+    assert_boundary(api, ENDPOINT, lambda n: {"url": f"{api.url}/{{{{'p'*{n - 1}}}}}"}, limit)
+
+
+@covers("Rendered body")
+def test_rendered_body(api, limit):
+    def body(size):
+        return {"body_template": f"{{{{ 'b' * {size} }}}}", "content_type": "text/plain"}
+
+    assert_boundary(api, ENDPOINT, body, limit)
+
+
+@covers("Template work")
+def test_template_work(api, limit):
+    def loop(count):
+        return {"body_template": f"{{% for a in range({count // 100}) %}}{'{{ 1 }}' * 50}{{% endfor %}}"}
+
+    refused = api.send(*ENDPOINT.split(), loop(limit))
+    assert refused.status == 422 and "out of fuel" in refused.text
+    api(*ENDPOINT.split(), loop(limit // 10))
+
+
+@pytest.mark.parametrize("link", ["~1", ".a", "()", "|e", "-"])
+def test_the_longest_expression_does_not_overflow_the_stack(api, link):
+    chain = link * ((LIMITS["Template source"] - 20) // len(link))
+    # The unknown variable ends the validation before any sample is rendered.
+    api.send(*ENDPOINT.split(), {"body_template": f"{{{{ unknown{chain}-1 }}}}"}).assert_problem(422)
+
+
+@covers_each(
+    "names,value,state",
+    ("Event payload", ["payload"], "to_jsonb(repeat('p', {} - 2))", "54000"),
+    ("Event type", ["event_type"], "repeat('t', {})", "22023"),
+    ("Aggregate id or name, ordering or idempotency key", KEYS, "repeat('k', {})", "22023"),
+)
+def test_outbox_publish(surehook, limit, names, value, state):
+    def publish(name, size):
+        arguments = {"event_type": "'t'", "aggregate_id": "'a'", "payload": "'1'", name: value.format(size)}
+        execute(surehook, f"SELECT outbox_publish({', '.join(map(' => '.join, arguments.items()))})")
+
+    for name in names:
+        publish(name, limit)
+        with pytest.raises(AssertionError, match=f"{state}: .*{name}.*{limit}"):
+            publish(name, limit + 1)
+
+
+@covers_each(
+    "command",
+    ("Configuration file", "worker --config={}"),
+    ("Secret or token file", "endpoint set idle --secret-file={}"),
+    ("Master key file", "endpoint list --master-key-file={}"),
+    ("TLS certificate or key file", "serve --listen=127.0.0.1:0 --tls-cert={0} --tls-key={0}"),
+)
+def test_files(surehook, tmp_path, limit, command):
+    file = tmp_path / "file"
+    file.touch()
+    for size in (limit, limit + 1, 2 * MEMORY_CAP):
+        os.truncate(file, size)
+        error = stderr_of(surehook, *(word.format(file) for word in command.split()))
+        assert (f"larger than {limit} bytes" in error) == (size > limit), error
