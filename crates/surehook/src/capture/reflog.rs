@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 pub use crate::model::cursor::Place;
 
 /// How many bytes are read at once.
-const BLOCK_BYTES: usize = 16 * 1024;
+pub(crate) const BLOCK_BYTES: usize = 16 * 1024;
 
 /// The person named in a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -253,8 +253,10 @@ pub fn parse(text: &[u8], kind: gix::hash::Kind) -> Option<Update> {
     let old = ObjectId::from_hex(&text[..digits]).ok()?;
     let new = ObjectId::from_hex(&text[digits + 1..2 * digits + 1]).ok()?;
     let rest = &text[2 * digits + 2..];
-    let who = &rest[..rest.iter().position(|byte| *byte == b'\t').unwrap_or(rest.len())];
-    let (identity, seconds) = signature(who);
+    // A name or address can contain tabs, so the message starts at the first tab after the address.
+    let address_end = rest.iter().position(|byte| *byte == b'>').unwrap_or(0);
+    let date_bytes = rest[address_end..].iter().take_while(|byte| **byte != b'\t').count();
+    let (identity, seconds) = signature(&rest[..address_end + date_bytes]);
     Some(Update { old, new, seconds: seconds.unwrap_or(0), identity })
 }
 
@@ -294,6 +296,13 @@ mod tests {
         latin.extend_from_slice(b"\xe9ric <e@x> 5 +0000\tm\xff");
         assert_eq!(parse(&latin, KIND).unwrap().identity.unwrap().name, b"\xe9ric");
         assert!(parse(format!("{A} {B} nobody").as_bytes(), KIND).unwrap().identity.is_none());
+    }
+
+    #[test]
+    fn an_identity_can_contain_tabs() {
+        let update = parse(format!("{A} {B} a\tb <c\td> 12 +0000\tby <x> 34").as_bytes(), KIND).unwrap();
+        assert_eq!(update.identity, Some(Identity { name: b"a\tb".to_vec(), email: b"c\td".to_vec() }));
+        assert_eq!(update.seconds, 12);
     }
 
     #[test]

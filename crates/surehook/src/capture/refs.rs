@@ -48,7 +48,7 @@ impl Refs {
         match read_packed(git_dir, kind) {
             Ok(packed) => {
                 for (name, value) in packed {
-                    refs.found.entry(name).or_insert(RefState::Value(value));
+                    refs.found.entry(name).or_insert_with(|| packed_state(git_dir, value));
                 }
             }
             Err(reason) => refs.doubts.push((Vec::new(), reason)),
@@ -145,7 +145,7 @@ pub fn read_some<'a>(
             *state = read_loose(git_dir, kind, name);
             if *state == RefState::Absent {
                 *state = match &packed {
-                    Ok(packed) => packed.get(*name).map_or(RefState::Absent, |value| RefState::Value(*value)),
+                    Ok(packed) => packed.get(*name).map_or(RefState::Absent, |value| packed_state(git_dir, *value)),
                     Err(reason) => RefState::Unknown(reason.clone()),
                 };
             }
@@ -215,6 +215,14 @@ fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
         Ok(value) if !value.is_null() => RefState::Value(value),
         _ => unknown(&"not a valid object id"),
     }
+}
+
+/// Git never writes a null id, and capture would take it for a deletion.
+fn packed_state(git_dir: &Path, value: ObjectId) -> RefState {
+    if value.is_null() {
+        return RefState::Unknown(format!("{}: not a valid object id", git_dir.join("packed-refs").display()));
+    }
+    RefState::Value(value)
 }
 
 pub(super) fn read_packed(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, ObjectId>, String> {
@@ -311,6 +319,18 @@ mod tests {
         assert_eq!(refs.state(b"refs/heads/link"), RefState::Symbolic);
         assert_eq!(refs.state(b"refs/heads/old-link"), RefState::Symbolic);
         assert_eq!(refs.state(b"refs/heads/empty"), RefState::Absent);
+    }
+
+    #[test]
+    fn a_null_id_in_packed_refs_makes_only_that_ref_unknown() {
+        let directory = tempfile::tempdir().unwrap();
+        let dir = directory.path();
+        put(dir, b"packed-refs", &format!("{} refs/heads/good\n{} refs/heads/null\n", id('a'), id('0')));
+        fs::create_dir(dir.join("refs")).unwrap();
+        let (refs, name) = (Refs::read(dir, KIND), b"refs/heads/null".as_slice());
+        assert!(matches!(refs.state(name), RefState::Unknown(_)));
+        assert_eq!(read_some(dir, KIND, [name])[name], refs.state(name));
+        assert_eq!(refs.state(b"refs/heads/good"), value('a'));
     }
 
     #[test]

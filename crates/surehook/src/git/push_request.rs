@@ -181,6 +181,8 @@ impl HeadParser {
         if self.bytes > self.limits.bytes_max {
             return Err(HeadError::TooLong);
         }
+        // Git removes one newline and no other whitespace.
+        let line = line.strip_suffix(b"\n").unwrap_or(line);
         match self.section {
             Section::Commands => self.take_command(line),
             Section::Options => self.take_option(line),
@@ -194,7 +196,7 @@ impl HeadParser {
         }
         // Git reads the capabilities up to the next NUL.
         let mut parts = line.split(|byte| *byte == 0);
-        let command = parts.next().unwrap_or_default().trim_ascii_end();
+        let command = parts.next().unwrap_or_default();
         if let Some(capabilities) = parts.next() {
             self.take_capabilities(capabilities);
         }
@@ -235,7 +237,8 @@ impl HeadParser {
 
     fn take_capabilities(&mut self, list: &[u8]) {
         for capability in list.split(|byte| b" \t\r\n".contains(byte)) {
-            match capability {
+            // Git accepts a value on any capability.
+            match before(capability, b'=') {
                 b"side-band-64k" => self.head.framing = Framing::SideBand,
                 b"push-options" => self.has_options = true,
                 _ => {}
@@ -244,7 +247,8 @@ impl HeadParser {
     }
 
     fn take_option(&mut self, line: &[u8]) -> Result<(), HeadError> {
-        let option = line.strip_suffix(b"\n").unwrap_or(line);
+        // Git passes options to hooks as C strings.
+        let option = before(line, 0);
         // An empty option costs memory too.
         self.option_bytes += option.len() + 1;
         if self.option_bytes > self.limits.option_bytes_max {
@@ -253,6 +257,11 @@ impl HeadParser {
         self.head.options.push(option.to_vec());
         Ok(())
     }
+}
+
+/// The text before the first `delimiter`, or all of it.
+fn before(text: &[u8], delimiter: u8) -> &[u8] {
+    text.split(|byte| *byte == delimiter).next().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -361,6 +370,27 @@ mod tests {
         let shallow = packet(b"shallow 1111111111111111111111111111111111111111");
         assert!(read(&shallow.repeat(30), 64).is_ok());
         assert_eq!(read(&shallow.repeat(40), 64), Err(HeadError::TooLong));
+    }
+
+    #[test]
+    fn a_capability_with_a_value_is_still_requested() {
+        let commands = [command("refs/heads/a", "side-band-64k=1 push-options=1"), FLUSH.to_vec()].concat();
+        assert_eq!(read(&commands, 9).unwrap().1.framing, Framing::SideBand);
+        assert_eq!(read(&[commands, packet(&[b'o'; 30]).to_vec()].concat(), 9), Err(HeadError::OptionsTooLong));
+    }
+
+    #[test]
+    fn trailing_whitespace_is_part_of_a_ref_name() {
+        for (sent, name) in [("refs/a\n", "refs/a"), ("refs/a \n", "refs/a "), ("refs/a\n\0atomic", "refs/a\n")] {
+            let head = read(&packet(format!("{OLD_NEW} {sent}").as_bytes()), 9).unwrap().1;
+            assert_eq!(Vec::from_iter(head.updates.into_keys()), [name.as_bytes()]);
+        }
+    }
+
+    #[test]
+    fn an_option_ends_at_nul() {
+        let body = [command("refs/heads/a", "push-options"), FLUSH.to_vec(), packet(b"ci.skip\0x\n").to_vec()].concat();
+        assert_eq!(read(&body, 9).unwrap().1.options, [b"ci.skip"]);
     }
 
     proptest! {

@@ -72,10 +72,11 @@ pub fn commit(bytes: &[u8]) -> Option<Commit<'_>> {
     let tree = ObjectId::from_hex(headers.next()?.strip_prefix(b"tree ")?).ok()?;
     // As in git: parents count only right after the tree. Of repeated headers, the last identity and the first encoding count.
     let parents = headers.clone().map_while(|line| line.strip_prefix(b"parent "));
+    let parent_id = |digits| ObjectId::from_hex(digits).ok().filter(|id| id.kind() == tree.kind());
     let identity = |key| last_header(bytes, key).and_then(signature).unwrap_or_default();
     Some(Commit {
         tree,
-        parents: parents.map(|id| ObjectId::from_hex(id).ok()).collect::<Option<_>>()?,
+        parents: parents.map(parent_id).collect::<Option<_>>()?,
         author: identity(b"author ".as_slice()),
         committer: identity(b"committer "),
         encoding: headers.find_map(|line| line.strip_prefix(b"encoding ")),
@@ -110,7 +111,7 @@ pub fn tree(mut bytes: &[u8], kind: gix::hash::Kind) -> Option<Vec<TreeEntry>> {
     let mut entries = Vec::new();
     while !bytes.is_empty() {
         let space = bytes.iter().position(|byte| *byte == b' ')?;
-        let mode = u32::from_str_radix(std::str::from_utf8(&bytes[..space]).ok()?, 8).ok()?;
+        let mode = file_mode(&bytes[..space])?;
         let rest = &bytes[space + 1..];
         let nul = rest.iter().position(|byte| *byte == 0)?;
         let id = rest.get(nul + 1..nul + 1 + id_bytes)?;
@@ -118,6 +119,12 @@ pub fn tree(mut bytes: &[u8], kind: gix::hash::Kind) -> Option<Vec<TreeEntry>> {
         bytes = &rest[nul + 1 + id_bytes..];
     }
     Some(entries)
+}
+
+/// Parses octal digits without a sign. As in git, bits that overflow are discarded.
+fn file_mode(digits: &[u8]) -> Option<u32> {
+    let mode = digits.iter().try_fold(0_u32, |mode, digit| Some((mode << 3) | char::from(*digit).to_digit(8)?));
+    mode.filter(|_| !digits.is_empty())
 }
 
 /// Splits `Name <email> seconds zone` as git does. The address ends at the first `>`; without one there is no identity.
@@ -167,6 +174,22 @@ mod tests {
         assert_eq!(commit(b"author x\n\nm"), None);
         assert_eq!(signature(b"nobody"), None);
         assert_eq!(signature(b"> x <"), None);
+    }
+
+    #[test]
+    fn a_parent_must_have_the_hash_kind_of_the_tree() {
+        for (tree, parent) in [(40, 64), (64, 40)] {
+            let text = format!("tree {}\nparent {}\n\nm", "a".repeat(tree), "b".repeat(parent));
+            assert_eq!(commit(text.as_bytes()), None);
+        }
+    }
+
+    #[test]
+    fn file_modes_are_read_as_git_reads_them() {
+        for (mode, expected) in [("7000000100644", Some(0o100_644)), ("+100644", None), ("8", None), ("", None)] {
+            let entries = tree(format!("{mode} f\0{}", "a".repeat(20)).as_bytes(), gix::hash::Kind::Sha1);
+            assert_eq!(entries.map(|entries| entries[0].mode), expected, "{mode}");
+        }
     }
 
     #[test]
