@@ -2,7 +2,7 @@
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
 standard_steps='format clippy lint-scripts licences rust-api build schema tests upgrade ownership interop api limits browser drill demo readme'
-long_steps='pooled slow properties kills drills naive newest postgres-upgrade interop-long schemathesis timeouts first-run benches package'
+long_steps='pooled slow properties fuzz kills drills naive newest postgres-upgrade interop-long schemathesis timeouts first-run benches package'
 
 prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
@@ -35,17 +35,19 @@ drill() {
 
 step_format() {
     cargo fmt --all --check
+    cargo fmt --manifest-path fuzz/Cargo.toml --check
 }
 
 step_clippy() {
     workspace clippy --quiet --all-targets -- -D warnings
+    cargo clippy --locked --quiet --manifest-path fuzz/Cargo.toml --target-dir "$target" --no-default-features -- -D warnings
 }
 
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook/src/git/protection.sh \
-            scripts/quick-start.sh tests/browser/run tests/interop/run benches/run
+            scripts/quick-start.sh tests/browser/run tests/interop/run benches/run fuzz/run
     else
         skip shellcheck shellcheck
     fi
@@ -156,6 +158,10 @@ step_properties() {
     export PROPTEST_CASES="${PROPTEST_CASES:-200000}"
     cargo_tests --lib --test webhook
     cargo_tests --test product announce::payloads::
+}
+
+step_fuzz() {
+    fuzz/run "${FUZZ_SECONDS:-300}"
 }
 
 # Repetition exposes faults that depend on the moment of a kill.
