@@ -130,7 +130,7 @@ async fn short_commands_that_come_and_go_at_once_all_get_their_answer() {
 #[tokio::test]
 async fn a_command_that_is_interrupted_leaves_no_server_behind() {
     let (_folder, data) = place("data");
-    let mut command = Command::new(crate::world::program());
+    let mut command = crate::world::isolated_command();
     // It waits for the secret, with the database open.
     let arguments = ["endpoint", "add", "ci", "--repo", "*", "--url", "https://ci.example.com/", "--secret-file", "-"];
     command.args(arguments).arg("--data").arg(&data).stdin(Stdio::piped()).stdout(Stdio::null());

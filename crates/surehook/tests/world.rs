@@ -26,6 +26,13 @@ pub(crate) fn program() -> &'static str {
     OTHER.as_deref().unwrap_or(env!("CARGO_BIN_EXE_surehook"))
 }
 
+/// Runs the binary under test without this machine's configuration file.
+pub(crate) fn isolated_command() -> Command {
+    let mut command = Command::new(program());
+    command.env("SUREHOOK_CONFIG", "/dev/null");
+    command
+}
+
 pub(crate) struct World {
     /// Where the program's database is: `database`, unless a test has a cluster of its own.
     pub(crate) database_url: String,
@@ -67,7 +74,7 @@ impl World {
     }
 
     pub(crate) fn command(&self, url: &str, arguments: &[&str]) -> Command {
-        let mut command = Command::new(program());
+        let mut command = isolated_command();
         for name in ["SUREHOOK_SECRET", "SUREHOOK_LOG", "RUST_BACKTRACE"] {
             command.env_remove(name);
         }

@@ -38,7 +38,10 @@ impl Launcher {
         for name in ["SUREHOOK_SECRET", "SUREHOOK_SCHEMA", "RUST_BACKTRACE"] {
             command.env_remove(name);
         }
-        command.env("SUREHOOK_DATA", data).env("SUREHOOK_DATABASE_URL", database_url);
+        command
+            .env("SUREHOOK_CONFIG", "/dev/null")
+            .env("SUREHOOK_DATA", data)
+            .env("SUREHOOK_DATABASE_URL", database_url);
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
         command
     }

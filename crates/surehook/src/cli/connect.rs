@@ -11,6 +11,7 @@ use super::{CliError, Globals};
 use crate::app::migrations::{self, AppliedMigrations};
 use crate::app::{App, AppError, encryption};
 use crate::config::file::DatabaseConfig;
+use crate::config::validate::is_inline_secret;
 use crate::postgres::{Embedded, Role};
 
 /// A command's database connection.
@@ -28,6 +29,8 @@ pub struct Connected {
 const SESSIONS_MAX: usize = 3;
 
 /// Connects to the selected database and applies pending migrations. Fails if its master key is missing.
+///
+/// Uses the options as given. Only [`run`](super::run) completes them from the configuration file.
 pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
     let connected =
         open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await?;
@@ -153,14 +156,14 @@ async fn open_pool(
     Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded })
 }
 
-fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
+pub(super) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
     MasterKeys::read(path).map_err(|error| {
         let name = path.to_string_lossy();
         // A key in place of the path must not reach the log.
-        let name = if name.trim_end().ends_with('=') { "(the setting must be a path, not the key)" } else { &*name };
+        let name = if is_inline_secret(&name) { "(the setting must be a path, not the key)" } else { &*name };
         CliError::new(
             format!("Cannot read the master key file {name}: {error}."),
-            "Check SUREHOOK_MASTER_KEY_FILE or --master-key-file. See docs/encryption.md.",
+            "Check master_key_file, SUREHOOK_MASTER_KEY_FILE or --master-key-file. See docs/encryption.md.",
         )
     })
 }

@@ -28,7 +28,8 @@ pub(super) async fn run(globals: &Globals, args: DashboardArgs, out: Out) -> Res
             let result = sessions::end_all(app).await?;
             return out.one(&result, || format!("Ended {}.", count(result.ended, "session", "sessions")));
         }
-        let link = sessions::create_link(app, args.url).await?;
+        let configured = || crate::config::urls::public_url(&globals.configuration.settings.public_url).ok();
+        let link = sessions::create_link(app, args.url.or_else(configured)).await?;
         out.verbatim(&link, || invitation(&link))
     })
     .await?;

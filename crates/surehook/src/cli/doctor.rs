@@ -2,14 +2,15 @@
 
 use std::process::ExitCode;
 
+use super::config::Selection;
 use super::connect::connect_existing;
 use super::output::Out;
 use super::{CliError, Globals};
-use crate::app::doctor::{self, Finding, Level};
+use crate::app::doctor::{self, DoctorReport, Finding, Level};
 use crate::app::{App, AppError};
 
 pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliError> {
-    let report = match connect_existing(globals).await {
+    let mut report = match connect_existing(globals).await {
         Ok(connected) => {
             let mut app = App::new(connected.database.clone());
             // A data directory and a database can be mismatched only if both were given.
@@ -22,7 +23,25 @@ pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliErro
         }
         Err(error) => doctor::without_database(AppError::unavailable(error.problem).hint(error.advice)).await,
     };
-    out.one(&report, || report.findings.iter().map(finding_text).collect::<Vec<_>>().join("\n"))?;
+    let file = &globals.configuration.file;
+    if !matches!(file, Selection::None) {
+        report.findings.insert(0, configuration_finding(Level::Ok, file.to_string(), None));
+    }
+    print(&report, out)
+}
+
+/// Runs no other check, because the installation is unknown.
+pub(super) fn report_configuration_error(error: CliError, out: Out) -> Result<ExitCode, CliError> {
+    let finding = configuration_finding(Level::Fail, error.problem, Some(error.advice));
+    print(&DoctorReport { result: Level::Fail, findings: vec![finding] }, out)
+}
+
+fn configuration_finding(result: Level, found: String, advice: Option<String>) -> Finding {
+    Finding { check: "configuration".into(), result, found, advice }
+}
+
+fn print(report: &DoctorReport, out: Out) -> Result<ExitCode, CliError> {
+    out.one(report, || report.findings.iter().map(finding_text).collect::<Vec<_>>().join("\n"))?;
     Ok(if report.result == Level::Fail { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 

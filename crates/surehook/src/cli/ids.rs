@@ -66,6 +66,7 @@ fn parse_with(resolved: Uuid) -> (Cli, ArgMatches) {
     if let Err(message) = select_installation(&mut cli, &matches) {
         Cli::command().error(clap::error::ErrorKind::ArgumentConflict, message).exit();
     }
+    cli.globals.configuration.record_options(&matches);
     (cli, matches)
 }
 

@@ -23,7 +23,7 @@ pub struct MigrateArgs {
     print: bool,
     /// Migrate the tables of `surehook receive` instead
     #[arg(long)]
-    receiver: bool,
+    pub(super) receiver: bool,
 }
 
 pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Result<ExitCode, CliError> {

@@ -6,6 +6,7 @@ mod audit;
 pub mod backfill;
 mod backup;
 mod client;
+mod config;
 mod connect;
 mod dashboard;
 pub mod delivery;
@@ -44,10 +45,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use surehook_outbox::store::Schema;
 use tokio::task::JoinSet;
 
+pub use config::Configuration;
 pub use connect::{Connected, connect, connect_receive};
 pub use failure::CliError;
 pub use network::NetworkArgs;
@@ -95,6 +98,11 @@ pub struct Cli {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Globals {
+    /// TOML configuration file, or /dev/null for none [default: /etc/surehook/surehook.toml, if it exists]
+    #[arg(long, global = true, value_name = "FILE", env = "SUREHOOK_CONFIG")]
+    // The default parser would reject an empty variable.
+    #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub config: Option<PathBuf>,
     /// Directory for repositories, builds and the embedded PostgreSQL server [default: /var/lib/surehook for root,
     /// otherwise $XDG_DATA_HOME/surehook or ~/.local/share/surehook]
     #[arg(long, global = true, value_name = "DIR", env = "SUREHOOK_DATA")]
@@ -122,12 +130,15 @@ pub struct Globals {
     /// Print JSON: an array for a list, otherwise one object
     #[arg(long, global = true)]
     pub json: bool,
-    /// Show header values and the secret parts of URLs in text output. JSON output is never masked
+    /// Show header values and the secret parts of URLs in text output. Only `config show` also masks JSON
     #[arg(long, global = true)]
     pub reveal: bool,
     /// Format of the log on standard error
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
     pub log: LogFormat,
+    /// The settings that result from these options and the configuration file.
+    #[arg(skip)]
+    pub configuration: Configuration,
 }
 
 impl Globals {
@@ -164,6 +175,9 @@ pub enum Command {
         Exits with 1 if a check fails. Warnings do not affect the exit code."
     )]
     Doctor,
+    /// Check or print the configuration
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     /// Inject faults during pushes and verify that no webhook is lost (runs surehook-drill)
     Drill(drill::DrillArgs),
     /// Back up the database and hosted repositories without stopping the server
@@ -284,8 +298,14 @@ const INTERRUPTED: u8 = 130;
 
 /// A signal drops the running command, which stops whatever it started, such as the embedded PostgreSQL server. A
 /// second signal exits immediately.
-async fn dispatch(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<ExitCode, CliError> {
+async fn dispatch(mut cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<ExitCode, CliError> {
     client::check_supported(&cli)?;
+    match config::load(&mut cli) {
+        Err(error) if matches!(cli.command, Command::Doctor) => {
+            return doctor::report_configuration_error(error, Out::new(cli.globals.json));
+        }
+        loaded => loaded?,
+    }
     match &cli.command {
         // These handle signals themselves.
         Command::Serve(_) | Command::Worker(_) | Command::Demo(_) | Command::Drill(_) => return execute(cli).await,
@@ -301,7 +321,7 @@ async fn dispatch(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result<Exi
     });
     let command = async {
         let cli = match abbreviated {
-            Some(id) => id.expand(&cli.globals).await?,
+            Some(id) => Cli { command: id.expand(&cli.globals).await?.command, ..cli },
             None => cli,
         };
         execute(cli).await
@@ -322,6 +342,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Demo(args) => services::demo(globals, args).await,
         Command::Dashboard(args) => dashboard::run(&globals, args, out).await,
         Command::Doctor => doctor::run(&globals, out).await,
+        Command::Config(command) => config::run(&globals, command, out).await,
         Command::Migrate(args) => migrate::run(&globals, args, out).await,
         Command::Drill(args) => drill::run(&globals, &args),
         Command::Backup(args) => backup::backup(&globals, args, out).await,

@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::CliError;
-use crate::config::file::{Config, OutboundConfig};
+use crate::config::file::Config;
 
 /// Options that override `[http]` and `[metrics]` in the configuration file.
 #[derive(Clone, Debug, Default, Args)]
@@ -31,10 +30,4 @@ impl NetworkArgs {
             config.metrics.listen = address.to_string();
         }
     }
-}
-
-pub(super) fn use_proxy(outbound: &OutboundConfig) -> Result<(), CliError> {
-    outbound
-        .apply()
-        .map_err(|reason| CliError::new(format!("Invalid {reason}."), "See docs/network.md#outbound-proxy."))
 }

@@ -1,17 +1,19 @@
 //! The long-running commands `serve`, `worker` and `demo`, with their signal handling and logging.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 use futures_util::future::OptionFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::config::Selection;
 use super::connect::{connect_service, data_dir};
-use super::network::{NetworkArgs, use_proxy};
+use super::network::NetworkArgs;
 use super::{CliError, Connected, Globals, LogFormat};
-use crate::config::file::{self, Config};
+use crate::config::file::Config;
+use crate::config::network::DEFAULT_LISTEN;
 use crate::repository::hosted::root_service::RootService;
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 use crate::telemetry::logs::{self, Style};
@@ -26,8 +28,8 @@ use surehook_outbox::error_chain;
     Serves /NAME.git (Git over HTTP), /api/v1, /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
     SIGTERM or Ctrl-C finishes in-flight work and exits; a second signal exits immediately.")]
 pub struct ServeArgs {
-    /// Address to listen on; port 0 picks a free port
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = "127.0.0.1:8080")]
+    /// Address to listen on, instead of http.listen in the configuration file; port 0 picks a free port
+    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = DEFAULT_LISTEN)]
     pub listen: SocketAddr,
     /// The base URL at which clients reach this server, for the URLs in payloads [default: the listen address]
     #[arg(long, value_name = "URL", env = "SUREHOOK_PUBLIC_URL", value_parser = crate::config::urls::public_url)]
@@ -35,7 +37,7 @@ pub struct ServeArgs {
     /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     pub retention_days: Option<u16>,
-    /// TOML configuration file; see docs/configuration.md
+    /// TOML configuration file, or /dev/null for none [default: $SUREHOOK_CONFIG, or /etc/surehook/surehook.toml]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// TLS and the metrics listener.
@@ -48,7 +50,7 @@ pub struct ServeArgs {
 #[command(after_help = "Examples:\n  \
     surehook worker --database-url postgres://surehook@db/surehook\n  \
     SUREHOOK_DATABASE_URL=… surehook worker --listen 127.0.0.1:9090     with /healthz and /metrics\n\n\
-    Requires --database-url. Any number of workers can share one database.")]
+    Requires --database-url or database.url. Any number of workers can share one database.")]
 pub struct WorkerArgs {
     /// Serve /api/v1, /healthz, /readyz and /metrics on this address
     #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address)]
@@ -56,7 +58,7 @@ pub struct WorkerArgs {
     /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
     pub retention_days: Option<u16>,
-    /// TOML configuration file; see docs/configuration.md
+    /// TOML configuration file, or /dev/null for none [default: $SUREHOOK_CONFIG, or /etc/surehook/surehook.toml]
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// TLS and the metrics listener.
@@ -77,7 +79,8 @@ pub struct DemoArgs {
 
 pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode, CliError> {
     start_logs(&globals)?;
-    let mut config = settings(args.config.as_deref(), args.retention_days, args.network)?;
+    let mut config = settings(&globals, args.retention_days, args.network);
+    let listen = globals.configuration.listen_address(args.listen)?;
     let scheme = config.http.scheme();
     if let Some(url) = args.public_url.filter(|url| !url.is_empty()) {
         config.public_url = url;
@@ -92,7 +95,7 @@ pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode,
         }
     };
     let (database, data) = (connected.database.clone(), data_dir(&globals));
-    let settings = ServeSettings { listen: args.listen, database, data, watchdog, config };
+    let settings = ServeSettings { listen, database, data, watchdog, config };
     let server = match Server::start(settings).await {
         Ok(server) => server,
         Err(error) => {
@@ -109,11 +112,13 @@ pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCod
     if globals.database_url.is_none() {
         return Err(CliError::new(
             "A worker requires an external database.",
-            "Pass --database-url or set SUREHOOK_DATABASE_URL.",
+            "Pass --database-url, or set SUREHOOK_DATABASE_URL or database.url.",
         ));
     }
     start_logs(&globals)?;
-    let config = settings(args.config.as_deref(), args.retention_days, args.network)?;
+    let mut config = settings(&globals, args.retention_days, args.network);
+    // In a file shared with `serve`, 0 leaves delivery to processes such as this one.
+    config.worker.count = config.worker.count.max(1);
     let scheme = config.http.scheme();
     let signals = Signals::for_service()?;
     let connected = connect_service(&globals, &config.database).await?;
@@ -229,19 +234,19 @@ fn start_logs_with(globals: &Globals, filter: Option<String>) -> Result<(), CliE
     })
 }
 
-/// Reads the configuration file and applies the options that override it, and its outbound proxy.
-fn settings(path: Option<&Path>, retention_days: Option<u16>, network: NetworkArgs) -> Result<Config, CliError> {
-    let mut config = read_config(path)?;
+/// Logs the configuration file, and applies the options of a service to its settings.
+fn settings(globals: &Globals, retention_days: Option<u16>, network: NetworkArgs) -> Config {
+    match &globals.configuration.file {
+        Selection::None => {}
+        file @ Selection::Ignored(_) => tracing::warn!(%file, "using the default configuration"),
+        file @ (Selection::Named(_) | Selection::System(_)) => tracing::info!(%file, "loaded the configuration"),
+    }
+    let mut config = Config::clone(&globals.configuration.settings);
     network.apply(&mut config);
-    use_proxy(&config.outbound)?;
     if let Some(days) = retention_days {
         config.retention.published_days = days;
     }
-    Ok(config)
-}
-
-fn read_config(path: Option<&Path>) -> Result<Config, CliError> {
-    file::read(path).map_err(|error| CliError::new(format!("{error}."), "See docs/configuration.md for all settings."))
+    config
 }
 
 impl From<ServeError> for CliError {

@@ -13,7 +13,7 @@ use super::Cli;
 use crate::app::wording::shell_quote;
 
 const PROGRAM: &str = "surehook ";
-const OPTIONS: [&str; 6] = ["data", "database_url", "pooler", "schema", "server", "server_token_file"];
+const OPTIONS: [&str; 7] = ["config", "data", "database_url", "pooler", "schema", "server", "server_token_file"];
 const PASSWORD_NOTE: &str = "(The database password is left out. Provide it in PGPASSWORD or ~/.pgpass.)";
 
 static INVOCATION: OnceLock<Invocation> = OnceLock::new();

@@ -8,15 +8,21 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::Pooler;
 use surehook_outbox::maintenance::retention::RetentionSettings;
+use surehook_outbox::store::Schema;
 
+use super::document::Document;
 pub use super::network::{HttpConfig, MetricsConfig, OutboundConfig};
+use super::watchdog::Hidden;
 pub use super::watchdog::WatchdogConfig;
-use crate::model::alert::kind_names;
 
 /// The contents of the configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
+    /// The directory for repositories and the embedded PostgreSQL server. Empty: the default.
+    pub data_dir: String,
+    /// The file with the key that encrypts stored secrets. Empty: no encryption.
+    pub master_key_file: String,
     /// The base URL at which clients reach this server, for the URLs in payloads. Empty: the listen address.
     pub public_url: String,
     /// The listener for Git, the API and the dashboard.
@@ -93,6 +99,10 @@ pub struct GitConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DatabaseConfig {
+    /// The connection string of an external server. Empty: the embedded server.
+    pub url: Hidden,
+    /// The schema of surehook's tables and functions. Empty: the search path.
+    pub schema: String,
     /// The most PostgreSQL connections that this process opens.
     #[serde(rename = "connections_max", alias = "sessions_max")]
     pub sessions_max: usize,
@@ -226,7 +236,7 @@ impl Default for GitConfig {
 
 impl Default for DatabaseConfig {
     fn default() -> Self {
-        Self { sessions_max: 16, pooler: PoolerKind::None }
+        Self { url: Hidden::default(), schema: String::new(), sessions_max: 16, pooler: PoolerKind::None }
     }
 }
 
@@ -282,6 +292,13 @@ impl Default for StopConfig {
     }
 }
 
+impl DatabaseConfig {
+    pub(crate) fn parsed_schema(&self) -> Result<Option<Schema>, String> {
+        let schema = (!self.schema.is_empty()).then(|| self.schema.parse::<Schema>());
+        schema.transpose().map_err(|error| format!("database.schema: {error}"))
+    }
+}
+
 impl Config {
     /// Retention of finished events and deliveries.
     pub fn retention(&self) -> RetentionSettings {
@@ -319,106 +336,10 @@ pub enum ConfigError {
 /// Reads a configuration file; without one, the defaults.
 pub fn read(path: Option<&Path>) -> Result<Config, ConfigError> {
     let Some(path) = path else { return Ok(Config::default()) };
-    let text =
-        crate::config::input::read_text(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-    let wrong = |message: String| ConfigError::Wrong { path: path.to_owned(), message };
-    let mut config: Config = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    config.public_url =
-        super::urls::public_url(&config.public_url).map_err(|reason| wrong(format!("public_url: {reason}")))?;
-    check(&config).map_err(|message| wrong(message.to_owned()))?;
-    super::network::check(&config.http, &config.metrics, &config.outbound).map_err(wrong)?;
-    Ok(config)
-}
-
-fn check(config: &Config) -> Result<(), &'static str> {
-    let worker = &config.worker;
-    let least = [
-        (worker.lanes_per_claim, "worker.lanes_per_claim must be at least 1"),
-        (worker.deliveries_per_read, "worker.deliveries_per_read must be at least 1"),
-        (worker.lanes_in_flight_max, "worker.lanes_in_flight_max must be at least 1"),
-        (worker.window_start, "worker.initial_concurrency must be at least 1"),
-        (config.git.fetches_max, "git.fetches_max must be at least 1"),
-        (config.follow.polls_max, "follow.polls_max must be at least 1"),
-        (config.git.pushes_max, "git.pushes_max must be at least 1"),
-    ];
-    if let Some((_, message)) = least.iter().find(|(value, _)| *value == 0) {
-        return Err(message);
-    }
-    if worker.poll_ms < 10 {
-        return Err("worker.poll_ms must be at least 10");
-    }
-    if worker.still_after_s == 0 {
-        return Err("worker.stall_timeout_s must be at least 1");
-    }
-    if config.scan.every_s == 0 {
-        return Err("scan.every_s must be at least 1");
-    }
-    if config.upkeep.every_s == 0 {
-        return Err("maintenance.every_s must be at least 1");
-    }
-    if config.retention.published_days == 0 || config.retention.attempt_bodies_days == 0 {
-        return Err("retention.published_days and retention.attempt_bodies_days must be at least 1");
-    }
-    if config.retention.every_s == 0 {
-        return Err("retention.every_s must be at least 1");
-    }
-    if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
-        return Err("alerts.mute contains an unknown alert kind; see docs/alerts.md#alert-kinds");
-    }
-    if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {
-        return Err("alerts.runbook_url must be a URL");
-    }
-    if config.database.sessions_max < 4 {
-        return Err(
-            "database.connections_max must be at least 4: claiming, recording, the heartbeat and a push each need one",
-        );
-    }
-    Ok(())
+    Document::read(path)?.parse()
 }
 
 /// The default configuration as a file.
 pub fn reference() -> String {
     toml::to_string(&Config::default()).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn renamed_keys_keep_their_old_names() {
-        for (old, new) in [
-            ("worker.window_start", "worker.initial_concurrency"),
-            ("worker.still_after_s", "worker.stall_timeout_s"),
-            ("database.sessions_max", "database.connections_max"),
-            ("upkeep.whole_every_days", "maintenance.full_repack_days"),
-            ("upkeep.log_days", "maintenance.reflog_days"),
-            ("stop.grace_s", "shutdown.grace_s"),
-            ("watchdog.database_away_s", "watchdog.database_unavailable_s"),
-        ] {
-            let parse = |key| toml::from_str::<Config>(&format!("{key} = 99")).unwrap();
-            assert_eq!(parse(old), parse(new));
-            assert_ne!(parse(new), Config::default());
-        }
-    }
-
-    #[test]
-    fn the_reference_is_the_default_and_unknown_keys_are_errors() {
-        let parsed: Config = toml::from_str(&reference()).unwrap();
-        assert_eq!(parsed, Config::default());
-        check(&parsed).unwrap();
-        for text in ["[worker]\nworkers = 3", "[other]\n", "worker = 3", "[worker]\ncount = -1"] {
-            assert!(toml::from_str::<Config>(text).is_err(), "{text}");
-        }
-        for text in [
-            "[retention]\npublished_days = 0",
-            "[scan]\nevery_s = 0",
-            "[database]\nsessions_max = 1",
-            "[worker]\npoll_ms = 1",
-            "[alerts]\nmute = [\"dead\"]",
-            "[alerts]\nrunbook_url = \"x\"",
-        ] {
-            assert!(check(&toml::from_str(text).unwrap()).is_err(), "{text}");
-        }
-    }
 }

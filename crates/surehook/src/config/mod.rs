@@ -2,18 +2,31 @@
 //! command-line options read the environment.
 #![expect(clippy::disallowed_methods, reason = "only this module reads the environment")]
 
+pub(crate) mod document;
 pub mod file;
 pub(crate) mod input;
 pub(crate) mod network;
 pub(crate) mod urls;
+pub(crate) mod validate;
 mod watchdog;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::{PoisonError, RwLock};
+
+/// The configuration that the service and commands share.
+pub(crate) const SYSTEM_FILE: &str = "/etc/surehook/surehook.toml";
+/// The value of `--config` that selects no file.
+pub(crate) const NO_FILE: &str = "/dev/null";
+pub(crate) const SYSTEM_DATA_DIR: &str = "/var/lib/surehook";
+const DEMO_DIRECTORY: &str = "demo";
+
+/// The `git.program` setting of this process.
+static GIT_PROGRAM: RwLock<String> = RwLock::new(String::new());
 
 /// The default data directory: `$XDG_DATA_HOME/surehook` or `~/.local/share/surehook`. For root it is
 /// `/var/lib/surehook`, because PostgreSQL's account cannot access root's home.
 pub fn default_data_dir() -> PathBuf {
-    let system = PathBuf::from("/var/lib/surehook");
+    let system = PathBuf::from(SYSTEM_DATA_DIR);
     if rustix::process::geteuid().is_root() {
         return system;
     }
@@ -26,6 +39,27 @@ pub fn default_data_dir() -> PathBuf {
     }
 }
 
+/// The data directory in this user's home, if anything but the demo has used it.
+pub(crate) fn personal_installation() -> Option<PathBuf> {
+    let directory = default_data_dir();
+    let is_used = directory.read_dir().ok()?.flatten().any(|entry| entry.file_name() != DEMO_DIRECTORY);
+    (is_used && !directory.starts_with(SYSTEM_DATA_DIR)).then_some(directory)
+}
+
+/// The default data directory of the demo. Root's demo stays out of the directory of an installed service.
+pub(crate) fn demo_data_dir() -> PathBuf {
+    let directory = default_data_dir();
+    if directory == Path::new(SYSTEM_DATA_DIR) && Path::new(SYSTEM_FILE).exists() {
+        return format!("{SYSTEM_DATA_DIR}-{DEMO_DIRECTORY}").into();
+    }
+    directory.join(DEMO_DIRECTORY)
+}
+
+/// The value of an environment variable, unless it is empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|text| !text.is_empty())
+}
+
 /// The host name.
 pub fn node_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
@@ -33,12 +67,12 @@ pub fn node_name() -> String {
 
 /// The log filter in `SUREHOOK_LOG`.
 pub fn log_filter() -> Option<String> {
-    std::env::var("SUREHOOK_LOG").ok().filter(|text| !text.is_empty())
+    variable("SUREHOOK_LOG")
 }
 
 /// The token for `--server` in `SUREHOOK_TOKEN`. It has no option, because other users can read the process list.
 pub(crate) fn server_token() -> Option<secrecy::SecretString> {
-    std::env::var("SUREHOOK_TOKEN").ok().filter(|text| !text.is_empty()).map(Into::into)
+    variable("SUREHOOK_TOKEN").map(Into::into)
 }
 
 /// The directory in which tests arm crash points. The variable has no `SUREHOOK_` prefix, so build runners inherit it.
@@ -50,6 +84,16 @@ pub fn crash_points() -> Option<PathBuf> {
 /// The user's `PATH`, or a default.
 pub fn search_path() -> std::ffi::OsString {
     std::env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into())
+}
+
+/// Sets the result of [`default_git_program`].
+pub(crate) fn use_git_program(configured: &str) {
+    *GIT_PROGRAM.write().unwrap_or_else(PoisonError::into_inner) = configured.into();
+}
+
+/// The git program of this process's configuration.
+pub(crate) fn default_git_program() -> PathBuf {
+    git_program(&GIT_PROGRAM.read().unwrap_or_else(PoisonError::into_inner))
 }
 
 /// The git program to run: `SUREHOOK_GIT`, else `configured` unless it is empty, else `git`.

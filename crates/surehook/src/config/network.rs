@@ -8,6 +8,7 @@ use surehook_outbox::model::ranges::AddressRanges;
 
 use super::watchdog::Hidden;
 
+pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 pub(crate) const DEFAULT_CONNECTIONS_MAX: usize = 1024;
 const CONNECTIONS_MIN: usize = 16;
 
@@ -15,6 +16,8 @@ const CONNECTIONS_MIN: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpConfig {
+    /// The address of `serve`. Workers and the receiver do not use it.
+    pub listen: String,
     /// A PEM certificate chain, leaf first. Empty: plain HTTP.
     pub tls_cert_file: String,
     /// Its PEM private key.
@@ -50,10 +53,11 @@ pub struct OutboundConfig {
 impl Default for HttpConfig {
     fn default() -> Self {
         Self {
+            listen: DEFAULT_LISTEN.into(),
             tls_cert_file: String::new(),
             tls_key_file: String::new(),
             connections_max: DEFAULT_CONNECTIONS_MAX,
-            auth_failures_per_minute: 0,
+            auth_failures_per_minute: 60,
             trusted_proxies: Vec::new(),
         }
     }
@@ -66,6 +70,10 @@ impl Default for MetricsConfig {
 }
 
 impl HttpConfig {
+    pub(crate) fn address(&self) -> Result<SocketAddr, String> {
+        super::input::listen_address(&self.listen).map_err(|reason| format!("http.listen: {reason}"))
+    }
+
     pub(crate) fn has_tls(&self) -> bool {
         !self.tls_cert_file.is_empty()
     }
@@ -113,6 +121,7 @@ pub(super) fn check(http: &HttpConfig, metrics: &MetricsConfig, outbound: &Outbo
     if http.connections_max < CONNECTIONS_MIN {
         return Err(format!("http.connections_max must be at least {CONNECTIONS_MIN}"));
     }
+    http.address()?;
     http.trusted_ranges()?;
     metrics.address()?;
     outbound.configured().map(drop)

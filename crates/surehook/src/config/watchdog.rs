@@ -45,7 +45,7 @@ pub struct WatchdogConfig {
 /// A string that `Debug` output omits.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(transparent)]
-pub struct Hidden(pub(super) String);
+pub struct Hidden(pub(crate) String);
 
 impl std::fmt::Debug for Hidden {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -79,7 +79,7 @@ impl WatchdogConfig {
             return Ok(None);
         }
         if !is_pagerduty && self.format != "native" {
-            return Err(format!("watchdog.format must be native or pagerduty, not {}", self.format));
+            return Err("watchdog.format must be native or pagerduty".into());
         }
         if self.every_s == 0 {
             return Err("watchdog.every_s must be at least 1".into());
@@ -96,12 +96,13 @@ impl WatchdogConfig {
                 .and_then(crate::config::input::read_secret)
                 .map_err(|error| format!("watchdog.secret_file {file} cannot be read: {error}"))?,
             (text, "") => text.to_owned(),
-            _ => return Err("set only one of watchdog.secret and watchdog.secret_file".into()),
+            _ => return Err("watchdog.secret and watchdog.secret_file cannot both be set".into()),
         };
+        let key = if self.secret_file.is_empty() { "watchdog.secret" } else { "watchdog.secret_file" };
         if is_pagerduty && text.chars().count() != ROUTING_KEY_CHARS {
-            return Err(format!("watchdog: a PagerDuty routing key has {ROUTING_KEY_CHARS} characters"));
+            return Err(format!("{key}: a PagerDuty routing key has {ROUTING_KEY_CHARS} characters"));
         }
-        let secret = Secret::parse(&text).map_err(|error| format!("watchdog: invalid secret: {error}"))?;
+        let secret = Secret::parse(&text).map_err(|error| format!("{key}: invalid secret: {error}"))?;
         let (format, allow_private) = (self.format.clone(), self.allow_private);
         Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_TIMEOUT }))
     }

@@ -42,7 +42,7 @@ pub struct GitSettings {
 impl Default for GitSettings {
     fn default() -> Self {
         Self {
-            program: crate::config::git_program("git"),
+            program: crate::config::default_git_program(),
             search_path: crate::config::git_search_path(),
             home: "/nonexistent".into(),
             run_as: None,

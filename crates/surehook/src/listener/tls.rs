@@ -91,5 +91,6 @@ async fn read(path: &Path) -> Result<Vec<u8>, String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("{} is larger than {FILE_BYTES_MAX} bytes", path.display()));
     }
-    Ok(bytes)
+    // The PEM parser would skip the block that follows a byte order mark.
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned().into_bytes())
 }

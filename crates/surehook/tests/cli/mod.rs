@@ -269,8 +269,11 @@ async fn doctor_names_who_holds_old_weeks() {
 async fn a_reader_that_goes_away_is_no_error() {
     let world = world().await;
     let script = r#""$0" token list --json --database-url "$1" | true; exit "${PIPESTATUS[0]}""#;
-    let output =
-        Command::new("bash").args(["-c", script, crate::world::program(), world.database.url()]).output().unwrap();
+    let output = Command::new("bash")
+        .env("SUREHOOK_CONFIG", "/dev/null")
+        .args(["-c", script, crate::world::program(), world.database.url()])
+        .output()
+        .unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
     let output = Command::new("bash")
         .args(["-c", r#""$0" --help | true; exit "${PIPESTATUS[0]}""#, crate::world::program()])

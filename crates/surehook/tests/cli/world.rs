@@ -24,7 +24,7 @@ pub(crate) async fn world() -> World {
 }
 
 pub(crate) fn program() -> Command {
-    let mut command = Command::new(crate::world::program());
+    let mut command = crate::world::isolated_command();
     for name in ["SUREHOOK_DATA", "SUREHOOK_DATABASE_URL", "SUREHOOK_SECRET", "RUST_BACKTRACE"] {
         command.env_remove(name);
     }

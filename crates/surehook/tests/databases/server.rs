@@ -87,7 +87,8 @@ impl Server {
 
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", self.home());
+        command.env_clear().env("SUREHOOK_CONFIG", "/dev/null");
+        command.env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", self.home());
         command.envs([("PGHOST", "localhost"), ("PGUSER", "encrypted"), ("PGDATABASE", "postgres")]);
         command.env("PGPORT", self.port.to_string()).current_dir(self.home()).stdin(Stdio::null());
         command

@@ -29,7 +29,8 @@ fn give_to(folder: &Path, user: u32) {
 fn git_as(user: u32, folder: &Path, arguments: &[&str]) -> String {
     let mut command = Command::new("git");
     command.args(["-c", "user.name=Olga Owner", "-c", "user.email=olga@example.org"]).args(arguments);
-    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", "/none").current_dir(folder);
+    command.env_clear().env("SUREHOOK_CONFIG", "/dev/null");
+    command.env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", "/none").current_dir(folder);
     let output = command.uid(user).gid(user).output().unwrap();
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()

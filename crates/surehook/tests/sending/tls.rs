@@ -81,6 +81,7 @@ pub(super) fn worker_with_mount(world: &World, source: &Path, target: &str) -> C
         .args(["--mount", "sh", "-ec", r#"mount --no-mtab --bind "$1" "$2"; exec "$0" worker"#, program()])
         .arg(source)
         .arg(target);
+    command.env("SUREHOOK_CONFIG", "/dev/null");
     command.env("SUREHOOK_DATA", world.data()).env("SUREHOOK_DATABASE_URL", &world.database_url);
     command.env_remove("SSL_CERT_DIR").envs(world.environment.iter().cloned());
     let log = std::fs::File::create(world.data().join("log")).unwrap();

@@ -84,7 +84,10 @@ pub(super) fn select_installation(cli: &mut Cli, matches: &ArgMatches) -> Result
     let remote = matches.value_source("server").filter(|_| cli.globals.server.as_deref() != Some(""));
     let remote = remote.filter(|source| !is_service || *source == ValueSource::CommandLine);
     let local = ["data", "database_url", "schema"].into_iter().filter_map(|id| matches.value_source(id)).max();
-    if remote.is_none() || remote < local {
+    // A configuration file does not conflict with a server, so that one shell can have variables for both.
+    let prefers_file = remote < matches.value_source("config")
+        || (matches!(cli.command, Command::Config(_)) && remote == Some(ValueSource::EnvVariable));
+    if remote.is_none() || remote < local || prefers_file {
         cli.globals.server = None;
     } else if remote == local {
         return Err(

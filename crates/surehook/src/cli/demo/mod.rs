@@ -43,7 +43,7 @@ const BUILD_WITHIN: Duration = Duration::from_secs(60);
 /// Runs the demo. With `once` it exits after the build. The exit code is 0 only if the build succeeded.
 pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> Result<ExitCode, CliError> {
     let mut globals = globals.clone();
-    let data = globals.data.take().unwrap_or_else(|| crate::config::default_data_dir().join("demo"));
+    let data = globals.data.take().unwrap_or_else(crate::config::demo_data_dir);
     globals.data = Some(data.clone());
     println!("surehook demo: git push, and the webhook arrives.\n");
     step("PostgreSQL", &describe_database(&globals, &data));
@@ -258,6 +258,9 @@ fn next_steps(work: &Path, globals: &Globals) -> String {
     let absolute = |path: &Path| shell_quote(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
     let work = absolute(work);
     let mut options = format!("--data {}", absolute(&data_dir(globals)));
+    if globals.config.is_some() {
+        options += " --config /dev/null";
+    }
     if let Some(schema) = &globals.schema {
         options += &format!(" --schema {}", shell_quote(Path::new(&schema.to_string())));
     }

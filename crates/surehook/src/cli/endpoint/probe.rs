@@ -7,10 +7,8 @@ use crate::app::endpoints::probe::{TestAttempt, TestSubject};
 use crate::app::mask::Mask;
 use crate::cli::CliError;
 use crate::cli::client::Client;
-use crate::cli::network::use_proxy;
 use crate::cli::output::{Out, warn};
 use crate::cli::values::parse_id;
-use crate::config::file::OutboundConfig;
 
 /// Options of `endpoint test`.
 #[derive(Debug, Args)]
@@ -29,7 +27,6 @@ pub struct TestArgs {
 }
 
 pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out) -> Result<(), CliError> {
-    use_proxy(&OutboundConfig::default())?;
     let subject =
         args.event.map_or(if args.latest { TestSubject::Latest } else { TestSubject::Ping }, TestSubject::Event);
     let report = client.test_endpoint(&args.name, subject).await?;

@@ -63,6 +63,7 @@ async fn git_comes_from_the_path_or_from_a_setting() {
             script(&directory, "git", &format!("#!/bin/sh\necho \"$1\" >> {calls:?}\nexec '{real}/git' \"$@\"\n"));
         std::fs::write(&calls, "").unwrap();
         std::fs::write(&config, "").unwrap();
+        world.environment.push(("SUREHOOK_CONFIG", config.clone()));
         match source {
             "config" => std::fs::write(&config, format!("[git]\nprogram = {wrapper:?}\n")).unwrap(),
             "PATH" => world.environment.push((source, directory)),
@@ -73,7 +74,7 @@ async fn git_comes_from_the_path_or_from_a_setting() {
         world.git.ok(["ls-remote", &world.repository(&server, "app")]).await;
         let calls = std::fs::read_to_string(calls).unwrap();
         assert_contains(&calls, "upload-pack");
-        assert_eq!(calls.contains("init"), source != "config", "only services read the configuration file");
+        assert_contains(&calls, "init");
     }
 }
 

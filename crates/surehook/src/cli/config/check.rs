@@ -1,0 +1,108 @@
+//! `surehook config check`: reports the settings that would keep `serve` from starting. It changes nothing and binds no
+//! port, so it can run beside the server.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::process::ExitCode;
+
+use rustix::fs::Access;
+use serde_json::json;
+use surehook_outbox::error_chain;
+use surehook_outbox::store::ConnectionSettings;
+
+use super::load::{Configuration, Source};
+use crate::cli::connect::{data_dir, read_master_keys};
+use crate::cli::output::Out;
+use crate::cli::services::start_logs;
+use crate::cli::{CliError, Globals};
+use crate::config::document::mentioned_keys;
+use crate::config::file::{Config, HttpConfig};
+use crate::config::{urls, validate};
+use crate::git::command::{Git, GitSettings};
+use crate::listener::Tls;
+
+pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliError> {
+    // Validates SUREHOOK_LOG.
+    start_logs(globals)?;
+    let configuration = &globals.configuration;
+    let problems = problems(globals, &configuration.settings).await;
+    for problem in &problems {
+        CliError::new(format!("{}{problem}.", location(configuration, problem).unwrap_or_default()), "").report();
+    }
+    if !problems.is_empty() {
+        return Ok(ExitCode::FAILURE);
+    }
+    let file = configuration.file.document().map(|document| document.path.to_string_lossy());
+    out.one(&json!({ "file": file }), || {
+        format!("Configuration file: {}\nThe settings are valid.", configuration.file)
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs the checks that loading omits, because most commands do not depend on them.
+async fn problems(globals: &Globals, config: &Config) -> Vec<String> {
+    let git = Git::new(GitSettings::default()).version().await;
+    let results = [
+        check_data_dir(&data_dir(globals)),
+        globals.master_key_file.as_deref().map_or(Ok(()), check_master_key),
+        urls::public_url(&config.public_url).map(drop).map_err(|reason| format!("public_url: {reason}")),
+        check_tls(&config.http).await,
+        check_ports(config),
+        git.map(drop).map_err(|error| format!("git.program: {}", error_chain(&error))),
+        globals.database_url.as_deref().map_or(Ok(()), check_database_url),
+        config.watchdog.direct().map(drop),
+    ];
+    results.into_iter().filter_map(Result::err).collect()
+}
+
+/// The line, flag or variable that supplied the setting which `problem` names, or else its section.
+fn location(configuration: &Configuration, problem: &str) -> Option<String> {
+    let key = mentioned_keys(problem).next()?;
+    [key, key.split('.').next()?].into_iter().find_map(|key| match configuration.source(key) {
+        Source::Flag { name } | Source::Environment { name } => Some(format!("{name}: ")),
+        Source::File { line } => Some(format!("{}, line {line}: ", configuration.file)),
+        Source::Default => None,
+    })
+}
+
+/// The directory, or the one in which it would be created, must be writable.
+fn check_data_dir(directory: &Path) -> Result<(), String> {
+    let directory = std::path::absolute(directory).map_err(|error| format!("data_dir: {error}"))?;
+    let is_missing = |path: &Path| path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let existing = directory.ancestors().find(|path| !is_missing(path)).unwrap_or(&directory);
+    // The trailing dot makes the call fail for anything but a directory.
+    rustix::fs::access(existing.join("."), Access::WRITE_OK)
+        .map_err(|error| format!("data_dir: cannot write to {}: {error}", existing.display()))
+}
+
+fn check_master_key(path: &Path) -> Result<(), String> {
+    read_master_keys(path)
+        .map(drop)
+        .map_err(|error| format!("master_key_file: {}", error.problem.trim_end_matches('.')))
+}
+
+async fn check_tls(http: &HttpConfig) -> Result<(), String> {
+    if !http.has_tls() {
+        return Ok(());
+    }
+    let loaded = Tls::load(http.tls_cert_file.clone().into(), http.tls_key_file.clone().into()).await;
+    loaded.map(drop).map_err(|reason| {
+        let key = if reason.contains(&http.tls_key_file) { "http.tls_key_file" } else { "http.tls_cert_file" };
+        format!("{key}: {reason}")
+    })
+}
+
+fn check_ports(config: &Config) -> Result<(), String> {
+    let (main, Some(metrics)) = (config.http.address()?, config.metrics.address()?) else { return Ok(()) };
+    let has_wildcard = main.ip().is_unspecified() || metrics.ip().is_unspecified();
+    let overlaps = main.ip() == metrics.ip() || (has_wildcard && main.is_ipv4() == metrics.is_ipv4());
+    if overlaps && main.port() == metrics.port() && main.port() != 0 {
+        return Err("metrics.listen must use a different port than http.listen".into());
+    }
+    Ok(())
+}
+
+fn check_database_url(url: &str) -> Result<(), String> {
+    validate::check_database_url(url)?;
+    ConnectionSettings::with_environment(url).map(drop).map_err(|error| format!("database.url: {error}"))
+}

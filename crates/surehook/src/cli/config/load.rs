@@ -1,0 +1,173 @@
+//! Combines flags, variables, the configuration file and defaults, in that order of precedence.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+use serde::Serialize;
+use surehook_outbox::store::ConnectionSettings;
+
+use super::select::{Selection, is_configurable, select, system_data_dir};
+use crate::cli::{Cli, CliError, Globals};
+use crate::config::document::Document;
+use crate::config::file::Config;
+use crate::config::network::DEFAULT_LISTEN;
+use crate::config::{self, SYSTEM_FILE};
+
+/// The effective settings of a command and their sources. [`run`](crate::cli::run) loads them.
+#[derive(Clone, Debug, Default)]
+pub struct Configuration {
+    pub(in crate::cli) settings: Box<Config>,
+    pub(in crate::cli) file: Selection,
+    /// The settings that a flag or variable supplied.
+    overrides: BTreeMap<&'static str, Source>,
+    /// The source of each option, by field name. Empty if another program parsed the command line.
+    options: BTreeMap<String, ValueSource>,
+}
+
+/// The origin of a setting's value.
+#[derive(Clone, Debug, Serialize, strum::Display)]
+#[serde(tag = "source", rename_all = "lowercase")]
+pub(super) enum Source {
+    #[strum(to_string = "{name}")]
+    Flag { name: String },
+    #[strum(to_string = "{name}")]
+    Environment { name: String },
+    #[strum(to_string = "file, line {line}")]
+    File { line: usize },
+    #[strum(to_string = "default")]
+    Default,
+}
+
+/// Completes the global options from the file, and sets this process's proxy and git program.
+pub(in crate::cli) fn load(Cli { globals, command }: &mut Cli) -> Result<(), CliError> {
+    if !is_configurable(globals, command) {
+        return Ok(());
+    }
+    let file = select(globals, command)?;
+    let mut settings = file.document().map(Document::parse).transpose()?.unwrap_or_default();
+    if let Selection::System(document) = &file {
+        require_same_database(globals, &settings)?;
+        settings.data_dir = system_data_dir(document).display().to_string();
+    }
+    apply_options(globals, &mut settings);
+    apply_variables(&mut globals.configuration, &mut settings);
+    complete_options(globals, &settings)?;
+    settings.outbound.apply().map_err(invalid)?;
+    config::use_git_program(&settings.git.program);
+    globals.configuration.file = file;
+    *globals.configuration.settings = settings;
+    Ok(())
+}
+
+impl Configuration {
+    /// Records whether each option was typed, which its value does not show.
+    pub(in crate::cli) fn record_options(&mut self, matches: &ArgMatches) {
+        for matches in std::iter::once(matches).chain(matches.subcommand_matches("serve")) {
+            let source = |id: &clap::Id| Some((id.to_string(), matches.value_source(id.as_str())?));
+            self.options.extend(matches.ids().filter_map(source));
+        }
+    }
+
+    /// The address of `serve`, given the value of its `--listen` option.
+    pub(in crate::cli) fn listen_address(&self, option: SocketAddr) -> Result<SocketAddr, CliError> {
+        if self.options.get("listen") == Some(&ValueSource::CommandLine) || option.to_string() != DEFAULT_LISTEN {
+            return Ok(option);
+        }
+        self.settings.http.address().map_err(invalid)
+    }
+
+    pub(super) fn is_from_environment(&self, option: &str) -> bool {
+        self.options.get(option) == Some(&ValueSource::EnvVariable)
+    }
+
+    pub(super) fn source(&self, key: &str) -> Source {
+        let in_file = || Some(Source::File { line: self.file.document()?.line_of(key)? });
+        self.overrides.get(key).cloned().or_else(in_file).unwrap_or(Source::Default)
+    }
+
+    fn record_override(&mut self, key: &'static str, option: &str) {
+        let source = if self.is_from_environment(option) {
+            Source::Environment { name: format!("SUREHOOK_{}", option.to_ascii_uppercase()) }
+        } else {
+            Source::Flag { name: format!("--{}", option.replace('_', "-")) }
+        };
+        self.overrides.insert(key, source);
+    }
+}
+
+fn apply_options(globals: &mut Globals, settings: &mut Config) {
+    let text = |path: &PathBuf| std::path::absolute(path).as_ref().unwrap_or(path).display().to_string();
+    let Config { data_dir, master_key_file, database, .. } = settings;
+    for (key, option, value, setting) in [
+        ("data_dir", "data", globals.data.as_ref().map(text), data_dir),
+        ("master_key_file", "master_key_file", globals.master_key_file.as_ref().map(text), master_key_file),
+        ("database.url", "database_url", globals.database_url.clone(), &mut database.url.0),
+        ("database.schema", "schema", globals.schema.as_ref().map(ToString::to_string), &mut database.schema),
+    ] {
+        if let Some(value) = value {
+            *setting = value;
+            globals.configuration.record_override(key, option);
+        }
+    }
+    if let Some(pooler) = globals.pooler {
+        database.pooler = pooler;
+        globals.configuration.record_override("database.pooler", "pooler");
+    }
+}
+
+/// Applies the variables that have no global option.
+fn apply_variables(configuration: &mut Configuration, settings: &mut Config) {
+    for (key, name, setting) in [
+        ("public_url", "SUREHOOK_PUBLIC_URL", &mut settings.public_url),
+        ("outbound.proxy", "SUREHOOK_PROXY", &mut settings.outbound.proxy.0),
+        ("git.program", "SUREHOOK_GIT", &mut settings.git.program),
+    ] {
+        if let Some(value) = config::variable(name) {
+            *setting = value;
+            configuration.overrides.insert(key, Source::Environment { name: name.into() });
+        }
+    }
+}
+
+fn complete_options(globals: &mut Globals, settings: &Config) -> Result<(), CliError> {
+    fn complete<T: From<String>>(option: &mut Option<T>, setting: &str) {
+        if option.is_none() && !setting.is_empty() {
+            *option = Some(setting.to_owned().into());
+        }
+    }
+    complete(&mut globals.data, &settings.data_dir);
+    complete(&mut globals.master_key_file, &settings.master_key_file);
+    complete(&mut globals.database_url, &settings.database.url.0);
+    globals.schema = settings.database.parsed_schema().map_err(invalid)?;
+    globals.pooler = Some(settings.database.pooler);
+    Ok(())
+}
+
+/// Another URL may be a second route to the file's database, or an unrelated database. A wrong guess would create an
+/// empty installation in the wrong schema, or encrypt its secrets with the wrong key.
+fn require_same_database(globals: &Globals, file: &Config) -> Result<(), CliError> {
+    let location = |url: &str| ConnectionSettings::with_environment(url).ok().map(|settings| settings.to_string());
+    let configured = &file.database.url.0;
+    let differs = |url: &str| !configured.is_empty() && location(url) != location(configured);
+    let inherits = (globals.schema.is_none() && !file.database.schema.is_empty())
+        || (globals.master_key_file.is_none() && !file.master_key_file.is_empty());
+    if inherits && globals.database_url.as_deref().is_some_and(differs) {
+        return Err(CliError::new(
+            format!(
+                "--database-url or SUREHOOK_DATABASE_URL names a different database than {SYSTEM_FILE}, whose schema \
+                 or master key may not apply to it."
+            ),
+            format!(
+                "Pass --config {SYSTEM_FILE} to use the file's other settings, or --config /dev/null to ignore it."
+            ),
+        ));
+    }
+    Ok(())
+}
+
+fn invalid(reason: String) -> CliError {
+    CliError::new(format!("Invalid {reason}."), "See docs/configuration.md.")
+}
