@@ -52,7 +52,7 @@ await() {
     done
 }
 
-export HOME="$scratch" SUREHOOK_DATA="$scratch/data" GIT_ASKPASS="$scratch/paste-token"
+export HOME="$scratch" SUREHOOK_CONFIG=/dev/null SUREHOOK_DATA="$scratch/data" GIT_ASKPASS="$scratch/paste-token"
 unset XDG_CONFIG_HOME SUREHOOK_DATABASE_URL SUREHOOK_SCHEMA SUREHOOK_POOLER
 printf '#!/bin/sh\ngrep -Eom1 "sh_[A-Za-z0-9_-]{43}" "%s"\n' "$output" >"$GIT_ASKPASS"
 chmod +x "$GIT_ASKPASS"

@@ -14,6 +14,7 @@ from sources import ROOT
 
 # Without the caller's settings, which could select another database or schema.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("PG", "SUREHOOK_"))}
+ENVIRONMENT["SUREHOOK_CONFIG"] = os.devnull
 
 
 def run(command: Sequence[str | Path], stdin: str = "", user: str | None = None) -> str:

@@ -75,6 +75,7 @@ class Installation(ExitStack):
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self.root),
+            "SUREHOOK_CONFIG": os.devnull,
             "SUREHOOK_DATA": str(self.root / "data"),
             **(environment or {}),
         }
