@@ -42,12 +42,22 @@ pub(super) fn completions(args: &CompletionsArgs, out: Out) -> Result<ExitCode, 
 pub(super) fn man_pages(args: &ManPagesArgs, out: Out) -> Result<ExitCode, CliError> {
     let directory = args.directory.to_string_lossy();
     std::fs::create_dir_all(&args.directory)
-        .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.directory))
+        .and_then(|()| clap_mangen::generate_to(naming_variables(Cli::command()), &args.directory))
         .map_err(|error| {
-        CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
-    })?;
+            CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
+        })?;
     out.verbatim(&json!({ "directory": directory }), || format!("Wrote man pages to {directory}."))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Adds each option's environment variable to its description, as `--help` does.
+fn naming_variables(command: Command) -> Command {
+    command.mut_subcommands(naming_variables).mut_args(|argument| {
+        let help = argument.get_long_help().or(argument.get_help());
+        let Some((help, variable)) = help.zip(argument.get_env()) else { return argument };
+        let help = format!("{help} [env: {}]", variable.display());
+        argument.long_help(help)
+    })
 }
 
 /// The generated scripts would otherwise offer the internal commands too.
