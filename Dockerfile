@@ -1,0 +1,27 @@
+# surehook with git, ssh and its embedded PostgreSQL server. See docs/deployment.md#containers.
+# NOT RUN: the project's tests do not build this image.
+FROM rust:1.95.0-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN cargo build --locked --release --package surehook
+
+FROM debian:bookworm-slim
+# Existing volumes need this major version of PostgreSQL. Debian removes superseded packages, so none is pinned further.
+# hadolint ignore=DL3008
+RUN mkdir -p /etc/postgresql-common/createcluster.d \
+    && echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/surehook.conf \
+    && apt-get update \
+    && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
+        ca-certificates curl git openssh-client postgresql-15 tini \
+    && rm -rf /var/lib/apt/lists/*
+RUN useradd --uid 10001 --user-group --no-log-init --home-dir /var/lib/surehook surehook \
+    && install -d -m 700 -o surehook -g surehook /var/lib/surehook \
+    && mkdir /etc/surehook \
+    && printf 'data_dir = "/var/lib/surehook"\n[http]\nlisten = "0.0.0.0:8080"\n' >/etc/surehook/surehook.toml
+COPY --from=build /src/target/release/surehook /usr/local/bin/
+USER 10001
+VOLUME /var/lib/surehook
+EXPOSE 8080
+# tini reaps the processes that a killed git or PostgreSQL leaves behind.
+ENTRYPOINT ["tini", "--", "surehook"]
+CMD ["serve", "--log", "json"]

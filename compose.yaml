@@ -1,0 +1,29 @@
+# One surehook server with its data in a volume. See docs/deployment.md#containers.
+# NOT RUN: the project's tests only validate this file.
+name: surehook
+
+services:
+  surehook:
+    build: .
+    restart: unless-stopped
+    environment:
+      SUREHOOK_PUBLIC_URL: ${SUREHOOK_PUBLIC_URL:-http://localhost:8080}
+    ports:
+      - 127.0.0.1:8080:8080
+    volumes:
+      - data:/var/lib/surehook
+    healthcheck:
+      test: [CMD, curl, --fail, --silent, "http://127.0.0.1:8080/readyz"]
+      interval: 10s
+      start_period: 60s
+    # Running pushes and deliveries finish first, then PostgreSQL shuts down.
+    stop_grace_period: 90s
+    # PostgreSQL's parallel queries can exceed the default of 64 MB.
+    shm_size: 256mb
+    read_only: true
+    tmpfs: [/tmp]
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+
+volumes:
+  data:
