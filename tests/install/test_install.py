@@ -1,0 +1,66 @@
+"""Each kind of installation works on a system that has neither the checkout nor Rust."""
+
+CONFIG = "/etc/surehook/surehook.toml"
+
+
+def test_cargo_install(machine):
+    machine("ln -s /mnt/cargo/bin/surehook /usr/local/bin/")
+    machine("surehook demo --once", "developer")
+    machine("systemd-run --uid=developer surehook serve")
+    machine.check_dashboard(user="developer")
+
+
+def test_tarball(machine):
+    machine("cd /mnt/first; sha256sum --check SHA256SUMS")
+    machine.follow_manual("Tarball")
+    machine("surehook demo --once", "developer")
+    machine.follow_manual("3. Start")
+    machine.check_dashboard()
+
+
+def test_debian_package(machine):
+    machine.follow_manual("1. Install")
+    assert machine(f"stat -c '%U:%G %a' {CONFIG}") == "root:surehook 640"
+    machine("cd /usr/share; ls man/man1/surehook-repo-create.1.gz bash-completion/completions/surehook")
+    for user in ("developer", "root"):
+        machine("surehook demo --once", user)
+    assert machine("ls -A /var/lib/surehook") == ""
+    machine.follow_manual("3. Start")
+    machine.check_dashboard()
+
+
+def test_upgrade_removal_and_purge_keep_the_data(machine):
+    machine.follow_manual("1. Install")
+    machine.follow_manual("2. Configure")
+    machine(f"sed -i s/^#master_key_file/master_key_file/ {CONFIG}; cp {CONFIG} ~/edited")
+    machine.follow_manual("3. Start")
+    machine.until_ready()
+    machine.follow_manual("4. Connect a repository")
+    machine.surehook("endpoint pause ci")
+    token = machine.surehook("token create --push team/app")["token"]
+    remote = f"http://me:{token}@127.0.0.1:8080/team/app.git"
+    commit = machine.push(remote)
+
+    def check_data():
+        machine.until_ready()
+        assert machine(f"cmp {CONFIG} ~/edited; stat -c '%U:%G %a' {CONFIG}") == "root:surehook 640"
+        assert commit in machine(f"git ls-remote {remote}")
+        assert len(machine.surehook(f"delivery list --commit {commit}")) == 1
+
+    def process_id(unit="surehook"):
+        return machine(f"systemctl show --value --property=MainPID {unit}")
+
+    before = process_id()
+    machine("dpkg --install /mnt/upgrade/*.deb")
+    check_data()
+    assert process_id() != before
+    assert process_id("surehook-receive") == "0"
+
+    machine("dpkg --remove surehook; test ! -e /usr/bin/surehook; test ! -e /var/lib/surehook/postgres/postmaster.pid")
+    assert process_id() == "0"
+    machine("dpkg --install /mnt/upgrade/*.deb; systemctl start surehook")
+    check_data()
+
+    machine(f"dpkg --purge surehook; test ! -e {CONFIG}")
+    machine(f"dpkg --install /mnt/upgrade/*.deb; cat ~/edited >{CONFIG}; systemctl start surehook")
+    check_data()
