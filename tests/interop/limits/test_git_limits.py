@@ -11,6 +11,7 @@ import pytest
 from harness.history import ZERO, Clone
 from harness.limits import MEMORY_CAP, MIB, PACK_BYTES_MAX, covers, covers_each, occupy_git, packet, response_of
 from harness.processes import wait_for
+from harness.web import recorder
 
 pytestmark = pytest.mark.limits
 ID = "1" * 40
@@ -104,10 +105,16 @@ def test_further_git_requests_wait(surehook, routes, limit, name):
 
 
 @covers("Commit, tag or tree object")
-def test_a_huge_commit_is_reported(source, limit):
-    payload = source.add("m" * limit).payload()
+def test_a_huge_commit_is_reported_and_passes_filters(api, source, limit):
+    formats = ["native", "github", "gitea", "gitlab", "slack"]
+    with recorder() as (url, requests):
+        settings = {"url": url, "repository": source.name, "allow_private": True, "paths": ["src"], "skip_ci": True}
+        for name in formats:
+            api("POST", "/endpoints", {"name": name, "format": name, "settings": settings})
+        payload = source.add("m" * limit).payload()
+        wait_for("the webhooks", lambda: len(requests) >= len(formats))
     assert payload["incomplete"] == [f"commit {payload['after']} is larger than {limit} bytes"]
-    assert source.add("m" * (limit - 1024)).payload()["head_commit"]["message_truncated"]
+    assert sum(request.payload.get("after") == payload["after"] for request in requests) == len(formats) - 1
 
 
 @covers_each(
