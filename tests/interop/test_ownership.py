@@ -122,6 +122,29 @@ def test_the_first_command_creates_the_service_accounts_home(original, tmp_path)
     assert foreign_files(site.data) == []
 
 
+def test_links_are_followed_with_the_accounts_permissions(original, tmp_path):
+    site, private = original.new_site("links"), tmp_path / "private"
+    private.mkdir(0o700)
+    (private / "file").write_text("line\npartial")
+    backup = shutil.copytree(original.backup, tmp_path / "backup")
+    (backup / "repositories/extra").symlink_to(private)
+    assert "nobody cannot read" in stderr_of(site.root, "restore", backup)
+
+    site.root("restore", original.backup)
+    repository, volume = site.data / "repositories/team/app.git", account_directory(site.files / "volume")
+    (volume / "file").write_text("kept")
+    (repository / "volume").symlink_to(volume)
+    (repository / "logs/link").symlink_to(private / "file")
+    site.root("backup", site.data / "first")
+    (volume / "file").unlink()
+    assert (site.data / "first/repositories/team/app.git/volume/file").read_text() == "kept"
+    assert (private / "file").read_text() == "line\npartial"
+
+    (repository / "extra").symlink_to(private)
+    assert "nobody cannot read" in stderr_of(site.root, "backup", site.data / "second")
+    assert not (site.data / "second").exists()
+
+
 def test_services_run_as_root(original):
     site = original.new_site("services")
     site.root("restore", original.backup)

@@ -5,13 +5,16 @@
 //! else. Objects that arrive meanwhile are harmless. The repository's lock keeps maintenance from deleting files.
 
 pub(crate) mod coverage;
+mod source;
 
-use std::fs::{self, DirEntry, File};
-use std::io::{self, ErrorKind, Seek as _, SeekFrom};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::fs::{Mode, OFlags};
+
+use self::source::Source;
 use crate::git::lock::{self, LOCK_FILE, Locked};
 
 /// Copied first, in this order.
@@ -33,18 +36,19 @@ pub struct Copied {
 /// Copies a storage that may be in use to the new directory `to`. After an error the copy is unusable.
 pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
     let mut copied = Copied::default();
+    let source = Source::new(from, to);
     // The directory does not exist until the first repository is created.
     let root = from.canonicalize().unwrap_or_else(|_| from.to_owned());
     let mut directories = vec![(from.to_owned(), to.to_owned())];
     while let Some((from, to)) = directories.pop() {
         fs::create_dir_all(&to)?;
-        for entry in entries(&from)? {
-            let (path, target) = (entry.path(), to.join(entry.file_name()));
+        for name in source.list(&from)? {
+            let (path, target) = (from.join(&name), to.join(&name));
             if !is_directory(&path, &root) {
-                copied.file(&path, &target)?;
+                copied.file(&source, &path, &target)?;
             } else if path.join("HEAD").exists() && path.join("objects").is_dir() {
-                copied.repository(path, target).await?;
-            } else if !entry.file_name().as_encoded_bytes().starts_with(b".") {
+                copied.repository(source.clone(), path, target).await?;
+            } else if !name.as_encoded_bytes().starts_with(b".") {
                 // Hidden directories hold repositories that are being created or deleted.
                 directories.push((path, target));
             }
@@ -55,7 +59,7 @@ pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
 }
 
 impl Copied {
-    async fn repository(&mut self, from: std::path::PathBuf, to: std::path::PathBuf) -> io::Result<()> {
+    async fn repository(&mut self, source: Source, from: std::path::PathBuf, to: std::path::PathBuf) -> io::Result<()> {
         let Locked::Held(lock) = lock::shared(&from, MAINTENANCE_WAIT_MAX).await? else {
             return Err(io::Error::new(
                 ErrorKind::ResourceBusy,
@@ -68,12 +72,11 @@ impl Copied {
             let _lock = lock;
             fs::create_dir_all(&to)?;
             for name in FIRST {
-                copied.any(&root, &from.join(name), &to.join(name))?;
+                copied.any(&source, &root, &from.join(name), &to.join(name))?;
             }
-            for entry in entries(&from)? {
-                let name = entry.file_name();
+            for name in source.list(&from)? {
                 if !FIRST.iter().any(|first| name == *first) && name != LOCK_FILE {
-                    copied.any(&root, &entry.path(), &to.join(name))?;
+                    copied.any(&source, &root, &from.join(&name), &to.join(name))?;
                 }
             }
             truncate_partial_lines(&to.join("logs"))?;
@@ -86,18 +89,18 @@ impl Copied {
     }
 
     /// Copies a file or a directory tree, if it exists.
-    fn any(&mut self, root: &Path, from: &Path, to: &Path) -> io::Result<()> {
+    fn any(&mut self, source: &Source, root: &Path, from: &Path, to: &Path) -> io::Result<()> {
         if !is_directory(from, root) {
-            return self.file(from, to);
+            return self.file(source, from, to);
         }
         fs::create_dir_all(to)?;
-        for entry in entries(from)? {
-            self.any(root, &entry.path(), &to.join(entry.file_name()))?;
+        for name in source.list(from)? {
+            self.any(source, root, &from.join(&name), &to.join(&name))?;
         }
         Ok(())
     }
 
-    fn file(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+    fn file(&mut self, source: &Source, from: &Path, to: &Path) -> io::Result<()> {
         // A lock belongs to a running git process. In the copy it would block its ref forever.
         if from.extension().is_some_and(|extension| extension == "lock") {
             return Ok(());
@@ -106,7 +109,7 @@ impl Copied {
             Ok(metadata) if metadata.is_symlink() => {
                 fs::read_link(from).and_then(|target| std::os::unix::fs::symlink(target, to)).map(|()| 0)
             }
-            Ok(metadata) => copy_writable(from, to, metadata.permissions().mode()),
+            Ok(_) => source.copy_file(from, to),
             Err(error) => Err(error),
         };
         match bytes {
@@ -122,16 +125,6 @@ impl Copied {
     }
 }
 
-/// Backups are often made read-only, but Git must be able to append to the restored reflogs.
-fn copy_writable(from: &Path, to: &Path, mode: u32) -> io::Result<u64> {
-    const OWNER_WRITE: u32 = 0o200;
-    let bytes = fs::copy(from, to)?;
-    if mode & OWNER_WRITE == 0 {
-        fs::set_permissions(to, fs::Permissions::from_mode(mode | OWNER_WRITE))?;
-    }
-    Ok(bytes)
-}
-
 /// Whether `path` is a directory or a link to one outside `root`, such as on another volume. A link to a directory that
 /// is copied anyway stays a link.
 fn is_directory(path: &Path, root: &Path) -> bool {
@@ -143,25 +136,22 @@ fn is_directory(path: &Path, root: &Path) -> bool {
     }
 }
 
-fn entries(directory: &Path) -> io::Result<Vec<DirEntry>> {
-    match fs::read_dir(directory) {
-        Ok(entries) => entries.collect(),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
-}
-
 /// Truncates a partially written last line of each reflog, because git would append to it.
 fn truncate_partial_lines(log: &Path) -> io::Result<()> {
-    if log.is_dir() {
-        return entries(log)?.iter().try_for_each(|entry| truncate_partial_lines(&entry.path()));
+    let Ok(metadata) = fs::symlink_metadata(log) else { return Ok(()) };
+    if metadata.is_dir() {
+        return fs::read_dir(log)?.try_for_each(|entry| truncate_partial_lines(&entry?.path()));
     }
-    let Ok(bytes) = fs::read(log) else { return Ok(()) };
+    // A link's target may be outside the copy.
+    if metadata.is_symlink() {
+        return Ok(());
+    }
+    let mut file = File::from(rustix::fs::open(log, OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?);
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
     let whole = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
     if whole < bytes.len() {
-        let mut file = File::options().write(true).open(log)?;
         file.set_len(whole as u64)?;
-        file.seek(SeekFrom::End(0))?;
     }
     Ok(())
 }

@@ -17,11 +17,13 @@ impl RootService {
     /// Returns `None` unless this process is root and another account owns `data`.
     pub(crate) fn detect(data: &Path) -> Option<Self> {
         let account = account_of(data)?.name();
+        let storage_root = data.join(STORAGE_DIRECTORY);
         tracing::warn!(
-            account,
-            "running as root in another account's data directory; new files belong to root until this server stops"
+            repair = format!("chown -R {account}: {}", storage_root.display()),
+            "running as root in another account's data directory; new files belong to root until this server stops, so \
+             run the repair command if it is killed"
         );
-        Some(Self { storage_root: data.join(STORAGE_DIRECTORY) })
+        Some(Self { storage_root })
     }
 }
 
