@@ -151,11 +151,12 @@ def test_a_failed_upgrade_keeps_the_old_cluster(workload):
 
     # The state between the procedure's two renames.
     moved = cluster.rename(site.data / "postgres.old")
-    for line in ("serve --listen=127.0.0.1:0", "repo list", "doctor", "migrate", "receive list"):
+    for line in ("serve --listen=127.0.0.1:0", "repo list", "migrate", "receive list"):
         error = stderr_of(site.account, *line.split())
         assert f"move it back to {cluster}" in error
         assert "empty one" not in error
         assert not cluster.exists()
+    assert "move it back" in run([*site.account.command, "doctor"], 1)
     moved.rename(cluster)
     with site.running(site.account, "serve"):
         workload.assert_everything_arrives(site)
