@@ -101,7 +101,7 @@ fn generate(globals: &Globals, file: &Path, add: bool, out: Out) -> Result<ExitC
     let next = if add {
         "Copy the file to every server and worker, then run: surehook key rotate"
     } else {
-        "Set SUREHOOK_MASTER_KEY_FILE to this file for every server, worker and command."
+        "Set master_key_file or SUREHOOK_MASTER_KEY_FILE to this file for every server, worker and command."
     };
     out.one(&json!({ "key_id": key_id }), || {
         let account = owner.map(|owner| format!(" for the account {}", owner.name())).unwrap_or_default();

@@ -10,7 +10,8 @@ use serde::Serialize;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::select::{Selection, is_configurable, select, system_data_dir};
-use crate::cli::{Cli, CliError, Globals};
+use crate::cli::key::KeyCommand;
+use crate::cli::{Cli, CliError, Command, Globals};
 use crate::config::document::Document;
 use crate::config::file::Config;
 use crate::config::network::DEFAULT_LISTEN;
@@ -43,6 +44,10 @@ pub(super) enum Source {
 
 /// Completes the global options from the file, and sets this process's proxy and git program.
 pub(in crate::cli) fn load(Cli { globals, command }: &mut Cli) -> Result<(), CliError> {
+    // A new key goes to the owner of the data directory. The command must also work without a usable file.
+    if matches!(command, Command::Key(KeyCommand::Generate { .. })) && globals.data.is_none() {
+        globals.data = select(globals, command).ok().and_then(|file| file.document()?.data_dir());
+    }
     if !is_configurable(globals, command) {
         return Ok(());
     }

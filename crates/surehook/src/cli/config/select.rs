@@ -6,6 +6,9 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
 use crate::cli::event::EventCommand;
 use crate::cli::key::KeyCommand;
 use crate::cli::output::warn;
@@ -89,9 +92,24 @@ fn select_system_file(globals: &Globals, command: &Command) -> Result<Selection,
         Ok(document) if selects_other_directory(globals, &system_data_dir(&document)) => {
             Ok(Selection::Ignored("it is for another data directory"))
         }
+        Ok(document) if globals.data.is_none() && prefers_personal_installation(&document) => {
+            Ok(Selection::Ignored("its data directory belongs to another account"))
+        }
         Ok(document) => Ok(Selection::System(document)),
         Err(error) => ignore_unreadable(globals, command, &error),
     }
+}
+
+/// A user who cannot use the service's data directory keeps the installation that they already have.
+fn prefers_personal_installation(document: &Document) -> bool {
+    access(system_data_dir(document), Access::WRITE_OK) == Err(Errno::ACCESS) && fall_back_to_personal_installation()
+}
+
+/// Returns whether there is one, and warns if so.
+fn fall_back_to_personal_installation() -> bool {
+    let Some(directory) = personal_installation() else { return false };
+    warn(&format!("this account cannot use {SYSTEM_FILE}; using your own installation in {}.", directory.display()));
+    true
 }
 
 /// Continues only if something else identifies the installation. The defaults would create a second, empty one.
@@ -104,8 +122,7 @@ fn ignore_unreadable(globals: &Globals, command: &Command, error: &ConfigError) 
         if globals.database_url.is_some() && !matches!(command, Command::Serve(_)) {
             return Ok(ignored);
         }
-        if let Some(directory) = personal_installation() {
-            warn(&format!("cannot read {SYSTEM_FILE}; using your own installation in {}.", directory.display()));
+        if fall_back_to_personal_installation() {
             return Ok(ignored);
         }
     }
