@@ -91,6 +91,24 @@ async fn the_socket_is_in_the_data_directory_if_its_path_allows() {
 }
 
 #[tokio::test]
+async fn a_copied_data_directory_leaves_the_original_socket_alone() {
+    let (_copy_folder, copy) = place("copy");
+    postgres::open(&copy, Role::Surehook).await.unwrap().stop().await.unwrap();
+    for name in ["socket-inside", "socket outside"] {
+        let (_folder, data) = place(name);
+        let original = postgres::open(&data, Role::Surehook).await.unwrap();
+        std::fs::copy(data.join("postgres.socket"), copy.join("postgres.socket")).unwrap();
+        let (first, second) = tokio::join!(postgres::open(&copy, Role::Surehook), postgres::open(&copy, Role::Receive));
+        for handle in [first.unwrap(), second.unwrap()] {
+            assert!(one(handle.url(), "SHOW data_directory").await.ends_with("/copy/postgres"), "{name}");
+            handle.stop().await.unwrap();
+        }
+        assert!(one(original.url(), "SHOW data_directory").await.ends_with(&format!("/{name}/postgres")));
+        original.stop().await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_killed_postmaster_comes_back_at_the_same_url() {
     let (_folder, data) = place("data");
     let embedded = postgres::open(&data, Role::Surehook).await.unwrap();

@@ -169,11 +169,23 @@ impl Layout {
         }
     }
 
-    /// The socket's directory as it was last recorded.
+    /// The socket's directory as it was last recorded, unless the record was copied from another data directory.
     pub(super) fn recorded_socket(&self) -> Option<PathBuf> {
         let bytes = std::fs::read(self.data.join("postgres.socket")).ok()?;
         let path = PathBuf::from(OsString::from_vec(bytes.strip_suffix(b"\n")?.to_vec()));
-        path.is_absolute().then_some(path)
+        (path.is_absolute() && !self.is_foreign(&path)).then_some(path)
+    }
+
+    /// Whether a socket's directory is in another data directory, or is locked by the server of another cluster.
+    fn is_foreign(&self, socket: &Path) -> bool {
+        let parent = socket.parent().unwrap_or(socket);
+        let is_shared = parent == Path::new("/run") || parent == Path::new("/tmp");
+        if has_socket_prefix(socket) && !is_shared && are_distinct(parent, &self.data) {
+            return true;
+        }
+        let lock = std::fs::read(socket.join(".s.PGSQL.5432.lock")).unwrap_or_default();
+        let cluster = lock.split(|byte| *byte == b'\n').nth(1);
+        cluster.is_some_and(|cluster| are_distinct(Path::new(OsStr::from_bytes(cluster)), &self.cluster()))
     }
 
     /// Records the socket's directory atomically.
@@ -212,10 +224,9 @@ impl Layout {
 
     /// Checks the owner and mode too, because anyone can create a directory with this name in /tmp.
     fn is_private(&self, directory: &Path) -> bool {
-        let named = directory.file_name().is_some_and(|name| name.as_bytes().starts_with(SOCKET_PREFIX.as_bytes()));
         let user = self.account.as_ref().map_or_else(|| rustix::process::geteuid().as_raw(), |account| account.user);
         let private = |found: std::fs::Metadata| found.is_dir() && found.uid() == user && found.mode() & 0o777 == 0o700;
-        named && std::fs::symlink_metadata(directory).is_ok_and(private)
+        has_socket_prefix(directory) && std::fs::symlink_metadata(directory).is_ok_and(private)
     }
 
     /// Creates a directory that only the server's account can enter.
@@ -266,6 +277,16 @@ fn can_hold_socket(data: &Path) -> bool {
     let mut probe = tempfile::Builder::new();
     probe.prefix(SOCKET_PREFIX).suffix("-.s.PGSQL.5432");
     data.as_os_str().as_bytes().iter().all(is_plain) && probe.make_in(data, |path| UnixListener::bind(path)).is_ok()
+}
+
+fn has_socket_prefix(directory: &Path) -> bool {
+    directory.file_name().is_some_and(|name| name.as_bytes().starts_with(SOCKET_PREFIX.as_bytes()))
+}
+
+/// Whether `other` exists and is not `ours`. With bind mounts, one directory can have several paths.
+fn are_distinct(other: &Path, ours: &Path) -> bool {
+    let identity = |path: &Path| std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    identity(other).is_some_and(|other| Some(other) != identity(ours))
 }
 
 fn remove_socket_files(directory: &Path) {
