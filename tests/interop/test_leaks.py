@@ -173,7 +173,10 @@ def fail_requests(visitor, destinations):
     ):
         assert visitor.request("/api/v1/endpoints/e-500", "PATCH", settings)[0] in (400, 422)
     for tag in ("{{ ref", "{{ unknown }}", " {{ ref }}"):
-        assert visitor.request("/api/v1/endpoints/template", "PATCH", {"url": destinations["500"] + tag})[0] in (400, 422)
+        assert visitor.request("/api/v1/endpoints/template", "PATCH", {"url": destinations["500"] + tag})[0] in (
+            400,
+            422,
+        )
 
 
 def fail_statement(installation, visitor):
