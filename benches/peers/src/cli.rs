@@ -109,7 +109,7 @@ impl Options {
         let defaults: &[&str] = match self.scenario {
             _ if !self.only.is_empty() => return self.only.clone(),
             Scenario::Produce => &["surehook", "insert", "surehook-enqueue", "river-batched", "graphile-256"],
-            Scenario::Sustained => &["surehook", "river", "river-batched", "graphile-256"],
+            Scenario::Sustained => &["surehook", "river", "river-batched", "graphile-batched"],
             Scenario::Steady => &["surehook", HANDOVER, "river", "graphile-256"],
             Scenario::Drain | Scenario::Many => &["surehook", "surehook-0.1.0", "river", "graphile-256"],
             Scenario::Slow => &["surehook", "river", "graphile-1000"],

@@ -21,9 +21,18 @@ use crate::post::Poster;
 
 const SCHEMA: &str = "graphile_worker";
 
+/// How the worker finds jobs, with its concurrency.
+#[derive(Clone, Copy)]
+pub(crate) enum Mode {
+    /// For latency: every notification wakes the worker.
+    Listen(usize),
+    /// For throughput: the worker ignores notifications, each of which would wake all of its tasks.
+    Poll(usize),
+}
+
 pub(crate) struct Graphile {
     setup: Setup,
-    concurrency: usize,
+    mode: Mode,
     producer: PgPool,
     utils: WorkerUtils,
     worker: Option<(Arc<Worker>, JoinHandle<()>)>,
@@ -51,13 +60,13 @@ impl TaskHandler for Deliver {
 }
 
 impl Contender for Graphile {
-    type Variant = usize;
+    type Variant = Mode;
 
-    async fn open(setup: Setup, variant: usize) -> Result<Self> {
+    async fn open(setup: Setup, mode: Mode) -> Result<Self> {
         let options = options(&setup).application_name(PRODUCER);
         let producer = pool_options(PRODUCER_CONNECTIONS).connect_lazy_with(options);
         let utils = WorkerUtils::new(producer.clone(), SCHEMA);
-        Ok(Self { setup, concurrency: variant, producer, utils, worker: None })
+        Ok(Self { setup, mode, producer, utils, worker: None })
     }
 
     async fn prepare(&self) -> Result<()> {
@@ -77,12 +86,9 @@ impl Contender for Graphile {
     async fn start(&mut self) -> Result<()> {
         let options = options(&self.setup).application_name("worker");
         let pool = pool_options(20).connect_with(options).await?;
-        let worker = WorkerOptions::default()
+        let worker = worker_options(self.mode)
             .pg_pool(pool)
             .schema(SCHEMA)
-            .concurrency(self.concurrency)
-            .poll_interval(Duration::from_millis(500))
-            .local_queue(LocalQueueConfig::default().with_size(self.concurrency))
             .complete_job_batch_delay(Duration::from_millis(5))
             .fail_job_batch_delay(Duration::from_millis(5))
             // Enables the recovery of a dead worker's jobs.
@@ -123,6 +129,20 @@ impl Contender for Graphile {
         let (worker, task) = self.worker.take().context("the worker was not started")?;
         worker.request_shutdown();
         Ok(task.await?)
+    }
+}
+
+fn worker_options(mode: Mode) -> WorkerOptions {
+    let (Mode::Listen(concurrency) | Mode::Poll(concurrency)) = mode;
+    let options = WorkerOptions::default().concurrency(concurrency);
+    let queue = LocalQueueConfig::default().with_size(concurrency);
+    match mode {
+        Mode::Listen(_) => options.poll_interval(Duration::from_millis(500)).local_queue(queue),
+        // A local queue that is emptied just as it is filled stops fetching until its TTL, five minutes by default.
+        Mode::Poll(_) => options
+            .use_notification_delivery(false)
+            .poll_interval(Duration::from_millis(20))
+            .local_queue(queue.with_ttl(Duration::from_millis(100))),
     }
 }
 

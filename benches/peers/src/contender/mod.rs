@@ -43,6 +43,8 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     #[cfg(feature = "graphile")]
     ("graphile-256", "graphile_worker: concurrency and local queue of 256, completions batched for 5 ms"),
     #[cfg(feature = "graphile")]
+    ("graphile-batched", "graphile-256, polling every 20 ms instead of listening"),
+    #[cfg(feature = "graphile")]
     ("graphile-1000", "graphile_worker with a concurrency and local queue of 1,000"),
     #[cfg(feature = "outbox-core")]
     ("outbox-core", "outbox-core: batches of 1,000, sent sequentially by one manager"),
@@ -159,9 +161,11 @@ pub(crate) fn main(name: &str, setup: Setup) -> Result<()> {
             "insert" => run::<insert::Insert>(setup, ()).await,
             "plain" => run::<plain::Plain>(setup, ()).await,
             #[cfg(feature = "graphile")]
-            "graphile-256" => run::<graphile::Graphile>(setup, 256).await,
+            "graphile-256" => run::<graphile::Graphile>(setup, graphile::Mode::Listen(256)).await,
             #[cfg(feature = "graphile")]
-            "graphile-1000" => run::<graphile::Graphile>(setup, 1000).await,
+            "graphile-batched" => run::<graphile::Graphile>(setup, graphile::Mode::Poll(256)).await,
+            #[cfg(feature = "graphile")]
+            "graphile-1000" => run::<graphile::Graphile>(setup, graphile::Mode::Listen(1000)).await,
             #[cfg(feature = "outbox-core")]
             "outbox-core" => run::<outbox_core::OutboxCore>(setup, 1).await,
             #[cfg(feature = "outbox-core")]
