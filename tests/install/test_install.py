@@ -50,6 +50,8 @@ def test_upgrade_removal_and_purge_keep_the_data(machine):
     def process_id(unit="surehook"):
         return machine(f"systemctl show --value --property=MainPID {unit}")
 
+    # The service must still be able to read a key file that root has extended.
+    machine("surehook key generate --add /etc/surehook/master.key; surehook key rotate")
     before = process_id()
     machine("dpkg --install /mnt/upgrade/*.deb")
     check_data()

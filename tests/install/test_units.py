@@ -32,6 +32,15 @@ def until_built(machine, repository, commit):
     machine.until(f"grep -x '{repository} {commit} 1' {BUILT}")
 
 
+def test_the_sandbox_is_enforced(machine):
+    """In a container, systemd silently omits restrictions that it cannot apply."""
+    process = machine("systemctl show --value --property=MainPID surehook")
+    status = set(machine(f"cat /proc/{process}/status").splitlines())
+    assert {"NoNewPrivs:\t1", "Seccomp:\t2", "CapBnd:\t0000000000000000"} <= status
+    machine(f"touch /tmp/shared; cd /proc/{process}/root; test ! -e tmp/shared; test ! -e home/developer")
+    assert "Read-only" in machine(f"touch /proc/{process}/root/var/lib/new 2>&1 || true")
+
+
 def test_commands_share_postgres_with_the_service(machine):
     remote = hosted_remote(machine)
     for user in ("root", "surehook"):
