@@ -21,8 +21,6 @@ pub(super) const SECTOR_BYTES: usize = 512;
 const SYNC_EACH_MAX: usize = 64;
 const MARK_READS_MAX: usize = 4;
 
-
-
 /// Opens the repository at `git_dir` and verifies its id. The error describes the mismatch.
 ///
 /// User and system Git configuration and replacement objects are ignored.

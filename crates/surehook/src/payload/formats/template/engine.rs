@@ -38,7 +38,11 @@ pub(super) fn render(name: &str, source: &str, syntax: Syntax, context: &Value) 
 }
 
 /// A stack overflow would abort the process, and a panic in a filter would abort the transaction of a push.
-fn with_stack_for<T: Send>(name: &str, source: &str, work: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
+fn with_stack_for<T: Send>(
+    name: &str,
+    source: &str,
+    work: impl FnOnce() -> Result<T, String> + Send,
+) -> Result<T, String> {
     let stack_bytes = source.len() * STACK_PER_SOURCE_BYTE;
     let outcome = if stack_bytes <= SPARE_STACK_BYTES {
         catch_unwind(AssertUnwindSafe(work))
@@ -74,8 +78,7 @@ fn evaluate(name: &str, source: &str, syntax: Syntax, context: &Value) -> Result
         Ok(written?)
     });
     let template = environment.template_from_named_str(name, source).map_err(|error| describe(&error))?;
-    template.render_captured_to(context, &mut output)
-        .map_err(|error| describe(&error))?;
+    template.render_captured_to(context, &mut output).map_err(|error| describe(&error))?;
     Ok(output.bytes)
 }
 
