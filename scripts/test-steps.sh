@@ -53,13 +53,13 @@ step_lint_scripts() {
         skip shellcheck shellcheck
     fi
     if bin=$(python_tools ruff ruff==0.14.0); then
-        "$bin/ruff" check tests examples scripts benches/*.py
-        "$bin/ruff" format --check tests examples scripts benches/*.py
+        "$bin/ruff" check tests examples scripts benches/*.py packaging/*.py
+        "$bin/ruff" format --check tests examples scripts benches/*.py packaging/*.py
     else
         skip ruff "Python with venv and pip"
     fi
     if bin=$(python_tools mypy mypy==2.5.0 "$(cat examples/python/requirements.txt)"); then
-        "$bin/mypy" --strict examples/python scripts/schema benches/*.py
+        "$bin/mypy" --strict examples/python scripts/schema benches/*.py packaging/*.py
     else
         skip mypy "Python with venv and pip"
     fi

@@ -22,6 +22,7 @@ def test_debian_package(machine):
     machine.follow_manual("1. Install")
     assert machine(f"stat -c '%U:%G %a' {CONFIG}") == "root:surehook 640"
     machine("cd /usr/share; ls man/man1/surehook-repo-create.1.gz bash-completion/completions/surehook")
+    machine("zgrep -q '^Applies to.* ring ' /usr/share/doc/surehook/THIRD-PARTY.md*")
     for user in ("developer", "root"):
         machine("surehook demo --once", user)
     assert machine("ls -A /var/lib/surehook") == ""
