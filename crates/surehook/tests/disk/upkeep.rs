@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use surehook::git::command::{Git, GitSettings, GitUpkeep};
+use surehook::git::lock::{self, Locked};
 use surehook_testkit::{eventually, try_eventually};
 use tokio_util::sync::CancellationToken;
 
@@ -49,6 +50,13 @@ async fn until(what: &str, mut met: impl FnMut() -> bool) {
     assert!(try_eventually(SOON, async || met().then_some(())).await.is_some(), "{what} did not come true");
 }
 
+/// Keeps maintenance from running meanwhile, because fsck reports a pack that a repack removes as damaged.
+async fn fsck(world: &World, bare: &Path) {
+    let held = lock::shared(bare, SOON).await.unwrap();
+    assert!(matches!(held, Locked::Held(_)));
+    world.git.at(bare).ok(["fsck", "--full", "--strict"]).await;
+}
+
 async fn events(world: &World) -> i64 {
     world.count("SELECT count(*) FROM outbox_events").await
 }
@@ -67,7 +75,7 @@ async fn thresholds_make_it_pack_refs_and_objects() {
         work.ok(["push", "--quiet", "origin", &format!("HEAD:refs/heads/b{n}")]).await;
     }
     until("few packs and loose refs", || packs(&bare) <= 3 && files(&bare.join("refs")).len() <= 3).await;
-    world.git.at(&bare).ok(["fsck", "--full", "--strict"]).await;
+    fsck(&world, &bare).await;
     assert_eq!(world.git.ok(["ls-remote", &url]).await.lines().filter(|line| line.contains("refs/heads")).count(), 12);
     // Pushes go on, a deletion from the packed refs among them, and upkeep has told nothing.
     work.ok(["push", "--quiet", "origin", ":b0", "HEAD:b1"]).await;
@@ -145,7 +153,7 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
     for commit in &commits[1..] {
         assert!(!bare_git.run(["cat-file", "-e", commit]).await.status.success(), "{commit} is still there");
     }
-    bare_git.ok(["fsck", "--full"]).await;
+    fsck(&world, &bare).await;
     // The shortened log is read on where it was left: nothing is told twice, nothing is lost.
     let next = work.commit("file", "next").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
@@ -217,7 +225,7 @@ async fn a_kill_amid_upkeep_harms_nothing() {
         work.commit("other", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
         told += 1;
-        world.git.at(&bare).ok(["fsck", "--full"]).await;
+        fsck(&world, &bare).await;
     }
     // Only a full repack is certain to leave so few.
     make_old(&bare.join("surehook-upkeep"));
