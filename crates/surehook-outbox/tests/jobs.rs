@@ -103,6 +103,10 @@ async fn two_nodes_replay_each_letter_once_and_in_its_order() {
     assert_eq!((job.items_total, job.state), (200, JobState::Running));
     let worker = outbox.worker();
     let nodes = [service(&outbox, "one"), service(&outbox, "two")];
+    // Each item is a transaction, so the deadline applies to progress instead of the whole job.
+    for done in (20..200).step_by(20) {
+        outbox.until(&format!("SELECT items_done >= {done} FROM outbox_jobs")).await;
+    }
     outbox.until("SELECT state = 'done' FROM outbox_jobs").await;
     outbox.drained().await;
     for (stop, running) in nodes {
