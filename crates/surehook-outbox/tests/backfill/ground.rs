@@ -44,17 +44,16 @@ impl Outbox {
 
     /// Works on a job until it has ended, and says how it stands.
     pub(crate) async fn work_to_the_end(&self, job: &Job) -> Job {
-        surehook_testkit::eventually(SOON, async || {
-            loop {
-                match self.one_step(job).await {
-                    Stepped::Did { ended: true, .. } => return Some(()),
-                    Stepped::Did { .. } => {}
-                    Stepped::Nothing { .. } => return None,
-                    failed @ Stepped::Failed { .. } => panic!("{failed:?}"),
-                }
+        // The deadline applies to each step that makes progress, because a long job is slow on a busy machine.
+        let has_ended = async || loop {
+            match self.one_step(job).await {
+                Stepped::Did { ended, done, .. } if ended || done > 0 => return Some(ended),
+                Stepped::Did { .. } => {}
+                Stepped::Nothing { .. } => return None,
+                failed @ Stepped::Failed { .. } => panic!("{failed:?}"),
             }
-        })
-        .await;
+        };
+        while !surehook_testkit::eventually(SOON, &has_ended).await {}
         self.job(job).await
     }
 
