@@ -453,5 +453,14 @@ async fn an_endpoint_gets_through_although_slow_ones_have_taken_all_the_room() {
     }
     quick.wait_for(3).await;
     assert_eq!(slow.requests().len(), 2);
+
+    // Lanes that look starved by a producer's locks may exceed the limit, but must leave room for the idle endpoint.
+    outbox.sql.execute("SELECT FROM outbox_lanes WHERE owner IS NULL FOR UPDATE", &[]).await.unwrap();
+    slow.wait_for(3).await;
+    let claimed = "SELECT count(*) FROM outbox_lanes WHERE ordering_key LIKE 'key-%' AND owner IS NOT NULL";
+    assert_eq!(outbox.count(claimed).await, 3);
+    outbox.tell_quietly("a", b"3").await;
+    quick.wait_for(4).await;
+    assert_eq!(slow.requests().len(), 3);
     worker.stop().await;
 }

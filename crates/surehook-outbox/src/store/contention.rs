@@ -48,6 +48,13 @@ pub(crate) async fn wait_for_lane(
     Ok(row.get::<_, Option<i64>>(0).map(|lane_id| LockedLane { lane_id, endpoint_id: row.get(1) }))
 }
 
+/// Whether a locked lane still needs a worker. The previous holder of the lock may have been a claim.
+pub(crate) async fn is_due(transaction: &Transaction<'_>, lane_id: i64) -> Result<bool, DatabaseError> {
+    let sql = "SELECT coalesce(ready_at <= statement_timestamp(), false) FROM outbox_lanes
+                WHERE lane_id = $1 ORDER BY turn DESC LIMIT 1";
+    Ok(transaction.query_one(sql, &[&lane_id]).await?.try_get(0)?)
+}
+
 /// Does for a locked lane what [`declare_dead`](super::workers::declare_dead) had to skip.
 pub(crate) async fn expire_if_orphaned(transaction: &Transaction<'_>, lane_id: i64) -> Result<(), DatabaseError> {
     let sql = "UPDATE outbox_lanes SET ready_at = now(), leased_until = now()

@@ -63,7 +63,7 @@ async fn check(shared: &Shared, link: &WorkerLink, workload: &Workload) -> Resul
         return Ok(CHECK_EVERY);
     }
     let endpoints: Vec<_> = (workload.endpoints.iter())
-        .filter(|(_, known)| known.due_since.is_some() && shared.limiter.free_for_starved(&known.target) > 0)
+        .filter(|(_, known)| known.due_since.is_some() && capacity(shared, known) > 0)
         .map(|(id, _)| (*id, if shared.limiter.is_crowded(*id) { EXAMINED_IN_BACKLOG } else { EXAMINED_MAX }))
         .collect();
     let began = Instant::now();
@@ -78,11 +78,12 @@ async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &
     let mut turn = shared.lock_wait.turn(&shared.database).await?;
     let Some((transaction, lane)) = turn.lock_one(lanes).await? else { return Ok(false) };
     in_time(contention::expire_if_orphaned(&transaction, lane.lane_id)).await?;
-    let known = workload.endpoints.get(&lane.endpoint_id);
+    let is_due = in_time(contention::is_due(&transaction, lane.lane_id)).await?;
+    let known = workload.endpoints.get(&lane.endpoint_id).filter(|_| is_due);
     let Some((known, open)) = known.and_then(|known| Some((known, link.open_for(known)?))) else {
         return in_time(transaction.commit()).await.map(|()| false);
     };
-    let free = shared.limiter.free_for_starved(&known.target).min(shared.settings.lanes_per_claim);
+    let free = capacity(shared, known);
     let claimed_at = Instant::now();
     let claimed = in_time(claim_of(&transaction, shared.id, &[quota(known, free)], reading(shared), false)).await?;
     let has_claimed = !claimed.lanes.is_empty();
@@ -90,6 +91,16 @@ async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &
     in_time(transaction.commit()).await?;
     handover.committed_over_limit();
     Ok(has_claimed)
+}
+
+/// How many lanes of this endpoint may be claimed. A full worker takes them singly, from the claim loop's reserve for
+/// idle endpoints. Busy endpoints get only half of that reserve, so that they cannot block the idle ones.
+fn capacity(shared: &Shared, known: &PolledEndpoint) -> usize {
+    let Shared { limiter, settings, .. } = shared;
+    let (active, most) = (limiter.active(), settings.lanes_in_flight_max);
+    let reserve = if limiter.is_idle(known.target.endpoint_id) { most } else { most / 2 };
+    let room = if active < most { most - active } else { usize::from(active - most < reserve) };
+    limiter.free_for_starved(&known.target).min(settings.lanes_per_claim).min(room)
 }
 
 fn quota(known: &PolledEndpoint, lanes: usize) -> Quota {

@@ -83,12 +83,11 @@ impl WorkerLink {
         (!open.targets.is_empty()).then_some(open)
     }
 
-    /// The worker, for a starved lane of this endpoint. It may use the reserve that the claim loop has for idle endpoints.
+    /// The worker, for a starved lane of this endpoint. The caller limits the number of lanes.
     pub(super) fn open_for(&self, known: &PolledEndpoint) -> Option<Open> {
         let mut open = self.open_without_targets()?;
         open.targets.push((Arc::clone(&known.target), known.version));
-        let shared = &open.shared;
-        (!shared.is_buffer_full() && shared.limiter.active() / 2 < shared.settings.lanes_in_flight_max).then_some(open)
+        (!open.shared.is_buffer_full()).then_some(open)
     }
 
     fn open_without_targets(&self) -> Option<Open> {
@@ -103,7 +102,12 @@ impl Open {
     pub(super) fn offer(&self) -> Offer<'_> {
         let Shared { id, limiter, settings, .. } = &*self.shared;
         let free = self.targets.iter().map(|(target, _)| limiter.free(target));
-        Offer { worker: *id, targets: &self.targets, lanes_max: free.fold(settings.lanes_per_claim, usize::min) }
+        let room = settings.lanes_in_flight_max.saturating_sub(limiter.active()) / self.targets.len().max(1);
+        Offer {
+            worker: *id,
+            targets: &self.targets,
+            lanes_max: free.fold(room.min(settings.lanes_per_claim), usize::min),
+        }
     }
 
     /// Registers claimed lanes as held. Call it before the commit, or under `Orphans::claiming`: a committed claim that is not
