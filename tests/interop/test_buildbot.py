@@ -1,6 +1,8 @@
 """An unmodified Buildbot checks out and builds the pushed commits."""
 
 import shutil
+from contextlib import suppress
+from http.client import IncompleteRead
 
 import pytest
 from harness.processes import environment, free_port, installed, run, server, wait_for
@@ -23,10 +25,20 @@ def buildbot(repository, tmp_path):
         yield f"http://127.0.0.1:{port}"
 
 
+def query(buildbot, path):
+    """Repeats the request if Buildbot closes the connection before the body, as it can under load."""
+
+    def attempt():
+        with suppress(IncompleteRead):
+            return call(f"{buildbot}/api/v2/{path}")
+
+    return wait_for(f"Buildbot's {path}", attempt)
+
+
 @pytest.mark.parametrize("format_name", ["github", "gitea", "gitlab"])
 def test_builds_pushes_with_the_right_secret(format_name, buildbot, surehook, repository, clone, tmp_path):
     def builds(count):
-        wait_for(f"build {count}", lambda: len(call(f"{buildbot}/api/v2/builds?complete=true")["builds"]) >= count)
+        wait_for(f"build {count}", lambda: len(query(buildbot, "builds?complete=true")["builds"]) >= count)
         return (tmp_path / "builds").read_text().split()
 
     repository.add_endpoint(f"{buildbot}/change_hook/{format_name}", format_name, secret="wrong-secret")
@@ -34,11 +46,11 @@ def test_builds_pushes_with_the_right_secret(format_name, buildbot, surehook, re
     first = clone.push("first push").commit
     [delivery] = repository.finished_deliveries(1)
     assert delivery["status"] == "failed"
-    assert call(f"{buildbot}/api/v2/changes")["changes"] == []
+    assert query(buildbot, "changes")["changes"] == []
 
     surehook("endpoint", "set", repository.name, "--secret", SECRET)
     surehook("endpoint", "test", repository.name)
-    assert call(f"{buildbot}/api/v2/changes")["changes"] == []
+    assert query(buildbot, "changes")["changes"] == []
     surehook("delivery", "redeliver", delivery["delivery_id"])
     repository.assert_published(1)
     assert builds(1) == [first]
@@ -52,7 +64,7 @@ def test_builds_pushes_with_the_right_secret(format_name, buildbot, surehook, re
     clone.push("update")
     second, third = clone.git("rev-parse", "HEAD~1", "HEAD").split()
     assert sorted(builds(4)[2:]) == sorted([second, third])
-    changes = sorted(call(f"{buildbot}/api/v2/changes")["changes"], key=lambda change: change["changeid"])[2:]
+    changes = sorted(query(buildbot, "changes")["changes"], key=lambda change: change["changeid"])[2:]
     assert [(change["revision"], change["branch"], change["files"]) for change in changes] == [
         (second, "main", ["second.c"]),
         (third, "main", ["third.c"]),
