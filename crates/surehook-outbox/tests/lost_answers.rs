@@ -301,6 +301,8 @@ async fn nothing_gets_through_for(time: Duration) {
     behind.tell(100).await;
     eventually(2 * time, async || (began.elapsed() >= time).then_some(())).await;
     let tried = opened.load(Ordering::SeqCst) - before;
+    // On a busy machine, the commits above can outlast the planned outage.
+    let time = began.elapsed();
     behind.proxy.open_again();
     behind.recovers(200).await;
     // Six loops, each of which waits some seconds for an answer.
