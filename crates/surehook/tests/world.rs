@@ -187,6 +187,11 @@ impl World {
         assert!(met.is_some(), "{what} did not come true:\n{}", log());
     }
 
+    /// The number of unfinished deliveries.
+    pub(crate) async fn pending(&self) -> i64 {
+        self.count("SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes").await
+    }
+
     /// Waits until nothing is pending.
     pub(crate) async fn drained(&self) {
         self.until(

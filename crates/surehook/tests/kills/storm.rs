@@ -223,6 +223,11 @@ async fn compare(world: &World, receiver: &Receiver, tries: &[Tries; 2]) {
         let lock = std::fs::File::open(bare(world, repository).join("surehook.lock")).unwrap();
         eventually(IN_THE_END, async || flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()).await;
     }
+    // The backlog grows with the machine's speed, but retry delays limit how fast it drains.
+    while let pending @ 1.. = world.pending().await {
+        let smaller = format!("SELECT (sum(last_seq - done_seq) < {pending})::integer::bigint FROM outbox_lanes");
+        world.until("a smaller backlog", &smaller).await;
+    }
     world.drained().await;
     let suspects = replay_the_suspects(world).await;
     let mut reason = String::new();
