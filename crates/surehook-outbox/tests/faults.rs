@@ -194,10 +194,8 @@ async fn a_lane_set_to_block_stops_at_its_dead_head() {
 #[tokio::test]
 async fn an_outage_kills_nothing_and_all_arrives_in_order() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::accepting().await;
-    let address = receiver.address();
-    outbox.endpoint("ci", &receiver.url("/"), "max_unanswered = 5").await;
-    drop(receiver);
+    let (_reservation, address) = surehook_testkit::receiver::reserve_port();
+    outbox.endpoint("ci", &format!("http://{address}/"), "max_unanswered = 5").await;
     let worker = outbox.worker();
     for n in 0..50 {
         outbox.tell("a", &format!("{n:02}")).await;

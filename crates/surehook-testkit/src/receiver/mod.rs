@@ -17,7 +17,7 @@ use std::{
 
 use bytes::BytesMut;
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
     task::{JoinHandle, JoinSet},
 };
@@ -33,6 +33,16 @@ const REQUESTS_WITHIN: Duration = Duration::from_secs(60);
 /// Reads one request, for servers other than [`Receiver`]. Returns `None` if the connection closes first.
 pub async fn read_request(stream: &mut TcpStream, unread: &mut BytesMut) -> std::io::Result<Option<Request>> {
     request::read(stream, unread, 0).await
+}
+
+/// Reserves a port that refuses connections until [`Receiver::start_at`] uses it. Keep the socket: once it is dropped,
+/// the port can be assigned to another test's server.
+pub fn reserve_port() -> (TcpSocket, SocketAddr) {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
+    socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+    let address = socket.local_addr().expect("the reserved address");
+    (socket, address)
 }
 
 type Script = Box<dyn FnMut(&Request) -> Answer + Send>;
@@ -66,7 +76,7 @@ impl Receiver {
         Self::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), script).await
     }
 
-    /// Starts at a given address, for example to restart a dropped receiver.
+    /// Starts at a given address, for example one from [`reserve_port`].
     pub async fn start_at(address: SocketAddr, script: impl FnMut(&Request) -> Answer + Send + 'static) -> Self {
         let listener = TcpListener::bind(address).await.expect("the receiver's port");
         let address = listener.local_addr().expect("the receiver's address");

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{Answer, Receiver, reserve_port};
 use surehook_webhook::signature::x_signature;
 use surehook_webhook::{Secret, Secrets, envelope};
 use tokio::io::AsyncWriteExt as _;
@@ -161,10 +161,9 @@ async fn away_for(least: Duration, endpoint: &[&str]) {
     let world = World::new().await;
     let mut server = world.serve();
     let (url, first_address) = (world.repository(&server, "app"), server.address.clone());
-    let receiver = Receiver::accepting().await;
-    let address = receiver.address();
-    world.endpoint("ci", "app", &receiver.url("/"), endpoint);
-    drop(receiver);
+    let (_reservation, address) = reserve_port();
+    world.endpoint("ci", "app", &format!("http://{address}/"), endpoint);
+    let log = || std::fs::read_to_string(world.data().join("log")).unwrap();
     let begun = Instant::now();
     let work = world.git.init("work").await;
     let mut ids: Vec<String> = Vec::new();
@@ -180,10 +179,11 @@ async fn away_for(least: Duration, endpoint: &[&str]) {
             let new = "SELECT delivery_id::text FROM outbox_deliveries WHERE seq > $1 ORDER BY seq";
             let new = world.sql.query(new, &[&i64::try_from(ids.len()).unwrap()]).await.unwrap();
             ids.extend(new.iter().map(|row| row.get::<_, String>(0)));
+            assert_eq!(ids.len(), n, "every push has a delivery:\n{}", log());
             server = world.serve();
         }
     }
-    assert_eq!(world.count("SELECT sum(last_seq - done_seq)::bigint FROM outbox_lanes").await, 50);
+    assert_eq!(world.pending().await, 50, "no delivery finishes during the outage:\n{}", log());
     eventually(least + SOON, async || (begun.elapsed() >= least).then_some(())).await;
     world.until("a failed attempt", "SELECT (count(*) > 0)::integer::bigint FROM outbox_attempts").await;
     let receiver = Receiver::start_at(address, |_| Answer::status(200)).await;
