@@ -123,17 +123,36 @@ fn compare<'a>(
             Err(reason) => found.unknown.push(reason.to_owned()),
         }
     }
+    // Before `confirm`: if the refs are restored while it runs, it drops only some of the deletions.
+    found.disappearance = mass_disappearance(git_dir, kind, scope, cursors, deletions, &found);
     confirm(git_dir, kind, &mut found);
-    let is_known = |name: &Vec<u8>| cursors.get(name).is_some_and(|cursor| !cursor.value.is_null());
-    // An imported repository that joins a watch keeps the cursors of refs that are no longer read.
-    let known = cursors.iter().filter(|(name, cursor)| scope.includes(name) && !cursor.value.is_null()).count();
-    let ends_gone = |chain: &Vec<Transition>| chain.last().is_some_and(|step| step.after.is_null());
-    let vanished = |name: &Vec<u8>| is_known(name) && !deletions.contains(name);
-    let gone = found.chains.iter().filter(|(name, chain)| ends_gone(chain) && vanished(name)).count();
-    found.disappearance = Some(judge_disappearance(known, gone)).filter(|judged| *judged != Disappearance::Ordinary);
     found.unknown.sort();
     found.unknown.dedup();
     found
+}
+
+/// Checks whether the unrequested deletions in `found` are part of a mass disappearance.
+fn mass_disappearance(
+    git_dir: &Path,
+    kind: gix::hash::Kind,
+    scope: RefScope,
+    cursors: &BTreeMap<Vec<u8>, Cursor>,
+    deletions: &BTreeSet<Vec<u8>>,
+    found: &Found,
+) -> Option<Disappearance> {
+    // An imported repository that joins a watch keeps the cursors of refs that are no longer read.
+    let known = cursors.iter().filter(|(name, cursor)| scope.includes(name) && !cursor.value.is_null());
+    let expected = known.clone().map(|(name, _)| name.as_slice()).filter(|name| !deletions.contains(*name));
+    let is_gone =
+        |name: &&[u8]| found.chains.get(*name).and_then(|chain| chain.last()).is_some_and(|step| step.after.is_null());
+    let (gone, remaining): (Vec<_>, Vec<_>) = expected.partition(is_gone);
+    if gone.is_empty() {
+        return None;
+    }
+    // Refs are read one by one, so the others may have been read just before they disappeared too.
+    let also_gone = refs::read_some(git_dir, kind, remaining).into_values().filter(|state| *state == RefState::Absent);
+    let judged = judge_disappearance(known.count(), gone.len() + also_gone.count());
+    (judged != Disappearance::Ordinary).then_some(judged)
 }
 
 /// The current value and reflog position of every ref, except symbolic refs.
@@ -356,6 +375,63 @@ mod tests {
         let cursors: BTreeMap<_, _> = names.map(|name| (name.into_bytes(), cursor)).collect();
         let found = look_within(git_dir.path(), kind, RefScope::BranchesAndTags, &cursors, &BTreeSet::new());
         assert_eq!(found.disappearance, Some(Disappearance::Mass { known: 20, gone: 20 }));
+    }
+
+    /// Writes loose branches, and returns cursors that match them.
+    fn captured_branches(git_dir: &Path, count: usize) -> BTreeMap<Vec<u8>, Cursor> {
+        std::fs::create_dir_all(git_dir.join("refs/heads")).unwrap();
+        let value = gix::ObjectId::from_bytes_or_panic(&[1; 20]);
+        let write = |number| {
+            let name = format!("refs/heads/{number}");
+            std::fs::write(git_dir.join(&name), format!("{value}\n")).unwrap();
+            (name.into_bytes(), Cursor { value, ..Cursor::new(value.kind()) })
+        };
+        (0..count).map(write).collect()
+    }
+
+    #[test]
+    fn a_disappearance_includes_refs_that_were_read_just_before_it() {
+        let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
+        let cursors = captured_branches(git_dir.path(), 24);
+        std::fs::remove_dir_all(git_dir.path().join("refs/heads")).unwrap();
+        let judge = |already_read, pushed_deletions| {
+            let states = cursors.iter().enumerate().map(|(index, (name, cursor))| {
+                (name.as_slice(), if index < already_read { RefState::Value(cursor.value) } else { RefState::Absent })
+            });
+            let deletions = cursors.keys().take(pushed_deletions).cloned().collect();
+            compare(git_dir.path(), kind, RefScope::All, states, &cursors, &deletions, Found::default()).disappearance
+        };
+        for already_read in (0..24).rev() {
+            assert_eq!(judge(already_read, 0), Some(Disappearance::Mass { known: 24, gone: 24 }), "{already_read}");
+            assert_eq!(judge(already_read, 12), None, "{already_read}");
+        }
+    }
+
+    #[test]
+    fn moving_all_refs_out_or_back_during_a_read_deletes_none() {
+        let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
+        let cursors = captured_branches(git_dir.path(), 200);
+        let (heads, moved) = (git_dir.path().join("refs/heads"), git_dir.path().join("moved"));
+        let read = || look(git_dir.path(), kind, &cursors, &BTreeSet::new());
+        let mut escaped = Vec::new();
+        for percent in 0..100 {
+            for (direction, from, to) in [("out", &heads, &moved), ("back", &moved, &heads)] {
+                // The timing only spreads the renames over the read. The result must not depend on it.
+                let started = std::time::Instant::now();
+                read();
+                let delay = started.elapsed() * percent / 100;
+                let found = std::thread::scope(|scope| {
+                    let reader = scope.spawn(read);
+                    std::thread::sleep(delay);
+                    std::fs::rename(from, to).unwrap();
+                    reader.join().unwrap()
+                });
+                if found.disappearance.is_none() && !found.chains.is_empty() {
+                    escaped.push((direction, found.chains.len()));
+                }
+            }
+        }
+        assert_eq!(escaped, []);
     }
 
     /// On ext4 and XFS a new file usually gets the inode that was freed last.
