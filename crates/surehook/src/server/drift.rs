@@ -56,7 +56,8 @@ impl Drift {
     }
 
     /// Returns the previous scan's findings that no push accounts for, as repository and event count.
-    pub(super) fn confirm(&self) -> Vec<(Uuid, usize)> {
+    /// `current_scan` is the start of a scan whose findings are yet to be recorded. Pushes since then are remembered.
+    pub(super) fn confirm(&self, current_scan: Option<Instant>) -> Vec<(Uuid, usize)> {
         let mut confirmed = Vec::new();
         let mut repositories = self.repositories();
         for (repository_id, repository) in repositories.iter_mut() {
@@ -65,7 +66,10 @@ impl Drift {
                 confirmed.push((*repository_id, finding.events));
             }
         }
-        repositories.retain(|_, repository| repository.announcing > 0 || repository.capture_failed);
+        repositories.retain(|_, repository| {
+            let is_recent = repository.ended_at.zip(current_scan).is_some_and(|(ended, started)| ended >= started);
+            repository.announcing > 0 || repository.capture_failed || is_recent
+        });
         confirmed
     }
 
@@ -99,29 +103,42 @@ mod tests {
     fn only_what_no_push_claims_is_drift() {
         let (drift, id) = (Drift::default(), Uuid::nil());
         drift.found(id, Instant::now(), 2);
-        assert_eq!(drift.confirm(), [(id, 2)]);
-        assert_eq!(drift.confirm(), []);
+        assert_eq!(drift.confirm(None), [(id, 2)]);
+        assert_eq!(drift.confirm(None), []);
 
         // The push is captured during the scan, or just after it.
         let push = drift.announcing(id);
         drift.found(id, Instant::now(), 1);
         push.done();
-        assert_eq!(drift.confirm(), []);
+        assert_eq!(drift.confirm(None), []);
         drift.found(id, Instant::now(), 1);
         drift.announcing(id).done();
-        assert_eq!(drift.confirm(), []);
+        assert_eq!(drift.confirm(None), []);
 
         // A failed capture accounts for one finding.
         drop(drift.announcing(id));
-        assert_eq!(drift.confirm(), []);
+        assert_eq!(drift.confirm(None), []);
         drift.found(id, Instant::now(), 1);
-        assert_eq!(drift.confirm(), []);
+        assert_eq!(drift.confirm(None), []);
         drift.found(id, Instant::now(), 1);
-        assert_eq!(drift.confirm(), [(id, 1)]);
+        assert_eq!(drift.confirm(None), [(id, 1)]);
 
         // A push that finished before the scan accounts for nothing.
         drift.announcing(id).done();
         drift.found(id, Instant::now(), 1);
-        assert_eq!(drift.confirm(), [(id, 1)]);
+        assert_eq!(drift.confirm(None), [(id, 1)]);
+    }
+
+    #[test]
+    fn a_push_that_ends_during_the_scan_accounts_for_its_finding() {
+        let (drift, id) = (Drift::default(), Uuid::nil());
+        let scanned_at = Instant::now();
+        drift.announcing(id).done();
+        // A scan confirms earlier findings before it records its own.
+        assert_eq!(drift.confirm(Some(scanned_at)), []);
+        drift.found(id, scanned_at, 1);
+        let next_scan = Instant::now() + std::time::Duration::from_secs(1);
+        assert_eq!(drift.confirm(Some(next_scan)), []);
+        assert!(drift.repositories().is_empty());
     }
 }

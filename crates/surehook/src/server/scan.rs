@@ -75,7 +75,7 @@ impl Scan {
 
     /// Logs the outcomes. With `scanned_at`, the start of the scan, its findings are candidates for drift.
     async fn report(&self, outcomes: &Outcomes, scanned_at: Option<Instant>) {
-        for (repository_id, events) in self.drift.confirm() {
+        for (repository_id, events) in self.drift.confirm(scanned_at) {
             if let Err(error) = self.alert(repository_id, events).await {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(%repository_id, error, "cannot open a drift alert");
