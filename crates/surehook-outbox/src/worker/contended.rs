@@ -62,8 +62,9 @@ async fn check(shared: &Shared, link: &WorkerLink, workload: &Workload) -> Resul
     if shared.settings.pulse.failures().iter().any(|failure| failure.name == "claims") {
         return Ok(CHECK_EVERY);
     }
+    let active = shared.limiter.active();
     let endpoints: Vec<_> = (workload.endpoints.iter())
-        .filter(|(_, known)| known.due_since.is_some() && capacity(shared, known) > 0)
+        .filter(|(_, known)| known.due_since.is_some() && capacity(shared, known, active) > 0)
         .map(|(id, _)| (*id, if shared.limiter.is_crowded(*id) { EXAMINED_IN_BACKLOG } else { EXAMINED_MAX }))
         .collect();
     let began = Instant::now();
@@ -83,7 +84,7 @@ async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &
     let Some((known, open)) = known.and_then(|known| Some((known, link.open_for(known)?))) else {
         return in_time(transaction.commit()).await.map(|()| false);
     };
-    let free = capacity(shared, known);
+    let free = capacity(shared, known, shared.limiter.active());
     let claimed_at = Instant::now();
     let claimed = in_time(claim_of(&transaction, shared.id, &[quota(known, free)], reading(shared), false)).await?;
     let has_claimed = !claimed.lanes.is_empty();
@@ -95,9 +96,9 @@ async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &
 
 /// How many lanes of this endpoint may be claimed. A full worker takes them singly, from the claim loop's reserve for
 /// idle endpoints. Busy endpoints get only half of that reserve, so that they cannot block the idle ones.
-fn capacity(shared: &Shared, known: &PolledEndpoint) -> usize {
+fn capacity(shared: &Shared, known: &PolledEndpoint, active: usize) -> usize {
     let Shared { limiter, settings, .. } = shared;
-    let (active, most) = (limiter.active(), settings.lanes_in_flight_max);
+    let most = settings.lanes_in_flight_max;
     let reserve = if limiter.is_idle(known.target.endpoint_id) { most } else { most / 2 };
     let room = if active < most { most - active } else { usize::from(active - most < reserve) };
     limiter.free_for_starved(&known.target).min(settings.lanes_per_claim).min(room)
