@@ -168,7 +168,8 @@ async fn sigkill_between_pushes_loses_and_invents_nothing() {
     let log = std::fs::read_to_string(&log_path).unwrap();
     let on_disk: Vec<String> = log.lines().map(|line| line.split(' ').nth(1).unwrap().to_owned()).collect();
     eventually(SOON, async || {
-        let rows = world.sql.query("SELECT payload FROM outbox_events ORDER BY created_at", &[]).await.unwrap();
+        let pushes = "SELECT payload FROM outbox_events WHERE event_type = 'RepositoryPushed' ORDER BY created_at";
+        let rows = world.sql.query(pushes, &[]).await.unwrap();
         let mut told: Vec<(i64, String)> = rows
             .iter()
             .map(|row| serde_json::from_slice::<serde_json::Value>(row.get(0)).unwrap())

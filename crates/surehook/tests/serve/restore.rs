@@ -75,7 +75,8 @@ struct Told {
 }
 
 async fn told(sql: &Client) -> Vec<Told> {
-    let rows = sql.query("SELECT payload FROM outbox_events", &[]).await.unwrap();
+    let pushes = "SELECT payload FROM outbox_events WHERE event_type = 'RepositoryPushed'";
+    let rows = sql.query(pushes, &[]).await.unwrap();
     let told = |row: &tokio_postgres::Row| {
         let payload: Value = serde_json::from_slice(row.get(0)).unwrap();
         let text = |field: &str| payload[field].as_str().unwrap().to_owned();

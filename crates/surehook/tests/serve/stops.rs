@@ -25,7 +25,8 @@ fn on_disk(world: &World, repository: &str) -> HashSet<String> {
 }
 
 async fn told(sql: &Client) -> Vec<String> {
-    let rows = sql.query("SELECT payload FROM outbox_events", &[]).await.unwrap();
+    let pushes = "SELECT payload FROM outbox_events WHERE event_type = 'RepositoryPushed'";
+    let rows = sql.query(pushes, &[]).await.unwrap();
     let payload = |row: &tokio_postgres::Row| serde_json::from_slice::<serde_json::Value>(row.get(0)).unwrap();
     rows.iter().map(|row| payload(row)["after"].as_str().unwrap().to_owned()).collect()
 }
