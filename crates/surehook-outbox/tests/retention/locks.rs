@@ -1,10 +1,9 @@
 //! Nobody waits for a removal, and one that was cut off is finished.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
-use surehook_outbox::Database;
 use surehook_outbox::store::Pooler;
+use surehook_outbox::{Database, NewEvent};
 use surehook_testkit::receiver::Receiver;
 
 use super::aged::{Made, turn};
@@ -15,15 +14,15 @@ fn pooled(outbox: &Outbox) -> Database {
     Database::connect_through(Pooler::Transaction, outbox.test_database.url(), "outbox-test", 4).unwrap()
 }
 
-/// The longest time that an enqueue takes while `busy` is set.
-async fn longest_enqueue(outbox: &Outbox, busy: &AtomicBool) -> Duration {
-    let mut longest = Duration::ZERO;
-    while busy.load(Ordering::SeqCst) {
-        let started = Instant::now();
-        outbox.tell("a", "{}").await;
-        longest = longest.max(started.elapsed());
-    }
-    longest
+/// Enqueues an event, and fails if that waits a second for a lock. Unlike elapsed time, this excludes the CPU and disk.
+pub(super) async fn enqueue_unblocked(outbox: &Outbox) {
+    let mut session = outbox.database.session().await.unwrap();
+    let transaction = session.transaction().await.unwrap();
+    transaction.batch_execute("SET LOCAL lock_timeout = '1s'").await.unwrap();
+    let event = NewEvent { event_type: "Happened", aggregate_id: "a", payload: b"{}", ..NewEvent::default() };
+    let (_, handover) = outbox.wake.enqueue(&transaction, &event).await.expect("the removal must not block inserts");
+    transaction.commit().await.unwrap();
+    handover.committed();
 }
 
 #[tokio::test]
@@ -48,9 +47,13 @@ async fn inserts_and_deliveries_go_on_beside_a_reader_that_stays() {
             busy.store(false, Ordering::SeqCst);
             turned
         };
-        let (turned, longest) = tokio::join!(removing, longest_enqueue(&outbox, &busy));
+        let inserting = async {
+            while busy.load(Ordering::SeqCst) {
+                enqueue_unblocked(&outbox).await;
+            }
+        };
+        let (turned, ()) = tokio::join!(removing, inserting);
         assert!(turned.busy.len() == 2, "behind a pooler {behind_pooler}: {turned:?}");
-        assert!(longest < Duration::from_secs(1), "behind a pooler {behind_pooler}: an insert took {longest:?}");
         assert!(outbox.lag_s().await > 86_400.0, "and it is late");
         let turned = turn(&database).await.unwrap();
         assert!(turned.busy.len() >= 2, "a second turn meets the same: {turned:?}");

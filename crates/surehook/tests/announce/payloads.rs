@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::time::Instant;
 
 use proptest::prelude::*;
 use surehook::capture::folder;
@@ -50,10 +49,7 @@ async fn two_new_commits_on_a_long_history_are_those_two() {
     let two = make(&one, "two").await;
     bare.ok(["update-ref", "refs/heads/topic", &two]).await;
     bare.ok(["update-ref", "refs/heads/same", &tip]).await;
-    let begun = Instant::now();
     world.announce(&repo).await;
-    let took = begun.elapsed();
-    assert!(took.as_millis() < 1500, "{took:?}");
     let events = world.events(&repo).await;
     let find = |name: &str| events.iter().find(|event| event.text("ref") == name).unwrap();
     assert_eq!(find("refs/heads/topic").commits(), [&one, &two]);
@@ -62,6 +58,17 @@ async fn two_new_commits_on_a_long_history_are_those_two() {
     assert_eq!(same.commits(), Vec::<&str>::new());
     assert_eq!(same.body["head_commit"]["id"], tip);
     assert_eq!(same.body["created"], true);
+
+    // The walk visits only a small part of the history, unless all of it is new.
+    let repository = folder::open(&repo.path, repo.id).unwrap();
+    let [tip, two] = [tip, two].map(|id| gix::ObjectId::from_hex(id.as_bytes()).unwrap());
+    let read = |known: &BTreeSet<_>| {
+        let step = facts::Step { name: b"refs/heads/topic", before: two.kind().null(), after: two, known };
+        facts::read(&mut Objects::new(&repository), step, &facts::Limits { visits_max: 1000, ..Default::default() })
+    };
+    let branched = read(&BTreeSet::from([tip]));
+    assert_eq!((branched.total_commits, branched.incomplete), (2, vec![]));
+    assert_eq!(read(&BTreeSet::new()).incomplete.len(), 1);
 }
 
 #[tokio::test]
