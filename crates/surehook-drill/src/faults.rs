@@ -1,5 +1,6 @@
 //! Injects the faults of a plan on schedule, and recovers from them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -10,6 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::against::Against;
 use crate::load::Load;
+use crate::pacing::Pacer;
 use crate::plan::{Fault, Plan};
 use crate::stack::Stack;
 use crate::stack::process::{Seen, descendants, processes, send};
@@ -23,6 +25,7 @@ const LOOK_FOR_END_EVERY: Duration = Duration::from_millis(100);
 pub async fn carry_out(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timeline) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut dice = Dice::new(plan.seed ^ 0x5eed);
+    let pacer = &Pacer::default();
     let steps = plan.steps.iter().map(|step| {
         let mut dice = dice.split();
         async move {
@@ -31,7 +34,11 @@ pub async fn carry_out(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timel
                 return Ok(());
             }
             let from_ms = timeline.now_ms();
-            let note = bring_about(step.fault, stack, load, &mut dice).await?;
+            let note = if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
+                bring_about(step.fault, stack, load, &mut dice).await?
+            } else {
+                "skipped: waiting for a push to succeed".to_owned()
+            };
             let until_ms = timeline.now_ms();
             timeline.note(Happened { from_ms, until_ms, fault: step.fault, note });
             anyhow::Ok(())
@@ -81,13 +88,7 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
         }
         Fault::KillGit => note = kill_git(stack, dice),
         Fault::KillServer { tree } => note = kill_host(stack, tree).await?,
-        Fault::RestartServer => {
-            if let Some(server) = stack.take_server().await {
-                let ended = server.stop(SOFT_STOP_WITHIN).await;
-                note = if ended { String::new() } else { "shutdown timed out; killed".into() };
-                stack.start_server().await?;
-            }
-        }
+        Fault::RestartServer => note = restart_server(stack).await?,
         Fault::KillWorker => match stack.take_worker().await {
             Some(worker) => {
                 worker.kill().await;
@@ -104,13 +105,14 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
             }
             None => "skipped: no worker is running".clone_into(&mut note),
         },
-        Fault::KillReceiver => {
-            if let Some(receiver) = stack.take_receiver().await {
+        Fault::KillReceiver => match stack.take_receiver().await {
+            Some(receiver) => {
                 // Its builds keep running.
                 receiver.kill().await;
                 stack.start_receiver().await?;
             }
-        }
+            None => "skipped: the receiver is restarting".clone_into(&mut note),
+        },
         Fault::KillPostgres => {
             stack.sender.kill().await;
             stack.sender.resume().await;
@@ -193,6 +195,13 @@ fn is_push(stack: &Stack, seen: &Seen) -> bool {
         || seen.name.starts_with("git-remote") && seen.line.contains(stack.mark_of_clients());
     // A build asks for its commit.
     is_git && (of_host || of_client) && !seen.line.contains("cat-file")
+}
+
+async fn restart_server(stack: &Stack) -> anyhow::Result<String> {
+    let Some(server) = stack.take_server().await else { return Ok("skipped: the server is restarting".into()) };
+    let ended = server.stop(SOFT_STOP_WITHIN).await;
+    stack.start_server().await?;
+    Ok(if ended { String::new() } else { "shutdown timed out; killed".into() })
 }
 
 /// Kills the server; where there is none, the host's side of all pushes.

@@ -7,6 +7,7 @@ pub mod faults;
 pub mod forge;
 pub mod http;
 pub mod load;
+mod pacing;
 pub mod plan;
 pub mod records;
 pub mod report;

@@ -30,6 +30,13 @@ pub struct Happened {
     pub note: String,
 }
 
+impl Happened {
+    /// Whether the fault was planned but not injected.
+    pub(crate) fn is_skipped(&self) -> bool {
+        self.note.starts_with("skipped:")
+    }
+}
+
 /// Progress at one moment. A count is `None` if its database was unavailable.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Sample {

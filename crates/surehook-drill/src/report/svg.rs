@@ -45,7 +45,9 @@ pub fn picture(outcome: &Outcome) -> String {
             y + 10.0,
             y + 10.0
         );
-        for happened in outcome.happened.iter().filter(|happened| happened.fault.lane() == *row) {
+        for happened in
+            outcome.happened.iter().filter(|happened| happened.fault.lane() == *row && !happened.is_skipped())
+        {
             let _ = write!(svg, "{}", bar(happened, &scale, y));
         }
     }

@@ -5,6 +5,7 @@ use comfy_table::{ContentArrangement, Table};
 use super::{command, rows, seconds, word};
 use crate::plan::Plan;
 use crate::run::Outcome;
+use crate::timeline::Happened;
 
 fn table() -> Table {
     let mut table = Table::new();
@@ -20,7 +21,7 @@ pub fn one(outcome: &Outcome) -> String {
         table.add_row([name.to_owned(), value]);
     }
     table.add_row(["fault proxy".to_owned(), outcome.proxy.clone()]);
-    table.add_row(["faults".to_owned(), outcome.happened.len().to_string()]);
+    table.add_row(["faults, skipped".to_owned(), fault_counts(&outcome.happened)]);
     let mut text = table.to_string();
     for wrong in &outcome.wrong {
         text.push_str(&format!("\nfailed: {wrong}"));
@@ -89,4 +90,27 @@ pub fn plan(plan: &Plan) -> String {
         table.add_row([seconds(step.at_ms), lasts, step.fault.words()]);
     }
     table.to_string()
+}
+
+/// The numbers of injected and of skipped faults.
+fn fault_counts(faults: &[Happened]) -> String {
+    let skipped = faults.iter().filter(|fault| fault.is_skipped()).count();
+    format!("{}, {skipped}", faults.len() - skipped)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Fault;
+
+    #[test]
+    fn a_skipped_fault_is_not_counted_as_injected() {
+        let faults = ["git-receive-pack", "skipped: no git process is running", ""].map(|note| Happened {
+            from_ms: 0,
+            until_ms: 0,
+            fault: Fault::KillGit,
+            note: note.into(),
+        });
+        assert_eq!(fault_counts(&faults), "2, 1");
+    }
 }
