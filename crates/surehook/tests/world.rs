@@ -14,6 +14,7 @@ use surehook_testkit::{eventually, try_eventually};
 
 /// No test waits longer than this for anything.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
+const PUSH_EVENTS: &str = "outbox_events WHERE event_type = 'RepositoryPushed'";
 pub(crate) const SECRET: &str = "s3cret";
 /// Sessions of the program in the test's database.
 const OURS: &str =
@@ -185,6 +186,16 @@ impl World {
         let met = try_eventually(SOON, async || self.count(sql).await.eq(&1).then_some(())).await;
         let log = || std::fs::read_to_string(self.data().join("log")).unwrap_or_default();
         assert!(met.is_some(), "{what} did not come true:\n{}", log());
+    }
+
+    /// The number of push events. Alerts share their table, and a fault or a ref update outside a push can raise one.
+    pub(crate) async fn push_events(&self) -> i64 {
+        self.count(&format!("SELECT count(*) FROM {PUSH_EVENTS}")).await
+    }
+
+    pub(crate) async fn until_push_events(&self, count: i64) {
+        let sql = format!("SELECT (count(*) = {count})::integer::bigint FROM {PUSH_EVENTS}");
+        self.until(&format!("{count} push events"), &sql).await;
     }
 
     /// The number of unfinished deliveries.

@@ -73,13 +73,13 @@ async fn the_volume_of_the_repositories_is_full() {
             format!("{first} refs/heads/main"),
             "{what}"
         );
-        assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 1, "{what}");
+        assert_eq!(world.push_events().await, 1, "{what}");
         let gone = try_eventually(SOON, async || leftovers(&bare).is_empty().then_some(())).await;
         assert!(gone.is_some(), "{what}: {:?}", leftovers(&bare));
     }
     std::fs::remove_file(root.join("ballast")).unwrap();
     work.ok(["push", "--quiet", "origin", "HEAD:main", "HEAD:other"]).await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 3);
+    assert_eq!(world.push_events().await, 3);
     world.git.at(&bare).ok(["fsck", "--full"]).await;
 }
 
@@ -107,10 +107,10 @@ async fn postgresql_has_no_space_left() {
     let output = work.run(["push", "origin", "HEAD:main"]).await;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && said.contains("could not be recorded yet"), "{said}");
-    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 1);
+    assert_eq!(world.push_events().await, 1);
     world.sql.batch_execute("DROP TRIGGER full_disk ON repository_refs").await.unwrap();
-    world.until("the event follows", "SELECT (count(*) = 2)::int::bigint FROM outbox_events").await;
+    world.until_push_events(2).await;
     assert_eq!(world.count("SELECT count(*) FROM repository_refs WHERE set_aside IS NOT NULL").await, 0);
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 3);
+    assert_eq!(world.push_events().await, 3);
 }

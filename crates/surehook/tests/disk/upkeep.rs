@@ -57,10 +57,6 @@ async fn fsck(world: &World, bare: &Path) {
     world.git.at(bare).ok(["fsck", "--full", "--strict"]).await;
 }
 
-async fn events(world: &World) -> i64 {
-    world.count("SELECT count(*) FROM outbox_events").await
-}
-
 #[tokio::test]
 async fn thresholds_make_it_pack_refs_and_objects() {
     let world = World::new().await;
@@ -79,7 +75,7 @@ async fn thresholds_make_it_pack_refs_and_objects() {
     assert_eq!(world.git.ok(["ls-remote", &url]).await.lines().filter(|line| line.contains("refs/heads")).count(), 12);
     // Pushes go on, a deletion from the packed refs among them, and upkeep has told nothing.
     work.ok(["push", "--quiet", "origin", ":b0", "HEAD:b1"]).await;
-    world.until("each push is told once", "SELECT (count(*) = 14)::int::bigint FROM outbox_events").await;
+    world.until_push_events(14).await;
     // A piece that gives way to a push may have done what was needed.
     for task in ["pack_refs", "repack"] {
         let counts =
@@ -119,7 +115,7 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
     }
     let gone: Vec<String> = (0..6).map(|n| format!(":b{n}")).collect();
     work.ok([&["push", "--quiet", "origin"][..], &gone.iter().map(String::as_str).collect::<Vec<_>>()].concat()).await;
-    world.until("all is told", "SELECT (count(*) = 6 + 7 + 6)::int::bigint FROM outbox_events").await;
+    world.until_push_events(6 + 7 + 6).await;
     let log = bare.join("logs/refs/heads/main");
     assert_eq!(std::fs::read_to_string(&log).unwrap().lines().count(), 7);
     // Upkeep notes its first look there.
@@ -159,7 +155,7 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     bare_git.ok(["update-ref", "refs/heads/main", &kept]).await;
     bare_git.ok(["update-ref", "refs/heads/main", &next]).await;
-    world.until("all is told", "SELECT (count(*) = 19 + 3)::int::bigint FROM outbox_events").await;
+    world.until_push_events(19 + 3).await;
     let reconstructed =
         "SELECT count(*) FROM outbox_events WHERE convert_from(payload, 'UTF8')::json->>'reconstructed' = 'true'";
     assert_eq!(world.count(reconstructed).await, 0);
@@ -233,7 +229,7 @@ async fn a_kill_amid_upkeep_harms_nothing() {
     let head = work.ok(["rev-parse", "HEAD"]).await;
     let clone = world.git.clone(&format!("file://{}", bare.display()), "clone").await;
     assert_eq!(clone.ok(["rev-parse", "HEAD"]).await, head);
-    eventually(SOON, async || (events(&world).await == told).then_some(())).await;
+    eventually(SOON, async || (world.push_events().await == told).then_some(())).await;
     let rest = files(&bare.join("objects/pack"));
     let is_temporary = |path: &PathBuf| {
         path.file_name().is_some_and(|name| {

@@ -38,7 +38,7 @@ async fn a_stop_in_the_middle_charges_nothing_and_the_restart_goes_on() {
     world.drained().await;
     let told: HashSet<i64> = payloads(&receiver.requests()).iter().map(|p| p["sequence"].as_i64().unwrap()).collect();
     assert_eq!(told, (1..=5).collect());
-    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 5);
+    assert_eq!(world.push_events().await, 5);
 }
 
 #[tokio::test]

@@ -146,14 +146,14 @@ async fn a_push_that_outlasts_the_grace_is_ended_and_moves_nothing() {
     assert!(took < Duration::from_secs(15), "{took:?}");
     assert!(!output.unwrap().status.success(), "git says that it failed, and does not hang");
     world.no_session_is_left().await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 0);
+    assert_eq!(world.push_events().await, 0);
     std::fs::remove_file(bare.join("hooks/pre-receive")).unwrap();
 
     // The same push, to the next server: no lock is in its way.
     let again = world.serve();
     let url = url.replace(&server.address, &again.address);
     work.ok(["push", "--quiet", &url, "HEAD:main"]).await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 1);
+    assert_eq!(world.push_events().await, 1);
     let bare = world.git.at(bare);
     // Since git 2.37 a signal leaves the quarantine of the push behind; that is all that may be left.
     assert_eq!(bare.ok(["count-objects", "-v"]).await.lines().last(), Some("size-garbage: 0"));
