@@ -74,7 +74,8 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
         // Registered before claiming, so that work arriving meanwhile is not missed.
         let (notified, room) = (shared.wake.notified(), shared.limiter.room());
         let mut round = Round::Satisfied { lanes: 0 };
-        match tracker.record(claim_round(&shared, &reports, &feed, &mut state, &workloads).await) {
+        let result = claim_round(&shared, &reports, &feed, &mut state, &workloads).await;
+        match tracker.record_work(result, |round| matches!(round, Round::Again | Round::Satisfied { lanes: 1.. })) {
             Ok(found) => {
                 failures = 0;
                 round = found;

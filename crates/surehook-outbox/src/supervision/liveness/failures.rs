@@ -31,6 +31,8 @@ pub(crate) struct Failures(Arc<Mutex<Vec<Weak<Slot>>>>);
 pub(crate) struct Tracker {
     name: &'static str,
     failing_since: Option<Instant>,
+    /// When the server last rejected a statement, in the current run of failures.
+    rejected_at: Option<Instant>,
     reports_unusable_data: bool,
     slot: Arc<Slot>,
 }
@@ -41,7 +43,7 @@ impl Failures {
         let mut slots = lock(&self.0);
         slots.retain(|slot| slot.strong_count() > 0);
         slots.push(Arc::downgrade(&slot));
-        Tracker { name, failing_since: None, reports_unusable_data: false, slot }
+        Tracker { name, failing_since: None, rejected_at: None, reports_unusable_data: false, slot }
     }
 
     pub(crate) fn current(&self) -> Vec<Failure> {
@@ -61,22 +63,40 @@ impl Tracker {
 
     /// Records a result and passes it on.
     pub(crate) fn record<T>(&mut self, result: Result<T, DatabaseError>) -> Result<T, DatabaseError> {
+        self.record_work(result, |_| true)
+    }
+
+    /// Like [`Self::record`], for an operation that can succeed without writing, such as a claim that skips a locked
+    /// lane. Unless `has_written`, a success ends a run of rejections only once they have ceased for a while.
+    pub(crate) fn record_work<T>(
+        &mut self,
+        result: Result<T, DatabaseError>,
+        has_written: impl FnOnce(&T) -> bool,
+    ) -> Result<T, DatabaseError> {
         match &result {
-            Ok(_) if self.failing_since.take().is_some() => *lock(&self.slot) = None,
-            Ok(_) => {}
-            Err(error) => self.record_failure(error),
+            Ok(value) => self.record_success(has_written(value), Instant::now()),
+            Err(error) => self.record_failure(error, Instant::now()),
         }
         result
     }
 
-    fn record_failure(&mut self, error: &DatabaseError) {
+    fn record_success(&mut self, has_written: bool, now: Instant) {
+        let is_conclusive = has_written || self.rejected_at.is_none_or(|at| now - at >= REPORT_AFTER);
+        if is_conclusive && self.failing_since.take().is_some() {
+            self.rejected_at = None;
+            *lock(&self.slot) = None;
+        }
+    }
+
+    fn record_failure(&mut self, error: &DatabaseError, now: Instant) {
         let is_connection_error = |state: &str| state.starts_with("08") || state.starts_with("57P");
         let is_rejection = match error {
             DatabaseError::Session(_) => false,
             DatabaseError::Unsuitable(_) => self.reports_unusable_data,
             _ => error.sqlstate().is_some_and(|state| !is_connection_error(state)),
         };
-        if self.failing_since.get_or_insert_with(Instant::now).elapsed() < REPORT_AFTER {
+        self.rejected_at = is_rejection.then_some(now);
+        if now - *self.failing_since.get_or_insert(now) < REPORT_AFTER {
             return;
         }
         let problem =
@@ -88,4 +108,36 @@ impl Tracker {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the loop is reported after each second, in which it is rejected (`x`), finds nothing (`.`) or writes (`w`).
+    fn reports(results: &str) -> String {
+        let (failures, start) = (Failures::default(), Instant::now());
+        let mut tracker = failures.track("claims").reporting_unusable_data();
+        let step = |(second, result)| {
+            let now = start + Duration::from_secs(second);
+            match result {
+                'x' => tracker.record_failure(&DatabaseError::Unsuitable("rejected".into()), now),
+                _ => tracker.record_success(result == 'w', now),
+            }
+            if failures.current().is_empty() { '-' } else { 'R' }
+        };
+        (0..).zip(results.chars()).map(step).collect()
+    }
+
+    #[test]
+    fn an_empty_success_does_not_hide_rejections() {
+        assert_eq!(reports("x.x.x.x"), "----RRR");
+    }
+
+    #[test]
+    fn a_write_or_a_pause_ends_a_run_of_rejections() {
+        assert_eq!(reports("xxxxwx"), "---R--");
+        assert_eq!(reports("xxxx...x"), "---RRR--");
+        assert_eq!(reports("x...x...x"), "---------");
+    }
 }
