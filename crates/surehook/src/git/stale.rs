@@ -22,6 +22,10 @@ const QUARANTINE_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long to wait for the exclusive lock.
 const LOCK_WAIT_MAX: Duration = Duration::from_millis(500);
 const RETRY_EVERY: Duration = Duration::from_millis(20);
+/// How long a push waits for a lock file to be released or proven stale.
+pub(crate) const PUSH_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The pause between process searches, in which pushes can take the repository lock.
+const SEARCH_EVERY: Duration = Duration::from_millis(100);
 /// The most directory entries to examine under `refs/`.
 const ENTRIES_MAX: usize = 1_000_000;
 /// Directories in which a git keeps the objects of a push until it is accepted; the second name is that of git before 2.35.
@@ -73,7 +77,30 @@ pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
     }
 }
 
-/// The same for a caller that holds the exclusive lock already. Blocking.
+/// Repeats [`clean`] for up to `wait_max` while a lock file that existed at the start remains.
+///
+/// One attempt can keep a stale lock because of a passing condition: another cleanup holds the repository lock, or a
+/// process is just exiting. A running Git process soon releases its locks, which also ends the wait.
+pub(crate) async fn clean_for_push(repository: &Path, wait_max: Duration) -> io::Result<Cleaned> {
+    let (path, deadline) = (repository.to_path_buf(), Instant::now() + wait_max);
+    let mut locks = blocking(move || find(&path)).await?;
+    if locks.is_empty() {
+        return Ok(Cleaned::default());
+    }
+    locks.retain(|leftover| !leftover.found.is_dir());
+    let mut removed = Vec::new();
+    loop {
+        let cleaned = clean(repository).await?;
+        removed.extend(cleaned.removed);
+        locks = blocking(move || Ok(locks.into_iter().filter(is_same).collect())).await?;
+        if locks.is_empty() || Instant::now() >= deadline {
+            return Ok(Cleaned { removed, kept: cleaned.kept });
+        }
+        tokio::time::sleep(SEARCH_EVERY).await;
+    }
+}
+
+/// Like [`clean`], for a caller that holds the exclusive lock already. Blocking.
 ///
 /// # Errors
 /// As [`clean`].
@@ -263,6 +290,42 @@ mod tests {
         assert_eq!(clean_alone(path, &exclusive).unwrap().removed.len(), 6);
         assert!(path.join("refs/heads/main").exists() && path.join("config.lock").exists());
         assert!(find(path).unwrap().is_empty());
+    }
+
+    /// Checks that a push outlasts `end_obstacle`, which comes too late for a single attempt, and then removes the locks.
+    async fn assert_push_waits(path: &Path, end_obstacle: impl FnOnce()) {
+        // Without root, the process search may be inconclusive, and then only old files are removed.
+        for lock in ref_locks(path).unwrap() {
+            fs::File::open(lock).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        clean_for_push(path, Duration::ZERO).await.unwrap();
+        assert_eq!(ref_locks(path).unwrap().len(), 4);
+        let mut cleaning = std::pin::pin!(clean_for_push(path, Duration::from_secs(600)));
+        assert!(tokio::time::timeout(2 * LOCK_WAIT_MAX, cleaning.as_mut()).await.is_err());
+        end_obstacle();
+        cleaning.await.unwrap();
+        assert_eq!(ref_locks(path).unwrap(), Vec::<PathBuf>::new());
+    }
+
+    #[tokio::test]
+    async fn a_push_waits_for_another_cleanup() {
+        let directory = repository();
+        let other_cleanup = held(directory.path());
+        assert_push_waits(directory.path(), || drop(other_cleanup)).await;
+    }
+
+    #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "the search needs a real Git process")]
+    async fn a_push_waits_for_a_git_process_to_exit() {
+        let directory = repository();
+        let mut command = std::process::Command::new("git");
+        command.arg("stripspace").current_dir(directory.path()).stdin(std::process::Stdio::piped());
+        let mut git = command.spawn().unwrap();
+        // The new process gets its name slightly after `spawn` returns.
+        while presence::look(directory.path()) != Presence::Git {
+            assert!(git.try_wait().unwrap().is_none());
+        }
+        assert_push_waits(directory.path(), || assert!(git.wait().unwrap().success())).await;
     }
 
     #[tokio::test]

@@ -277,7 +277,7 @@ fn refs_at_risk(push: NotedPush, pending_deletions: &HashSet<Vec<u8>>) -> Vec<Ve
 /// Removes stale locks, which would fail the push. If they remain, Git reports them to the client.
 async fn remove_leftovers(granted: &Granted) {
     let (repository, path) = (&granted.repository.name, &granted.repository.path);
-    match stale::clean(path).await {
+    match stale::clean_for_push(path, stale::PUSH_WAIT_MAX).await {
         Ok(cleaned) if !cleaned.kept.is_empty() => {
             tracing::debug!(%repository, kept = ?cleaned.kept, "kept locks or quarantine directories that may be in use");
         }

@@ -57,7 +57,7 @@ async fn push_all(work: &Checkout<'_>, text: &str) -> (String, tokio::process::C
     let mut arguments = vec!["push".to_owned(), "--quiet".into(), "--force".into(), "origin".into()];
     arguments.extend((0..REFS).map(|n| format!("HEAD:refs/heads/b{n}")));
     let mut command = work.command(&arguments);
-    command.stderr(std::process::Stdio::null());
+    command.stderr(std::process::Stdio::piped());
     (commit, command.spawn().unwrap())
 }
 
@@ -100,8 +100,14 @@ async fn rounds(count: usize) {
             server = world.serve();
             work.ok(["remote", "set-url", "origin", &url.replace(&first_address, &server.address)]).await;
         }
-        let (commit, mut push) = push_all(&work, &format!("after {round}")).await;
-        assert!(push.wait().await.unwrap().success(), "round {round}: the push after the kill was refused");
+        let (commit, push) = push_all(&work, &format!("after {round}")).await;
+        let output = push.wait_with_output().await.unwrap();
+        assert!(
+            output.status.success(),
+            "round {round}: the push after the kill was refused:\n{}\n{}",
+            String::from_utf8_lossy(&output.stderr),
+            std::fs::read_to_string(world.data().join("log")).unwrap_or_default()
+        );
         let there = world.git.at(&bare).ok(["rev-parse", "refs/heads/b0", "refs/heads/b11"]).await;
         assert!(there.lines().all(|line| line == commit), "{there}");
         let gone = try_eventually(SOON, async || leftovers(&bare).is_empty().then_some(())).await;
