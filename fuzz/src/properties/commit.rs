@@ -48,6 +48,10 @@ fn compare_commits(commit: &Commit, expected: &CommitRef) {
 /// Compares only identities that gix writes back unchanged, since Git and gix repair the others differently.
 fn compare_signatures(signature: &Signature, text: &[u8]) {
     let Ok(expected) = gix::actor::SignatureRef::from_bytes(text).map(gix::actor::Signature::from) else { return };
+    // gix reads a zone such as +9990, but panics when it writes an offset of 100 hours or more.
+    if expected.time.offset.unsigned_abs() >= 100 * 60 * 60 {
+        return;
+    }
     let mut written = Vec::new();
     if expected.write_to(&mut written).is_err() || written != text {
         return;
