@@ -12,6 +12,7 @@ use crate::capture::refs::{RefState, Refs, read_some};
 use crate::input::HASH_KINDS;
 
 const LOOSE: &str = "refs/loose";
+const FILE_NAME_BYTES_MAX: usize = 255;
 
 thread_local! {
     static GIT_DIR: TempDir = {
@@ -30,12 +31,20 @@ pub fn check(input: &[u8]) {
     for kind in HASH_KINDS {
         let refs = Refs::read(&git_dir, kind);
         for (name, state) in read_some(&git_dir, kind, refs.names().chain([b"refs/other".as_slice()])) {
-            assert_eq!(state, refs.state(name), "reading one ref and reading all refs disagree");
+            // Like Git, the product lists such a packed ref but cannot look it up. It must not look deleted.
+            let is_unreadable = exceeds_file_name_limit(name) && matches!(state, RefState::Unknown(_));
+            if !is_unreadable {
+                assert_eq!(state, refs.state(name), "reading one ref and reading all refs disagree");
+            }
             assert_ne!(state, RefState::Value(kind.null()), "a damaged ref looks deleted");
         }
         check_loose(input, refs.state(LOOSE.as_bytes()), kind);
         check_packed(input, &refs, kind);
     }
+}
+
+fn exceeds_file_name_limit(name: &[u8]) -> bool {
+    name.split(|byte| *byte == b'/').any(|component| component.len() > FILE_NAME_BYTES_MAX)
 }
 
 fn check_loose(input: &[u8], state: RefState, kind: Kind) {
