@@ -32,6 +32,14 @@ fn packs(bare: &Path) -> usize {
     files(&bare.join("objects/pack")).iter().filter(|path| path.extension().is_some_and(|end| end == "pack")).count()
 }
 
+fn temporary_files(bare: &Path) -> Vec<PathBuf> {
+    let is_temporary = |path: &PathBuf| {
+        let name = path.file_name().unwrap().to_string_lossy();
+        name.starts_with("tmp_") || name.starts_with(".tmp")
+    };
+    files(&bare.join("objects/pack")).into_iter().filter(is_temporary).collect()
+}
+
 fn make_old(path: &Path) {
     std::fs::File::open(path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
 }
@@ -223,6 +231,12 @@ async fn a_kill_amid_upkeep_harms_nothing() {
         told += 1;
         fsck(&world, &bare).await;
     }
+    // Not every kill leaves a temporary file.
+    std::fs::write(bare.join("objects/pack/.tmp-1-pack-killed.idx"), "").unwrap();
+    // Without root, the process search may be inconclusive, and then only old files are removed.
+    for file in temporary_files(&bare).iter().flat_map(std::fs::File::open) {
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    }
     // Only a full repack is certain to leave so few.
     make_old(&bare.join("surehook-upkeep"));
     until("the packs are few in the end", || packs(&bare) <= 2).await;
@@ -230,13 +244,12 @@ async fn a_kill_amid_upkeep_harms_nothing() {
     let clone = world.git.clone(&format!("file://{}", bare.display()), "clone").await;
     assert_eq!(clone.ok(["rev-parse", "HEAD"]).await, head);
     eventually(SOON, async || (world.push_events().await == told).then_some(())).await;
-    let rest = files(&bare.join("objects/pack"));
-    let is_temporary = |path: &PathBuf| {
-        path.file_name().is_some_and(|name| {
-            name.to_string_lossy().starts_with("tmp_") || name.to_string_lossy().starts_with(".tmp")
-        })
-    };
-    assert!(rest.iter().filter(|path| is_temporary(path)).count() < 3, "temporary files pile up: {rest:?}");
+    // A running repack has temporary files too. Leftovers are removed only when maintenance is due.
+    until("no temporary file remains", || {
+        make_old(&bare.join("surehook-upkeep"));
+        temporary_files(&bare).is_empty()
+    })
+    .await;
 }
 
 #[tokio::test]
