@@ -4,6 +4,7 @@
 use serde_json::Value;
 use surehook_testkit::receiver::{Answer, Receiver, Request};
 use surehook_testkit::try_eventually;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::world::{SOON, World};
 
@@ -21,7 +22,10 @@ pub(crate) struct Incident {
 }
 
 impl Pager {
+    /// Needs a multi-threaded runtime. Otherwise a blocking command in the test delays the response, and the sender's
+    /// retry is counted as another page.
     pub(crate) async fn start() -> Self {
+        assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread);
         let answer = |request: &Request| Answer::status(if objections(request).is_empty() { 202 } else { 400 });
         Self { receiver: Receiver::start(answer).await }
     }

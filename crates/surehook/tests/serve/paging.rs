@@ -35,7 +35,7 @@ async fn looked_at_again(world: &World) {
     world.until("the watch has looked again", &format!("SELECT (({looks}) >= {before} + 12)::integer::bigint")).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn an_endpoint_that_is_silent_pages_once_and_resolves_when_it_answers() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
@@ -70,7 +70,7 @@ async fn an_endpoint_that_is_silent_pages_once_and_resolves_when_it_answers() {
         .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_waits_for_too_long_pages_once_and_resolves_when_it_is_through() {
     let world = World::new().await;
     let config = config(&world, "oldest_pending_s = 1\nrunbook_url = \"https://wiki.example.com/surehook\"\n");
@@ -94,7 +94,7 @@ async fn what_waits_for_too_long_pages_once_and_resolves_when_it_is_through() {
     pager.until(&world, "surehook:", 1, 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn an_endpoint_that_is_gone_pages_until_it_is_resumed() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
@@ -113,7 +113,7 @@ async fn an_endpoint_that_is_gone_pages_until_it_is_resumed() {
     pager.until(&world, "surehook:endpoint_gone:", 1, 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_storage_that_is_away_pages_until_it_is_back() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
@@ -129,7 +129,7 @@ async fn a_storage_that_is_away_pages_until_it_is_back() {
     pager.until(&world, "surehook:storage_unavailable:", 1, 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_ref_that_moves_past_the_server_pages_and_a_push_does_not() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, "drift_quiet_s = 3\n"), &[]);
@@ -157,7 +157,7 @@ async fn a_ref_that_moves_past_the_server_pages_and_a_push_does_not() {
     pager.until(&world, "surehook:drift:", 1, 1).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_hangs_pages_until_it_moves_again() {
     let world = World::new().await;
     let config = config(&world, "");
@@ -211,7 +211,7 @@ async fn a_worker_that_hangs_pages_until_it_moves_again() {
     pager.until(&world, "surehook:worker_stuck:", 2, 2).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn work_without_a_worker_is_an_alert_which_the_next_worker_tells() {
     let world = World::new().await;
     let pager = Pager::start().await;
@@ -306,7 +306,7 @@ async fn a_circuit_that_is_open_only_where_nothing_is_sent_is_no_alert() {
     database.close().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn kinds_that_are_muted_are_shown_and_told_to_nobody() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, "mute = [\"endpoint_gone\"]\n"), &[]);

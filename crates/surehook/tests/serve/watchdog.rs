@@ -40,7 +40,7 @@ async fn with_cluster() -> (World, Cluster) {
     (world, cluster)
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_goes_pages_within_the_threshold_and_resolves_when_it_is_back() {
     let (world, cluster) = with_cluster().await;
     let pager = Pager::start().await;
@@ -91,7 +91,7 @@ async fn a_database_that_goes_pages_within_the_threshold_and_resolves_when_it_is
     assert_eq!(ids.len(), requests.len() - 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_worker_that_hangs_pages_although_nothing_leaves_the_outbox() {
     let world = World::new().await;
     let pager = Pager::start().await;
@@ -114,7 +114,7 @@ async fn a_worker_that_hangs_pages_although_nothing_leaves_the_outbox() {
     ci.wait_for(1).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn work_that_no_worker_takes_pages() {
     let world = World::new().await;
     let pager = Pager::start().await;
@@ -139,7 +139,7 @@ async fn work_that_no_worker_takes_pages() {
     ci.wait_for(1).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_waits_for_far_too_long_is_told_by_a_signed_webhook() {
     let world = World::new().await;
     let chat = Receiver::accepting().await;
