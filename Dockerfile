@@ -1,4 +1,4 @@
-# surehook with git, ssh and its embedded PostgreSQL server. See docs/deployment.md#containers.
+# surehook with git, ssh and its embedded PostgreSQL server. See docs/guides/deployment.md#containers.
 # NOT RUN: the project's tests do not build this image.
 FROM rust:1.95.0-bookworm AS build
 WORKDIR /src

@@ -1,4 +1,4 @@
-# One surehook server with its data in a volume. See docs/deployment.md#containers.
+# One surehook server with its data in a volume. See docs/guides/deployment.md#containers.
 # NOT RUN: the project's tests only validate this file.
 name: surehook
 

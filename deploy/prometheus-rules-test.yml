@@ -211,7 +211,7 @@ tests:
             exp_annotations:
               summary: "followed repositories are not polled on time"
               description: "Check that the server is running; workers do not poll. If it is, raise follow.polls_max."
-              runbook: "docs/follow.md#polling-and-failures"
+              runbook: "docs/guides/follow.md#polling-and-failures"
   - name: the process is gone
     interval: 1m
     input_series:

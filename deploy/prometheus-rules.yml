@@ -1,5 +1,5 @@
 # Prometheus alert rules for surehook. Unlike its own alerts, they also fire when the process or host is down.
-# They need a scrape of /metrics with the job name "surehook". See docs/metrics.md and docs/runbook.md.
+# They need a scrape of /metrics with the job name "surehook". See docs/reference/metrics.md and docs/runbook.md.
 # Test them with: promtool test rules deploy/prometheus-rules-test.yml
 groups:
   - name: surehook
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "followed repositories are not polled on time"
           description: "Check that the server is running; workers do not poll. If it is, raise follow.polls_max."
-          runbook: "docs/follow.md#polling-and-failures"
+          runbook: "docs/guides/follow.md#polling-and-failures"
       - alert: SurehookUpkeepFails
         expr: sum by (task) (increase(surehook_upkeep_total{job="surehook",ended="failed"}[6h])) > 3
         labels: { severity: warning }

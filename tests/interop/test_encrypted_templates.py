@@ -12,7 +12,7 @@ from harness.surehook import Repository
 from harness.web import recorder
 
 pytestmark = pytest.mark.secrets
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs/guides"
 TOKEN = "CanaryToken"
 
 

@@ -1,4 +1,4 @@
-"""Moves an embedded cluster with unfinished work to PostgreSQL 18, with the commands in docs/upgrading.md."""
+"""Moves an embedded cluster with unfinished work to PostgreSQL 18, with the commands in docs/guides/upgrading.md."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from harness.surehook import SECRET, Surehook
 from harness.web import recorder
 
 pytestmark = pytest.mark.postgres_upgrade
-MANUAL = Path(__file__).parents[2] / "docs/upgrading.md"
+MANUAL = Path(__file__).parents[2] / "docs/guides/upgrading.md"
 
 
 def upgrade(site, status=0, **overrides):
@@ -147,7 +147,7 @@ def test_a_failed_upgrade_keeps_the_old_cluster(workload):
     hide = ["unshare", "--mount", "sh", "-ec", 'mount -t tmpfs none "$0"; exec "$@"', installed("old_postgres")]
     error = stderr_of(Surehook([*hide, *site.root.command], 0), "repo", "list")
     assert f"apt-get install postgresql-{version(site)}" in error
-    assert "docs/upgrading.md" in error
+    assert "docs/guides/upgrading.md" in error
 
     # The state between the procedure's two renames.
     moved = cluster.rename(site.data / "postgres.old")

@@ -1,4 +1,4 @@
-"""The commands in docs/ci-recipes.md work. A recorder takes the place of every CI."""
+"""The commands in docs/guides/ci-recipes.md work. A recorder takes the place of every CI."""
 
 import re
 import shlex
@@ -15,9 +15,9 @@ pytestmark = pytest.mark.recipes
 
 
 def commands():
-    page = (Path(__file__).parents[2] / "docs/ci-recipes.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/guides/ci-recipes.md").read_text(encoding="utf-8")
     script = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)).replace("\\\n", "")
-    return [shlex.split(line)[1:] for line in script.splitlines()]
+    return [shlex.split(line)[1:] for line in script.splitlines() if line.startswith("surehook ")]
 
 
 def test_every_recipe_delivers_a_push(surehook, tmp_path, monkeypatch):

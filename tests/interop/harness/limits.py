@@ -1,4 +1,4 @@
-"""The table in docs/limits.md, the memory cap, and requests that are sent only in part."""
+"""The table in docs/reference/limits.md, the memory cap, and requests that are sent only in part."""
 
 import re
 import socket
@@ -18,7 +18,7 @@ MEMORY_CAP = 512 * MIB
 # Thread stacks count towards the cap, so their number must not depend on the machine.
 CAPPED = ["env", "TOKIO_WORKER_THREADS=2", "prlimit", f"--data={MEMORY_CAP}", "--core=0"]
 PACK_BYTES_MAX = 8 * MIB
-DOCS = Path(__file__).parents[3] / "docs"
+DOCS = Path(__file__).parents[3] / "docs/reference"
 
 
 def read_rows() -> list[list[str]]:

@@ -1,11 +1,11 @@
-//! The table in docs/testing.md, the matrix of these tests and the points in the code are the same list.
+//! The table in docs/development/testing.md, the matrix of these tests and the points in the code are the same list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::matrix::{Victim, rows};
 
-const PAGE: &str = include_str!("../../../../docs/testing.md");
+const PAGE: &str = include_str!("../../../../docs/development/testing.md");
 
 /// Point and victims of each row of the table.
 fn documented() -> BTreeMap<String, String> {
@@ -18,9 +18,9 @@ fn documented() -> BTreeMap<String, String> {
     rows.collect()
 }
 
-/// The names given to `crash::point` in the sources below `folder`.
-fn points_in(folder: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+/// The names given to `crash::point` in the sources below `directory`.
+fn points_in(directory: &Path, found: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             points_in(&path, found);
@@ -38,14 +38,14 @@ fn every_point_in_the_code_is_a_row_of_the_matrix() {
     for source in ["src", "../surehook-outbox/src"] {
         points_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), &mut code);
     }
-    // The steps of git are named by its hooks, not by our code.
+    // Git hooks provide the `git.*` points.
     let tested: BTreeSet<String> =
         rows().map(|row| row.point.to_owned()).filter(|point| !point.starts_with("git.")).collect();
     assert_eq!(tested, code);
 }
 
 #[test]
-fn the_table_in_the_documents_is_the_matrix() {
+fn documented_crash_points_match_the_matrix() {
     let word = |victim: &Victim| match victim {
         Victim::Surehook => "surehook",
         Victim::GitChild => "git",

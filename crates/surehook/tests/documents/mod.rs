@@ -1,6 +1,7 @@
 //! Checks the manual against the product: its examples run, and its defaults and alerts match the code.
 
 mod references;
+mod released;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -12,16 +13,16 @@ use surehook::store::alerts::{KINDS, kind_names};
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
-const ALERTS: &str = include_str!("../../../../docs/alerts.md");
-const CONFIGURATION: &str = include_str!("../../../../docs/configuration.md");
+const ALERTS: &str = include_str!("../../../../docs/guides/alerts.md");
+const CONFIGURATION: &str = include_str!("../../../../docs/reference/configuration.md");
 const OPERATING: &str = include_str!("../../../../docs/operating.md");
-const RECEIVING: &str = include_str!("../../../../docs/receiving-webhooks.md");
+const RECEIVING: &str = include_str!("../../../../docs/guides/receiving-webhooks.md");
 const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
 
 /// A secret of each form.
 const SECRETS: [&str; 2] = ["correct horse battery staple", "whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD"];
 
-/// The fenced block that begins like this, without its fences.
+/// The rest of the fenced block that starts with `begin`.
 fn block(page: &'static str, begin: &str) -> &'static str {
     let (_, rest) = page.split_once(begin).expect("the page has this block");
     rest.split_once("\n```").expect("the block ends").0
@@ -51,12 +52,12 @@ async fn the_shell_example_signs_a_valid_request() {
         let headers = request.headers.iter().map(|(name, value)| (std::str::from_utf8(name).unwrap(), &value[..]));
         let sent_at: i64 = request.header("webhook-timestamp").unwrap().parse().unwrap();
         let verifier = Verifier::new(Secrets::from(Secret::parse(secret).unwrap()));
-        let verified = verifier.verify(headers, &request.body, sent_at).expect("it is signed as surehook signs");
+        let verified = verifier.verify(headers, &request.body, sent_at).expect("the signatures are valid");
         assert_eq!(verified.webhook_id, "some-id");
     }
 }
 
-/// Ends the program with the test.
+/// Kills the process on drop.
 struct Running(Child);
 
 impl Drop for Running {
@@ -67,7 +68,7 @@ impl Drop for Running {
 }
 
 #[test]
-fn the_receiver_in_python_takes_each_delivery_once() {
+fn python_example_accepts_each_delivery_once() {
     if !surehook_testkit::prerequisite::programs(&["openssl", "curl", "python3"]) {
         return;
     }
@@ -88,13 +89,12 @@ fn the_receiver_in_python_takes_each_delivery_once() {
 }
 
 #[test]
-fn the_settings_shown_are_the_defaults() {
+fn documented_settings_are_complete_and_have_the_defaults() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("surehook.toml");
     let shown = block(CONFIGURATION, "```toml\n");
     std::fs::write(&path, shown).unwrap();
     assert_eq!(file::read(Some(&path)).unwrap(), Config::default());
-    // And all of them are shown.
     for line in file::reference().lines().filter(|line| !line.is_empty()) {
         let key = line.split('=').next().unwrap().trim();
         assert!(shown.lines().any(|shown| shown.trim_start().starts_with(key)), "{key} is not shown");
@@ -115,11 +115,9 @@ fn every_alert_kind_is_documented() {
     }
     for name in kind_names() {
         let row = format!("| `{name}` | {} |", runbook::Entry::of(name, "").unwrap().severity.as_str());
-        assert!(ALERTS.contains(&row), "docs/alerts.md lacks {row}");
+        assert!(ALERTS.contains(&row), "docs/guides/alerts.md lacks {row}");
     }
-    let in_released_rules =
-        ["retention", "a-loop-that-died", "the-database-gets-slow", "upkeep-of-hosted-repositories", "watchdog"];
-    for anchor in kinds.into_iter().chain(in_released_rules) {
+    for anchor in kinds {
         assert!(references::has_anchor(OPERATING, anchor), "docs/operating.md lacks #{anchor}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Command, CommandFactory as _};
 use surehook::cli::Cli;
 
-fn root() -> PathBuf {
+pub(super) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
@@ -50,7 +50,7 @@ pub(super) fn has_anchor(page: &str, anchor: &str) -> bool {
         || prose(page).lines().any(|line| line.starts_with('#') && slug(line) == anchor)
 }
 
-fn resolves(page: &Path, link: &str) -> bool {
+pub(super) fn resolves(page: &Path, link: &str) -> bool {
     let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = if path.is_empty() { page.to_owned() } else { page.parent().unwrap().join(path) };
     target.exists() && (anchor.is_empty() || has_anchor(&read_to_string(target).unwrap(), anchor))
@@ -66,7 +66,7 @@ pub(super) fn unknown_word(arguments: &str) -> Option<&str> {
         if let Some(option) = word.strip_prefix("--") {
             seen_option = true;
             let accepts = |command: &Command| command.get_arguments().any(|known| known.get_long() == Some(option));
-            if !(option == "help" || accepts(command) || accepts(&root)) {
+            if !(["help", "version"].contains(&option) || accepts(command) || accepts(&root)) {
                 return Some(word);
             }
         } else if let Some(subcommand) = command.find_subcommand(word) {
@@ -103,10 +103,26 @@ fn relative_links_resolve() {
 }
 
 #[test]
+fn the_index_lists_every_page() {
+    let docs = root().join("docs");
+    let index = read_to_string(docs.join("README.md")).unwrap();
+    for directory in ["guides", "reference", "development"] {
+        for entry in read_dir(docs.join(directory)).unwrap() {
+            let page = format!("{directory}/{}", entry.unwrap().file_name().to_string_lossy());
+            assert!(!page.contains(".md") || index.contains(&format!("]({page})")), "the index lacks {page}");
+        }
+    }
+}
+
+#[test]
 fn pages_named_in_source_exist() {
     let readme = root().join("README.md");
     let mut broken = Vec::new();
     for (path, text) in files(&["rs", "sql", "sh", "py", "toml", "yml", "json"]) {
+        // These are recorded from releases, whose messages name the pages of their own manuals.
+        if path.to_string_lossy().contains("tests/upgrade/format-") {
+            continue;
+        }
         for (start, _) in text.match_indices("docs/") {
             let mut words = text[start..].split(|c: char| !(c.is_alphanumeric() || "/._-#".contains(c)));
             let link = words.next().unwrap().trim_end_matches('.');
