@@ -1,0 +1,125 @@
+"""The shell blocks of the main guides run as written, on temporary paths and with a recorder as every receiver."""
+
+import os
+import re
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+from harness.history import Clone
+from harness.processes import TIMEOUT_S, environment, run
+from harness.surehook import start
+from harness.web import recorder
+
+pytestmark = pytest.mark.guides
+
+GUIDES = Path(__file__).parents[2] / "docs/guides"
+
+
+class Reader:
+    """Runs a guide in a working copy, beside a running server."""
+
+    def __init__(self, surehook, directory, url, requests):
+        self.surehook, self.directory, self.url, self.requests = surehook, directory, url, requests
+        self.clone = Clone(directory / "work")
+        self.clone.commit("Initial commit", "README.md")
+        (directory / "bin").mkdir()
+        (directory / "bin/surehook").symlink_to(surehook.command[0])
+        # Git's password prompt gets the last token that was printed.
+        askpass = directory / "bin/askpass"
+        askpass.write_text(f"#!/bin/sh\ngrep -Eo 'sh_[A-Za-z0-9_-]{{43}}' {directory}/output | tail -n 1\n")
+        askpass.chmod(0o755)
+
+    def host(self):
+        """Creates the repository team/app, which most guides assume."""
+        self.surehook("repo", "create", "team/app")
+
+    def localize(self, script):
+        script = re.sub(r"(?<= )/(srv|var/lib)/", rf"{self.directory}/\1/", script)
+        script = re.sub(r"""--url (['"]?)https://[a-z0-9]+\.example\.com/""", rf"--url \1{self.url}", script)
+        script = script.replace("--format pagerduty", f"--format pagerduty --url {self.url}")
+        script = re.sub(r"endpoint add \S+(?= )(?!.*--allow-private)", r"\g<0> --allow-private", script)
+        script = script.replace(":8080", f":{self.surehook.port}")
+        # Options such as --web-url are only stored.
+        hosts = re.findall(r"https?://(?:[^/@\s]+@)?([^/:\s]+)", re.sub(r"--\w+-url \S+", "", script))
+        assert set(hosts) <= {"127.0.0.1"}, script
+        return script
+
+    def follow(self, guide, first=0, end=None):
+        """Runs the guide's shell blocks in one shell, and returns the output."""
+        found = re.findall(r"```sh\n(.*?)```", (GUIDES / guide).read_text(encoding="utf-8"), re.DOTALL)[first:end]
+        assert found
+        variables = environment(
+            PATH=f"{self.directory}/bin:{os.environ['PATH']}",
+            HOME=str(self.directory),
+            SUREHOOK_DATA=str(self.surehook.command[-1]),
+            GIT_ASKPASS="askpass",
+            SLACK_WEBHOOK_URL=self.url,
+        )
+        command = ["bash", "-eu", "-c", self.localize("".join(found))]
+        with (self.directory / "output").open("w") as file:
+            options = {"stdin": subprocess.DEVNULL, "stdout": file, "stderr": file, "timeout": TIMEOUT_S}
+            done = subprocess.run(command, cwd=self.clone.directory, env=variables, check=False, **options)
+        output = (self.directory / "output").read_text()
+        assert done.returncode == 0, output
+        assert "warning:" not in output.lower(), output
+        return output
+
+
+@pytest.fixture(scope="module")
+def surehook(tmp_path_factory):
+    """A server for this module alone, because the guides use fixed names and subscribe to every repository."""
+    with start(tmp_path_factory.mktemp("guides") / "log") as running:
+        yield running
+
+
+@pytest.fixture
+def reader(surehook):
+    # Not in pytest's private directory: root runs a restored PostgreSQL under another account.
+    with tempfile.TemporaryDirectory(prefix="surehook-guides.", dir="/var/tmp") as directory, recorder() as recorded:
+        Path(directory).chmod(0o755)
+        yield Reader(surehook, Path(directory), *recorded)
+        for endpoint in surehook("endpoint", "list"):
+            surehook("endpoint", "remove", endpoint["name"])
+        for repository in surehook("repo", "list"):
+            surehook("repo", "delete", repository["name"], "--purge")
+
+
+def test_repositories_guide_pushes_renames_and_deletes(reader):
+    output = reader.follow("repositories.md")
+    assert "HEAD -> main" in output
+    assert reader.surehook("repo", "list") == reader.surehook("repo", "trash") == []
+
+
+def test_endpoints_guide_sends_a_ping_and_removes_the_endpoint(reader):
+    reader.host()
+    reader.follow("endpoints.md")
+    assert [request.headers["x-github-event"] for request in reader.requests] == ["ping"]
+    assert reader.surehook("endpoint", "list") == []
+
+
+def test_watch_guide_starts_and_stops_a_watch_and_an_import(reader):
+    for path in ("var/lib/gitea/data/gitea-repositories/team/site.git", "srv/git/team/app.git"):
+        run(["git", "init", "--quiet", "--bare", reader.directory / path])
+    reader.follow("watch.md", end=2)
+    assert sorted(repository["name"] for repository in reader.surehook("repo", "list")) == ["team/app", "team/site"]
+    reader.follow("watch.md", first=2)
+    assert reader.surehook("repo", "watches") == reader.surehook("repo", "list") == []
+
+
+def test_backups_guide_restores_a_repository(reader):
+    reader.host()
+    reader.follow("backups.md")
+    assert (reader.directory / "var/lib/surehook/repositories/team/app.git").is_dir()
+
+
+def test_endpoint_options_in_the_guides_are_accepted(reader):
+    reader.host()
+    (reader.clone.directory / "routing-key.txt").write_text("0" * 32)
+    reader.follow("filters.md")
+    reader.surehook("endpoint", "remove", "deploy")
+    reader.follow("templates.md", end=1)
+    reader.follow("alerts.md")
+    names = sorted(endpoint["name"] for endpoint in reader.surehook("endpoint", "list"))
+    assert names == ["chat", "deploy", "form", "jenkins", "ops", "pager"]
