@@ -8,7 +8,7 @@ use surehook_testkit::sshd::{self, SshServer};
 
 use crate::world::{World, payloads};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_remote_is_followed_with_a_stored_key_and_a_verified_host() {
     if !sshd::is_installed() {
         return;
@@ -58,7 +58,7 @@ async fn a_remote_is_followed_with_a_stored_key_and_a_verified_host() {
     assert_eq!(world.count("SELECT count(*) FROM remote_secrets").await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn root_fetches_as_the_owner_of_the_data_directory() {
     // ssh needs an account that exists.
     const NOBODY: u32 = 65_534;

@@ -1,9 +1,10 @@
 //! The receiver with real HTTP, a real PostgreSQL and real builds.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::receiver_world::{COMMIT, PATIENCE, Request, World, ZEROS, body, push};
+use crate::receiver_world::{COMMIT, Request, World, ZEROS, body, push};
+use crate::world::DEADLINE;
 use surehook::receiver::store;
 use surehook::receiver::{Receiver, ReceiverError};
 use surehook_testkit::eventually;
@@ -13,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 #[tokio::test]
-async fn a_new_delivery_is_accepted_and_built_with_the_push_as_variables_and_input() {
+async fn new_delivery_is_built_with_the_push_in_variables_and_stdin() {
     let world = World::new().await;
     let receiver =
         world.receiver("env | grep ^SUREHOOK_ | sort >$HERE/env; cat >$HERE/stdin; echo out; echo err >&2; pwd").await;
@@ -22,9 +23,9 @@ async fn a_new_delivery_is_accepted_and_built_with_the_push_as_variables_and_inp
         "x".repeat(200_000)
     ));
     let id = Uuid::new_v4();
-    let answer = Request::signed(id, body.as_bytes()).send(receiver.address);
-    assert_eq!((answer.status, answer.json["status"].as_str().unwrap()), (202, "accepted"));
-    let build_id = answer.json["build"].as_i64().unwrap();
+    let response = Request::signed(id, body.as_bytes()).send(receiver.address);
+    assert_eq!((response.status, response.json["status"].as_str().unwrap()), (202, "accepted"));
+    let build_id = response.json["build"].as_i64().unwrap();
     let build = world.ended(build_id).await;
     assert_eq!((build.state.as_str(), build.exit_code, build.attempt), ("finished", Some(0), 1));
     assert_eq!((build.repository.as_deref(), build.commit.as_deref()), (Some("team/app"), Some(COMMIT)));
@@ -34,11 +35,11 @@ async fn a_new_delivery_is_accepted_and_built_with_the_push_as_variables_and_inp
     assert_eq!(log, format!("out\nerr\n{}\n", std::env::current_dir().unwrap().display()));
 
     let environment = world.text("env");
-    let folder = world.path("receive/builds").join(build_id.to_string());
+    let directory = world.path("receive/builds").join(build_id.to_string());
     for line in [
         format!("SUREHOOK_WEBHOOK_ID={id}"),
         format!("SUREHOOK_BUILD={build_id}"),
-        format!("SUREHOOK_BUILD_FOLDER={}", folder.join("work").display()),
+        format!("SUREHOOK_BUILD_FOLDER={}", directory.join("work").display()),
         format!("SUREHOOK_BEFORE={ZEROS}"),
         format!("SUREHOOK_AFTER={COMMIT}"),
         format!("SUREHOOK_COMMIT={COMMIT}"),
@@ -61,7 +62,7 @@ async fn a_new_delivery_is_accepted_and_built_with_the_push_as_variables_and_inp
 }
 
 #[tokio::test]
-async fn a_delivery_that_was_seen_starts_nothing_with_the_same_bytes_or_others() {
+async fn duplicate_id_gets_409_and_starts_no_build() {
     let world = World::new().await;
     let receiver = world.receiver("echo >>$HERE/runs").await;
     let id = Uuid::new_v4();
@@ -78,7 +79,7 @@ async fn a_delivery_that_was_seen_starts_nothing_with_the_same_bytes_or_others()
 }
 
 #[tokio::test]
-async fn of_many_deliveries_of_one_id_at_once_exactly_one_is_accepted() {
+async fn concurrent_duplicates_are_accepted_once() {
     let world = World::new().await;
     let receiver = world.receiver("true").await;
     for _ in 0..5 {
@@ -95,7 +96,7 @@ async fn of_many_deliveries_of_one_id_at_once_exactly_one_is_accepted() {
 }
 
 #[tokio::test]
-async fn odd_but_honest_deliveries_are_accepted() {
+async fn unusual_but_valid_deliveries_are_accepted() {
     let world = World::new().await;
     let receiver = world.receiver("true").await;
     for odd in [
@@ -108,14 +109,14 @@ async fn odd_but_honest_deliveries_are_accepted() {
     ] {
         for content_type in ["application/json", "application/json; charset=utf-8", "Application/JSON ;x=y"] {
             let request = Request::signed(Uuid::new_v4(), odd.as_bytes()).with("content-type", content_type);
-            let answer = request.with_path("/any/path?x=y").send(receiver.address);
-            assert_eq!(answer.status, 202, "{odd:.200}: {answer:?}");
+            let response = request.with_path("/any/path?x=y").send(receiver.address);
+            assert_eq!(response.status, 202, "{odd:.200}: {response:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn what_is_not_believed_is_refused_and_leaves_nothing() {
+async fn invalid_requests_are_rejected_and_not_stored() {
     let world = World::new().await;
     let receiver = world.receiver("true").await;
     let body = push();
@@ -152,17 +153,17 @@ async fn what_is_not_believed_is_refused_and_leaves_nothing() {
         (405, good().with_method("PUT")),
     ];
     for (status, request) in refused {
-        let answer = request.send(receiver.address);
-        assert_eq!(answer.status, status, "{request:?}: {answer:?}");
-        assert_eq!(answer.json["status"], "refused");
-        assert_eq!(answer.header("allow").as_deref(), (status == 405).then_some("POST"));
+        let response = request.send(receiver.address);
+        assert_eq!(response.status, status, "{request:?}: {response:?}");
+        assert_eq!(response.json["status"], "refused");
+        assert_eq!(response.header("allow").as_deref(), (status == 405).then_some("POST"));
     }
     assert!(store::list(&world.database, 10).await.unwrap().is_empty());
     assert_eq!(good().send(receiver.address).status, 202);
 }
 
 #[tokio::test]
-async fn a_body_over_the_limit_is_refused_before_its_signature_is_looked_at() {
+async fn oversized_body_is_rejected_before_verification() {
     let world = World::new().await;
     let receiver = world.receiver_with("true", |settings| settings.body_bytes_max = 100_000).await;
     let fitting = body(&format!(r#","x":"{}""#, "x".repeat(99_000)));
@@ -182,7 +183,7 @@ async fn a_body_over_the_limit_is_refused_before_its_signature_is_looked_at() {
 }
 
 #[tokio::test]
-async fn untimed_deliveries_are_accepted_only_where_that_is_wanted() {
+async fn deliveries_without_a_timestamp_need_accept_untimed() {
     let world = World::new().await;
     let untimed = || {
         let request = Request::signed(Uuid::new_v4(), push().as_bytes());
@@ -196,7 +197,7 @@ async fn untimed_deliveries_are_accepted_only_where_that_is_wanted() {
 }
 
 #[tokio::test]
-async fn while_the_database_is_away_senders_are_asked_to_come_again() {
+async fn unavailable_database_returns_503_with_retry_after() {
     let cluster = Cluster::start(Settings::default()).await;
     let world = World::at(&cluster.url("postgres"));
     let receiver = world.receiver("echo >>$HERE/runs; while [ ! -e $HERE/go ]; do sleep 0.02; done").await;
@@ -205,19 +206,19 @@ async fn while_the_database_is_away_senders_are_asked_to_come_again() {
     world.appears("runs").await;
     cluster.stop().await;
     let late = Uuid::new_v4();
-    let answer = Request::signed(late, push().as_bytes()).send(receiver.address);
-    assert_eq!((answer.status, answer.header("retry-after").is_some()), (503, true));
+    let response = Request::signed(late, push().as_bytes()).send(receiver.address);
+    assert_eq!((response.status, response.header("retry-after").is_some()), (503, true));
     assert_eq!(Request::signed(late, b"{}").with(X_SIGNATURE, "").send(receiver.address).status, 401);
-    // The first build ends while nobody can record it.
+    // The first build ends while its result cannot be recorded.
     std::fs::write(world.path("go"), "").unwrap();
     cluster.resume().await;
-    eventually(PATIENCE, async || {
-        let answer = Request::signed(late, push().as_bytes()).send(receiver.address);
-        [202, 409].contains(&answer.status).then_some(())
+    eventually(DEADLINE, async || {
+        let response = Request::signed(late, push().as_bytes()).send(receiver.address);
+        [202, 409].contains(&response.status).then_some(())
     })
     .await;
     for build_id in [1, 2] {
-        let build = eventually(PATIENCE, async || {
+        let build = eventually(DEADLINE, async || {
             store::find(&world.database, build_id).await.ok().flatten().filter(|build| build.state == "finished")
         })
         .await;
@@ -227,7 +228,7 @@ async fn while_the_database_is_away_senders_are_asked_to_come_again() {
 }
 
 #[tokio::test]
-async fn while_the_database_takes_no_changes_senders_are_asked_to_come_again() {
+async fn read_only_database_returns_503_with_retry_after() {
     let world = World::new().await;
     let receiver = world.receiver("true").await;
     let sql = postgres::connect(&world.url).await;
@@ -237,32 +238,32 @@ async fn while_the_database_takes_no_changes_senders_are_asked_to_come_again() {
             .await
             .unwrap();
         let others = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
-        let answer = eventually(PATIENCE, async || {
+        let response = eventually(DEADLINE, async || {
             sql.execute(others, &[]).await.unwrap();
-            let answer = Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address);
-            (answer.status == status).then_some(answer)
+            let response = Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address);
+            (response.status == status).then_some(response)
         })
         .await;
-        assert_eq!(answer.header("retry-after").is_some(), status == 503);
+        assert_eq!(response.header("retry-after").is_some(), status == 503);
     }
 }
 
 #[tokio::test]
-async fn a_build_outlives_its_receiver_and_the_next_one_takes_it_up() {
+async fn build_outlives_its_receiver_and_is_adopted_by_the_next() {
     let exec = "echo $SUREHOOK_ATTEMPT >>$HERE/runs; while [ ! -e $HERE/go ]; do sleep 0.02; done; exit 3";
-    for ends_while_away in [true, false] {
+    for ends_before_restart in [true, false] {
         let world = World::new().await;
         let first = world.receiver(exec).await;
         assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(first.address).status, 202);
         world.appears("runs").await;
         first.kill();
         let go = || std::fs::write(world.path("go"), "").unwrap();
-        if ends_while_away {
+        if ends_before_restart {
             go();
             world.appears("receive/builds/1/result").await;
         }
         let second = world.receiver("echo wrong >>$HERE/runs").await;
-        if !ends_while_away {
+        if !ends_before_restart {
             assert_eq!(store::find(&world.database, 1).await.unwrap().unwrap().state, "running");
             go();
         }
@@ -274,7 +275,7 @@ async fn a_build_outlives_its_receiver_and_the_next_one_takes_it_up() {
 }
 
 #[tokio::test]
-async fn a_receiver_that_is_asked_to_stop_leaves_builds_running_and_is_gone_at_once() {
+async fn shutdown_does_not_wait_for_or_stop_running_builds() {
     let world = World::new().await;
     let exec = "echo >>$HERE/runs; while [ ! -e $HERE/go ]; do sleep 0.02; done";
     let receiver = world.receiver(exec).await;
@@ -282,9 +283,8 @@ async fn a_receiver_that_is_asked_to_stop_leaves_builds_running_and_is_gone_at_o
         assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
     }
     world.appears("runs").await;
-    let asked = Instant::now();
-    receiver.stop().await;
-    assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());
+    // The build cannot finish before `go` exists.
+    tokio::time::timeout(DEADLINE, receiver.stop()).await.expect("the receiver waits for its build");
     std::fs::write(world.path("go"), "").unwrap();
     let next = world.receiver(exec).await;
     for build_id in 1..=3 {
@@ -296,7 +296,7 @@ async fn a_receiver_that_is_asked_to_stop_leaves_builds_running_and_is_gone_at_o
 }
 
 #[tokio::test]
-async fn a_build_whose_runner_is_killed_runs_again_and_what_was_left_of_it_is_ended_first() {
+async fn killed_runner_is_retried_after_its_processes_are_stopped() {
     let world = World::new().await;
     let exec = "echo $SUREHOOK_ATTEMPT >>$HERE/runs; [ $SUREHOOK_ATTEMPT = 1 ] || exit 5
         setsid sh -c 'echo $$ >$HERE/left; exec sleep 1000' & while [ ! -s $HERE/left ]; do sleep 0.02; done
@@ -315,7 +315,7 @@ async fn a_build_whose_runner_is_killed_runs_again_and_what_was_left_of_it_is_en
 }
 
 #[tokio::test]
-async fn a_build_whose_runner_vanishes_each_time_is_given_up_visibly() {
+async fn build_is_marked_lost_after_five_runner_crashes() {
     let world = World::new().await;
     let receiver = world.receiver_with("true", |settings| settings.runner.program = "/bin/false".into()).await;
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
@@ -325,7 +325,7 @@ async fn a_build_whose_runner_vanishes_each_time_is_given_up_visibly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whenever_the_receiver_is_killed_each_push_is_built_once() {
+async fn repeated_receiver_kills_build_each_push_once() {
     const PUSHES: u32 = 40;
     const KILLS: u32 = 15;
     let world = World::new().await;
@@ -339,10 +339,10 @@ async fn whenever_the_receiver_is_killed_each_push_is_built_once() {
         scope.spawn(|| {
             for (nth, id) in ids.iter().enumerate() {
                 let body = body(&format!(r#","repository":{{"id":"{}"}}"#, nth % 5));
-                // As a sender does: until somebody says that it is there.
+                // Retry as a sender does, until the delivery is acknowledged.
                 loop {
                     let current = address.lock().unwrap().unwrap();
-                    match Request::signed(*id, body.as_bytes()).try_send(current).map(|answer| answer.status) {
+                    match Request::signed(*id, body.as_bytes()).try_send(current).map(|response| response.status) {
                         Some(202 | 409) => break,
                         _ => std::thread::yield_now(),
                     }
@@ -353,7 +353,7 @@ async fn whenever_the_receiver_is_killed_each_push_is_built_once() {
         tokio::task::block_in_place(|| {
             tokio::runtime::Handle::current().block_on(async {
                 for kill in 1..=KILLS {
-                    eventually(PATIENCE, async || {
+                    eventually(DEADLINE, async || {
                         let so_far = accepted.load(std::sync::atomic::Ordering::Relaxed);
                         (so_far >= kill * PUSHES / (KILLS + 1)).then_some(())
                     })
@@ -379,22 +379,23 @@ async fn whenever_the_receiver_is_killed_each_push_is_built_once() {
 }
 
 #[tokio::test]
-async fn how_a_command_ends_is_kept() {
+async fn exit_code_or_signal_is_recorded() {
     let world = World::new().await;
+    let exec = r#"eval "$(cat | sed 's/.*"run":"\([^"]*\)".*/\1/')""#;
     let receiver = world
-        .receiver_with(r#"eval "$(cat | sed 's/.*"run":"\([^"]*\)".*/\1/')""#, |settings| {
-            settings.timeout = Some(Duration::from_secs(3));
+        .receiver_with(exec, |settings| {
+            settings.timeout = Some(Duration::from_secs(600));
             settings.log_bytes_max = 2_000_000;
         })
         .await;
-    let runs = ["exit 7", "kill -9 $$", "sleep 1000", "sleep 1000 & exit 0", "yes", "no-such-command-anywhere"];
+    let runs = ["exit 7", "kill -9 $$", "sleep 1000 & exit 0", "yes", "no-such-command-anywhere"];
     for (nth, run) in runs.iter().enumerate() {
         // Each in a repository of its own, so that they need not wait for each other.
         let body = body(&format!(r#","repository":{{"id":"{nth}"}},"run":"{run}""#));
         assert_eq!(Request::signed(Uuid::new_v4(), body.as_bytes()).send(receiver.address).status, 202);
     }
     let mut builds = Vec::new();
-    for build_id in 1..=6 {
+    for build_id in 1..=5 {
         builds.push(world.ended(build_id).await);
     }
     let outcomes: Vec<_> = builds.iter().map(|build| (build.exit_code, build.exit_signal, build.timed_out)).collect();
@@ -403,18 +404,26 @@ async fn how_a_command_ends_is_kept() {
         [
             (Some(7), None, false),
             (None, Some(9), false),
-            (None, Some(15), true),
             (Some(0), None, false),
             (None, Some(15), false),
             (Some(127), None, false),
         ]
     );
-    assert!(builds[2].note.as_ref().unwrap().contains("3000 ms"));
-    assert!(builds[4].note.as_ref().unwrap().contains("log"));
+    assert!(builds[3].note.as_ref().unwrap().contains("log"));
 }
 
 #[tokio::test]
-async fn a_big_log_is_kept_whole() {
+async fn build_that_exceeds_the_timeout_is_terminated() {
+    let world = World::new().await;
+    let receiver = world.receiver_with("sleep 1000", |settings| settings.timeout = Some(Duration::from_secs(1))).await;
+    assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
+    let build = world.ended(1).await;
+    assert_eq!((build.exit_code, build.exit_signal, build.timed_out), (None, Some(15), true));
+    assert!(build.note.unwrap().contains("1000 ms"));
+}
+
+#[tokio::test]
+async fn large_log_is_stored_in_full() {
     let world = World::new().await;
     let receiver = world.receiver("head -c 30000000 /dev/zero; head -c 30000000 /dev/zero >&2").await;
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
@@ -424,9 +433,9 @@ async fn a_big_log_is_kept_whole() {
 }
 
 #[tokio::test]
-async fn builds_of_one_repository_run_one_after_another_in_order_and_others_beside_them() {
+async fn builds_run_in_order_per_repository_and_concurrently_across_repositories() {
     let world = World::new().await;
-    // Each build of the repository "a" wants the place for itself; "b" ends only when it has seen one of "a" end.
+    // Builds of "a" fail if they overlap. Builds of "b" finish only after all builds of "a" have started.
     let exec = "case $SUREHOOK_REPOSITORY in
         a) mkdir $HERE/place || exit 1; echo $SUREHOOK_SEQUENCE >>$HERE/order; sleep 0.02; rmdir $HERE/place;;
         b) while [ $(wc -l <$HERE/order) -lt 12 ]; do sleep 0.02; done;; esac";
@@ -449,14 +458,14 @@ async fn builds_of_one_repository_run_one_after_another_in_order_and_others_besi
 }
 
 #[tokio::test]
-async fn a_folder_left_by_another_database_is_not_taken_for_a_result() {
+async fn result_left_by_another_database_is_ignored() {
     let world = World::new().await;
     let receiver = world.receiver("exit 4").await;
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
     assert_eq!(world.ended(1).await.exit_code, Some(4));
     receiver.stop().await;
-    let World { folder, .. } = world;
-    let world = World { folder, ..World::new().await };
+    let World { directory, .. } = world;
+    let world = World { directory, ..World::new().await };
     let receiver = world.receiver("echo $SUREHOOK_ATTEMPT").await;
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(receiver.address).status, 202);
     let build = world.ended(1).await;
@@ -475,10 +484,10 @@ async fn two_receivers_do_not_share_a_data_directory() {
 }
 
 #[tokio::test]
-async fn every_column_is_explained_in_the_schema() {
+async fn every_inbox_column_has_a_comment() {
     let world = World::new().await;
     let session = world.database.session().await.unwrap();
-    let silent = session
+    let undocumented = session
         .query(
             "SELECT attname FROM pg_attribute WHERE attrelid = 'inbox_builds'::regclass AND attnum > 0
                 AND col_description(attrelid, attnum) IS NULL",
@@ -486,5 +495,5 @@ async fn every_column_is_explained_in_the_schema() {
         )
         .await
         .unwrap();
-    assert!(silent.is_empty(), "{silent:?}");
+    assert!(undocumented.is_empty(), "{undocumented:?}");
 }

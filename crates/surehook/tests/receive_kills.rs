@@ -1,6 +1,6 @@
-//! `surehook receive` as a process, killed at random moments while deliveries come in and builds run: alone, so that its
-//! runners go on and the next receiver adopts them, or with all that it has started. Each push ends in one result; a build
-//! that was killed too is run again, and says so. `SUREHOOK_SEED` repeats a run as far as moments can be repeated.
+//! `surehook receive`, killed at random moments during deliveries and builds, either alone or with its runners. Each
+//! push has one result, and a killed build runs again with a higher attempt number. `SUREHOOK_SEED` repeats the random
+//! choices.
 
 use std::collections::HashMap;
 use std::io::{BufRead as _, BufReader};
@@ -8,42 +8,21 @@ use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::receiver_world::{PATIENCE, Request, SECRET, World, body, push};
+use crate::receiver_world::{Request, SECRET, World, body, push};
+use crate::world::DEADLINE;
 use surehook::receiver::receiver_id;
 use surehook::receiver::store::{self, Changed};
+use surehook_testkit::dice::Dice;
 use surehook_testkit::eventually;
 use uuid::Uuid;
 
-/// Says when it begins and when it ends, each in one write to a file that only grows.
-const BUILD: &str = "echo \"begin $SUREHOOK_WEBHOOK_ID $SUREHOOK_ATTEMPT\" >>$HERE/book
+/// Appends a line to the journal when it starts and when it ends.
+const BUILD: &str = "echo \"begin $SUREHOOK_WEBHOOK_ID $SUREHOOK_ATTEMPT\" >>$HERE/journal
     sleep 0.$(($SUREHOOK_BUILD % 4))
-    echo \"end $SUREHOOK_WEBHOOK_ID $SUREHOOK_ATTEMPT\" >>$HERE/book";
+    echo \"end $SUREHOOK_WEBHOOK_ID $SUREHOOK_ATTEMPT\" >>$HERE/journal";
 const REPOSITORIES: usize = 7;
 const JOBS: usize = 3;
-
-/// Splitmix64: enough to choose moments.
-struct Chance(u64);
-
-impl Chance {
-    fn new() -> Self {
-        let seed = std::env::var("SUREHOOK_SEED")
-            .ok()
-            .and_then(|text| text.parse().ok())
-            .unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos() as u64 % 1_000_000);
-        println!("SUREHOOK_SEED={seed}");
-        Self(seed)
-    }
-
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % limit
-    }
-}
 
 struct Receiving {
     child: Child,
@@ -54,9 +33,9 @@ fn start(world: &World) -> Receiving {
     let mut child = Command::new(crate::world::program())
         .args(["receive", "--listen", "127.0.0.1:0", "--secret", SECRET])
         .arg(format!("--jobs={JOBS}"))
-        .args(["--exec", &BUILD.replace("$HERE", &world.folder.path().display().to_string())])
+        .args(["--exec", &BUILD.replace("$HERE", &world.directory.path().display().to_string())])
         .arg("--data")
-        .arg(world.folder.path())
+        .arg(world.directory.path())
         .args(["--database-url", &world.url])
         .env("SUREHOOK_LOG", "warn")
         .stdin(Stdio::null())
@@ -86,22 +65,22 @@ impl Drop for Receiving {
 
 /// The processes whose command line or environment names the data directory: receiver, runners, builds.
 fn processes(world: &World) -> Vec<rustix::process::Pid> {
-    let named = world.folder.path().as_os_str().as_encoded_bytes();
+    let named = world.directory.path().as_os_str().as_encoded_bytes();
     let ours = std::process::id().to_string();
-    let names_it = |entry: &std::fs::DirEntry, file: &str| {
+    let mentions_it = |entry: &std::fs::DirEntry, file: &str| {
         let text = std::fs::read(entry.path().join(file)).unwrap_or_default();
         text.windows(named.len()).any(|window| window == named)
     };
     let entries = std::fs::read_dir("/proc").unwrap().flatten();
     let found = entries
-        .filter(|entry| entry.file_name() != *ours && (names_it(entry, "cmdline") || names_it(entry, "environ")));
+        .filter(|entry| entry.file_name() != *ours && (mentions_it(entry, "cmdline") || mentions_it(entry, "environ")));
     found.filter_map(|entry| rustix::process::Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)).collect()
 }
 
 /// Kills all of them; again, until none is left that was started meanwhile.
 async fn kill_everything(world: &World, receiver: &mut Receiving) {
     receiver.kill();
-    eventually(PATIENCE, async || {
+    eventually(DEADLINE, async || {
         let found = processes(world);
         for process in &found {
             let _ = rustix::process::kill_process(*process, rustix::process::Signal::KILL);
@@ -111,12 +90,13 @@ async fn kill_everything(world: &World, receiver: &mut Receiving) {
     .await;
 }
 
-/// Sends as surehook does: until somebody says that it is there.
+/// Retries as surehook does, until the delivery is acknowledged.
 fn deliver(id: Uuid, nth: usize, address: &Mutex<SocketAddr>, over: &AtomicBool) {
     let body = body(&format!(r#","repository":{{"id":"{}"}}"#, nth % REPOSITORIES));
     while !over.load(Ordering::SeqCst) {
         let current = *address.lock().unwrap();
-        if let Some(202 | 409) = Request::signed(id, body.as_bytes()).try_send(current).map(|answer| answer.status) {
+        if let Some(202 | 409) = Request::signed(id, body.as_bytes()).try_send(current).map(|response| response.status)
+        {
             return;
         }
         std::thread::yield_now();
@@ -132,7 +112,7 @@ impl Drop for SetOnDrop<'_> {
 }
 
 async fn kills(rounds: usize) {
-    let mut chance = Chance::new();
+    let mut dice = Dice::from_environment();
     let world = World::new().await;
     let mut receiver = start(&world);
     let address = Mutex::new(receiver.address);
@@ -157,15 +137,15 @@ async fn kills(rounds: usize) {
         tokio::task::block_in_place(|| {
             tokio::runtime::Handle::current().block_on(async {
                 for _ in 0..rounds {
-                    let more = 2 + usize::try_from(chance.below(6)).unwrap();
+                    let more = 2 + usize::try_from(dice.below(6)).unwrap();
                     goal.fetch_add(more, Ordering::SeqCst);
                     // The last ones are on their way when the receiver dies.
-                    let wanted = goal.load(Ordering::SeqCst) - 1 - usize::try_from(chance.below(2)).unwrap();
-                    eventually(PATIENCE, async || (accepted.load(Ordering::SeqCst) >= wanted).then_some(())).await;
-                    for _ in 0..chance.below(200_000) {
+                    let wanted = goal.load(Ordering::SeqCst) - 1 - usize::try_from(dice.below(2)).unwrap();
+                    eventually(DEADLINE, async || (accepted.load(Ordering::SeqCst) >= wanted).then_some(())).await;
+                    for _ in 0..dice.below(200_000) {
                         std::hint::spin_loop();
                     }
-                    if chance.below(3) == 0 {
+                    if dice.below(3) == 0 {
                         kill_everything(&world, &mut receiver).await;
                         runners_killed_max += JOBS;
                     } else {
@@ -178,10 +158,10 @@ async fn kills(rounds: usize) {
                         let builds = store::list(&world.database, 10_000).await.unwrap();
                         (builds.iter().filter(|build| build.finished_at.is_none()).count() < 10).then_some(())
                     };
-                    eventually(PATIENCE, backlog_is_short).await;
+                    eventually(DEADLINE, backlog_is_short).await;
                 }
                 let all_sent = async || (accepted.load(Ordering::SeqCst) >= goal.load(Ordering::SeqCst)).then_some(());
-                eventually(PATIENCE, all_sent).await;
+                eventually(DEADLINE, all_sent).await;
             });
         });
     });
@@ -191,16 +171,16 @@ async fn kills(rounds: usize) {
 }
 
 async fn check(world: &World, ids: &[Uuid], runners_killed_max: usize) {
-    let builds = eventually(PATIENCE, async || {
+    let builds = eventually(DEADLINE, async || {
         let builds = store::list(&world.database, 100_000).await.unwrap();
         (builds.len() >= ids.len() && builds.iter().all(|build| build.finished_at.is_some())).then_some(builds)
     })
     .await;
     let results: HashMap<&str, &store::Build> = builds.iter().map(|build| (build.webhook_id.as_str(), build)).collect();
     assert_eq!((builds.len(), results.len()), (ids.len(), ids.len()), "one build for each push");
-    let book = world.text("book");
+    let journal = world.text("journal");
     let mut runs: HashMap<&str, Vec<(&str, i32)>> = HashMap::new();
-    for line in book.lines() {
+    for line in journal.lines() {
         let [what, id, attempt] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line:?}") };
         runs.entry(id).or_default().push((what, attempt.parse().unwrap()));
     }
@@ -225,18 +205,18 @@ async fn check(world: &World, ids: &[Uuid], runners_killed_max: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_receiver_killed_at_random_builds_each_push_to_one_result() {
+async fn random_receiver_kills_leave_one_result_per_push() {
     kills(15).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes; `./test --long` runs it"]
-async fn a_receiver_killed_two_hundred_times_builds_each_push_to_one_result() {
+async fn two_hundred_receiver_kills_leave_one_result_per_push() {
     kills(200).await;
 }
 
 #[tokio::test]
-async fn a_build_of_a_receiver_that_is_gone_for_good_is_run_by_another() {
+async fn requeued_build_of_a_lost_receiver_runs_on_another() {
     let world = World::new().await;
     let exec = "if [ -e $HERE/lost ]; then echo again >>$HERE/runs; else touch $HERE/lost; while [ -d $HERE ] && [ ! -e $HERE/go ]; do sleep 0.02; done; fi";
     let first = world.receiver(exec).await;
@@ -245,7 +225,7 @@ async fn a_build_of_a_receiver_that_is_gone_for_good_is_run_by_another() {
     first.kill();
     let second = world.receiver_with(exec, |settings| settings.data_dir = settings.data_dir.join("other")).await;
     assert_eq!(Request::signed(Uuid::new_v4(), push().as_bytes()).send(second.address).status, 202);
-    let (here, other) = (receiver_id(world.folder.path()), receiver_id(&world.path("other")));
+    let (here, other) = (receiver_id(world.directory.path()), receiver_id(&world.path("other")));
     let (here, other) = (here.unwrap(), other.unwrap());
     assert_eq!(store::elsewhere(&world.database, other).await.unwrap(), [1]);
     assert_eq!(store::requeue(&world.database, 1, here).await.unwrap(), Changed::NotRunning, "it is taken up there");

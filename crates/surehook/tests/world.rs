@@ -13,11 +13,11 @@ use surehook_testkit::postgres::{Client, TestDatabase};
 use surehook_testkit::{eventually, try_eventually};
 
 /// No test waits longer than this for anything.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 const PUSH_EVENTS: &str = "outbox_events WHERE event_type = 'RepositoryPushed'";
 pub(crate) const SECRET: &str = "s3cret";
-/// Sessions of the program in the test's database.
-const OURS: &str =
+/// Counts the program's connections to the test's database.
+const PROGRAM_CONNECTIONS: &str =
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'surehook'";
 
 /// The binary under test. `TEST_SUREHOOK` names another one, to check that a regression test fails on a release.
@@ -34,13 +34,23 @@ pub(crate) fn isolated_command() -> Command {
     command
 }
 
+/// A new database with the current schema.
+pub(crate) async fn migrated_database() -> TestDatabase {
+    surehook_testkit::postgres::database("surehook", async |url| {
+        let database = Database::connect(url, "test", 2).unwrap();
+        surehook::store::prepare(&database).await.unwrap();
+        database.close().await;
+    })
+    .await
+}
+
 pub(crate) struct World {
     /// Where the program's database is: `database`, unless a test has a cluster of its own.
     pub(crate) database_url: String,
     pub(crate) database: TestDatabase,
     pub(crate) sql: Client,
     pub(crate) git: Sandbox,
-    /// What its programs get to know beside their options.
+    /// Environment variables for every command.
     pub(crate) environment: Vec<(&'static str, PathBuf)>,
     data: tempfile::TempDir,
 }
@@ -53,12 +63,7 @@ pub(crate) struct Running {
 
 impl World {
     pub(crate) async fn new() -> Self {
-        let database = surehook_testkit::postgres::database("surehook", async |url| {
-            let database = Database::connect(url, "test", 2).unwrap();
-            surehook::store::prepare(&database).await.unwrap();
-            database.close().await;
-        })
-        .await;
+        let database = migrated_database().await;
         let sql = database.client().await;
         Self {
             database_url: database.url().to_owned(),
@@ -72,6 +77,18 @@ impl World {
 
     pub(crate) fn data(&self) -> &Path {
         self.data.path()
+    }
+
+    /// The standard error of every long-running command so far.
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.data().join("log")).unwrap_or_default()
+    }
+
+    /// The last lines of [`Self::log`], for a failure message.
+    pub(crate) fn log_tail(&self) -> String {
+        let log = self.log();
+        let lines: Vec<&str> = log.lines().collect();
+        lines[lines.len().saturating_sub(60)..].join("\n")
     }
 
     pub(crate) fn command(&self, url: &str, arguments: &[&str]) -> Command {
@@ -118,8 +135,7 @@ impl World {
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let address = line.trim().rsplit("http://").next().unwrap_or_default().to_owned();
         let running = Running { child, address };
-        let said = || std::fs::read_to_string(self.data().join("log")).unwrap_or_default();
-        assert!(!line.is_empty(), "{arguments:?} ended:\n{}", said());
+        assert!(!line.is_empty(), "{arguments:?} ended:\n{}", self.log());
         running
     }
 
@@ -136,6 +152,11 @@ impl World {
         )
         .unwrap();
         self.start_with(url, &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()])
+    }
+
+    /// `worker` with the default settings.
+    pub(crate) fn worker(&self) -> Running {
+        self.start_with(&self.database_url, &["worker", "--listen", "127.0.0.1:0"])
     }
 
     /// A repository and a URL that may push to it.
@@ -158,7 +179,7 @@ impl World {
         checkout
     }
 
-    /// The status and the head, in lower case, of the answer to a GET with this token.
+    /// The status and the lowercased headers of the response to a GET with this token.
     pub(crate) fn head(&self, server: &Running, path: &str, token: Option<&str>) -> (u16, String) {
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--max-time", "20", "--output", "/dev/null", "--dump-header", "-"]);
@@ -175,17 +196,15 @@ impl World {
         self.sql.query_one(sql, &[]).await.unwrap().get(0)
     }
 
-    /// The program waits until each of its sessions has signed off, but nobody tells when the process that PostgreSQL keeps
-    /// for a session has read that and is gone: that takes it a moment.
-    pub(crate) async fn no_session_is_left(&self) {
-        let left = try_eventually(Duration::from_secs(3), async || self.count(OURS).await.eq(&0).then_some(())).await;
+    /// Waits until the program has no connection left. A backend exits shortly after its client disconnects.
+    pub(crate) async fn until_disconnected(&self) {
+        let left = try_eventually(DEADLINE, async || self.count(PROGRAM_CONNECTIONS).await.eq(&0).then_some(())).await;
         assert!(left.is_some(), "sessions of a program that has ended are left");
     }
 
     pub(crate) async fn until(&self, what: &str, sql: &str) {
-        let met = try_eventually(SOON, async || self.count(sql).await.eq(&1).then_some(())).await;
-        let log = || std::fs::read_to_string(self.data().join("log")).unwrap_or_default();
-        assert!(met.is_some(), "{what} did not come true:\n{}", log());
+        let met = try_eventually(DEADLINE, async || self.count(sql).await.eq(&1).then_some(())).await;
+        assert!(met.is_some(), "{what} did not come true:\n{}", self.log());
     }
 
     /// The number of push events. Alerts share their table, and a fault or a ref update outside a push can raise one.
@@ -196,6 +215,12 @@ impl World {
     pub(crate) async fn until_push_events(&self, count: i64) {
         let sql = format!("SELECT (count(*) = {count})::integer::bigint FROM {PUSH_EVENTS}");
         self.until(&format!("{count} push events"), &sql).await;
+    }
+
+    /// Waits until the only job has completed at least this many items.
+    pub(crate) async fn until_job_items(&self, items: i64) {
+        let sql = format!("SELECT count(*) FROM outbox_jobs WHERE items_done >= {items}");
+        self.until(&format!("{items} job items"), &sql).await;
     }
 
     /// The number of unfinished deliveries.
@@ -223,13 +248,13 @@ impl Running {
         assert!(status.success());
     }
 
-    /// Waits for the end and gives the exit code.
+    /// Waits for the process to exit and returns its exit code.
     pub(crate) async fn ended(&mut self) -> Option<i32> {
-        let status = eventually(SOON, async || self.child.try_wait().unwrap()).await;
+        let status = eventually(DEADLINE, async || self.child.try_wait().unwrap()).await;
         status.code()
     }
 
-    /// What a GET answers: status line and body.
+    /// The status and body of the response to a GET.
     pub(crate) async fn get(&self, path: &str) -> (u16, String) {
         let (address, path) = (self.address.clone(), path.to_owned());
         tokio::task::spawn_blocking(move || {
@@ -267,10 +292,30 @@ pub(crate) fn payloads(requests: &[surehook_testkit::receiver::Request]) -> Vec<
 }
 
 /// An executable script.
-pub(crate) fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
+pub(crate) fn script(directory: &Path, name: &str, text: &str) -> PathBuf {
     use std::os::unix::fs::PermissionsExt;
-    let path = folder.join(name);
+    let path = directory.join(name);
     std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
     path
+}
+
+/// The processes that descend from this one.
+pub(crate) fn descendants(of: u32) -> Vec<u32> {
+    let mut found = vec![of];
+    let mut at = 0;
+    while let Some(parent) = found.get(at).copied() {
+        for thread in std::fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten() {
+            let children = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+            found.extend(children.split_whitespace().map(|child| child.parse::<u32>().unwrap()));
+        }
+        at += 1;
+    }
+    found.remove(0);
+    found
+}
+
+/// Runs a future on a new runtime in the calling thread.
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
 }

@@ -17,16 +17,16 @@ async fn pushed() -> (World, Uuid) {
 }
 
 #[tokio::test]
-async fn it_is_counted_done_and_found_done() {
+async fn backfill_enqueues_what_its_dry_run_counted_only_once() {
     let (world, app) = pushed().await;
     world.text(&["endpoint", "add", "ci", "--repo", "team/app", "--url", URL]);
     world.push(app, "team/app", r#"{"ref":"refs/heads/live"}"#).await;
     let counted = world.json(&["endpoint", "backfill", "ci", "--since", "7d", "--dry-run"]);
     assert_eq!((&counted["dry_run"], &counted["items"], &counted["late"]), (&true.into(), &3.into(), &3.into()));
     assert_eq!(counted["counts"][0]["event_type"], "RepositoryPushed");
-    let words = world.text(&["endpoint", "backfill", "ci", "--since", "7d", "--dry-run"]);
-    assert!(words.contains("3 deliveries") && words.contains("Nothing was changed"), "{words}");
-    assert!(words.contains("after a newer event"), "{words}");
+    let printed = world.text(&["endpoint", "backfill", "ci", "--since", "7d", "--dry-run"]);
+    assert!(printed.contains("3 deliveries") && printed.contains("Nothing was changed"), "{printed}");
+    assert!(printed.contains("after a newer event"), "{printed}");
     assert_eq!(world.json(&["job", "list"]), json!([]), "a dry run makes no job");
 
     let done = world.json(&["endpoint", "backfill", "ci", "--since", "7d", "--rate", "50"]);
@@ -41,7 +41,7 @@ async fn it_is_counted_done_and_found_done() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_told() {
+async fn invalid_backfills_fail_with_advice() {
     let (world, _) = pushed().await;
     let added = world.json(&["endpoint", "add", "ci", "--repo", "team/*", "--url", URL, "--backfill", "7d"]);
     let job = text_of(&added["backfill"]["job_id"]);
@@ -76,13 +76,13 @@ async fn what_cannot_be_done_is_told() {
 #[tokio::test]
 async fn a_new_endpoint_shows_its_secret_and_its_job() {
     let (world, _) = pushed().await;
-    let words = world.text(&["endpoint", "add", "ci", "--repo", "*", "--url", URL, "--backfill", "7d"]);
+    let printed = world.text(&["endpoint", "add", "ci", "--repo", "*", "--url", URL, "--backfill", "7d"]);
     for part in ["secret is shown only once", "with 3 items", "No worker is running", "surehook job show"] {
-        assert!(words.contains(part), "{part}: {words}");
+        assert!(printed.contains(part), "{part}: {printed}");
     }
     let paused = world.json(&["endpoint", "add", "second", "--repo", "*", "--url", URL]);
     assert!(paused.get("backfill").is_none());
     world.text(&["endpoint", "pause", "second"]);
-    let words = world.text(&["endpoint", "backfill", "second", "--since", "1h"]);
-    assert!(words.contains("3 deliveries were enqueued") && words.contains("endpoint resume second"), "{words}");
+    let printed = world.text(&["endpoint", "backfill", "second", "--since", "1h"]);
+    assert!(printed.contains("3 deliveries were enqueued") && printed.contains("endpoint resume second"), "{printed}");
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::world::*;
 
 #[tokio::test]
-async fn endpoints() {
+async fn endpoints_can_be_added_listed_changed_paused_and_removed() {
     let world = world().await;
     let app = world.repository("team/app").await;
     let url = "https://ci.example.com/hook";
@@ -65,7 +65,7 @@ async fn endpoints() {
 }
 
 #[tokio::test]
-async fn endpoints_that_cannot_be_saved_and_names_that_are_unknown() {
+async fn invalid_settings_and_unknown_names_are_rejected() {
     let world = world().await;
     world.repository("team/app").await;
     let add = |name, repo, url| world.fails(&["endpoint", "add", name, "--repo", repo, "--url", url]);
@@ -99,9 +99,9 @@ async fn secrets_come_from_files_and_the_environment_too() {
     let stored = async |name: &str| -> String {
         world.client.query_one("SELECT secret FROM endpoints WHERE name = $1", &[&name]).await.unwrap().get(0)
     };
-    let folder = std::env::temp_dir().join(format!("surehook-cli-{}", Uuid::new_v4()));
-    std::fs::create_dir(&folder).unwrap();
-    let file = folder.join("secret");
+    let directory = std::env::temp_dir().join(format!("surehook-cli-{}", Uuid::new_v4()));
+    std::fs::create_dir(&directory).unwrap();
+    let file = directory.join("secret");
     std::fs::write(&file, "from a file\n").unwrap();
     let file = file.to_str().unwrap();
     let add = ["endpoint", "add", "--repo", "*", "--url", "https://ci.example.com/"];
@@ -130,15 +130,15 @@ async fn secrets_come_from_files_and_the_environment_too() {
     world.text(&["endpoint", "set", "two", "--end-rotation"]);
     assert_eq!(stored("two").await, "from standard input");
     assert!(world.fails(&["endpoint", "set", "two", "--end-rotation"]).0.contains("no second secret"));
-    // One that replaces the secret ends what was begun with another.
+    // Replacing the secret also ends a rotation.
     world.text(&["endpoint", "set", "two", "--secret-next-file", file]);
     world.text(&["endpoint", "set", "two", "--secret", "the only one"]);
     assert!(world.fails(&["endpoint", "set", "two", "--end-rotation"]).0.contains("no second secret"));
-    std::fs::write(folder.join("bad"), "two\nlines\n").unwrap();
-    let bad = folder.join("bad");
+    std::fs::write(directory.join("bad"), "two\nlines\n").unwrap();
+    let bad = directory.join("bad");
     let (problem, _) = world.fails(&[&add[..], &["three", "--secret-file", bad.to_str().unwrap()]].concat());
     assert!(problem.contains("secret") && !problem.contains("lines"), "{problem}");
-    std::fs::remove_dir_all(&folder).unwrap();
+    std::fs::remove_dir_all(&directory).unwrap();
 }
 
 #[tokio::test]

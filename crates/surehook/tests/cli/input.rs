@@ -19,7 +19,7 @@ fn utf_16(text: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn durations_are_read_as_typed_and_as_printed() {
+async fn durations_accept_typed_and_printed_forms() {
     let (world, _) = with_event("{}").await;
     for (text, seconds) in [
         ("5 min", 300),
@@ -45,9 +45,9 @@ async fn durations_are_read_as_typed_and_as_printed() {
 }
 
 #[tokio::test]
-async fn times_are_read_as_typed_and_as_printed() {
+async fn times_accept_typed_and_printed_forms() {
     let (world, _) = with_event("{}").await;
-    world.kill_head(&text_of(&world.json(&["delivery", "list"])[0]["delivery_id"])).await;
+    world.dead_letter_head(&text_of(&world.json(&["delivery", "list"])[0]["delivery_id"])).await;
     let count = |option, time| world.json(&["dlq", "list", option, time]).as_array().unwrap().len();
     for (time, since) in [("1 h 5 min ago", 1), ("3 days", 1), ("now", 0), ("in 5 min", 0), ("1000000w", 1)] {
         assert_eq!((count("--since", time), count("--until", time)), (since, 1 - since), "{time}");
@@ -80,7 +80,7 @@ async fn every_id_can_be_a_unique_prefix() {
         assert!(run("delivery", verb, &delivery).to_string().contains(&delivery), "{verb}");
     }
     assert!(world.fails(&["dlq", "show", &delivery[..4]]).0.starts_with("No dead letter has an id"));
-    world.kill_head(&delivery).await;
+    world.dead_letter_head(&delivery).await;
     let job = text_of(&world.json(&["dlq", "replay", "--all", "--detach"])["job_id"]);
     for verb in ["show", "cancel", "resume"] {
         assert_eq!(run("job", verb, &job)["job_id"], job, "{verb}");
@@ -112,7 +112,7 @@ async fn an_ambiguous_prefix_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_secret_file_is_read_however_it_was_saved() {
+async fn secret_files_accept_boms_utf16_and_surrounding_whitespace() {
     let (world, _) = with_event("{}").await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let set = ["endpoint", "set", "ci", "--secret-file", file.path().to_str().unwrap()];

@@ -22,7 +22,7 @@ async fn with_pushes(branches: &[&str]) -> World {
 async fn fail_first(world: &World, count: i64) {
     let sql = "SELECT delivery_id::text FROM outbox_deliveries WHERE seq <= $1 ORDER BY seq";
     for row in world.client.query(sql, &[&count]).await.unwrap() {
-        world.kill_head(row.get(0)).await;
+        world.dead_letter_head(row.get(0)).await;
     }
 }
 

@@ -69,8 +69,8 @@ fn every_command_has_help_with_an_example() {
         "job resume",
     ];
     for command in commands {
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let output = program().args(&words).arg("--help").output().unwrap();
+        let printed: Vec<&str> = command.split_whitespace().collect();
+        let output = program().args(&printed).arg("--help").output().unwrap();
         let help = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.success() && help.contains("Usage: surehook"), "{command}");
         let is_group = help.contains("Commands:") && !["", "receive"].contains(&command);
@@ -79,7 +79,7 @@ fn every_command_has_help_with_an_example() {
 }
 
 #[test]
-fn wrong_usage_is_exit_code_2() {
+fn usage_errors_exit_with_code_2() {
     for arguments in [
         &["nonsense"][..],
         &["token"],
@@ -111,7 +111,7 @@ fn wrong_usage_is_exit_code_2() {
 }
 
 #[test]
-fn an_unreachable_database_is_told_in_two_lines() {
+fn unreachable_database_is_reported_in_two_lines() {
     // A socket that is bound but not listening refuses connections, and keeps other programs off its port.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -128,7 +128,7 @@ fn an_unreachable_database_is_told_in_two_lines() {
 }
 
 #[tokio::test]
-async fn tokens() {
+async fn tokens_can_be_created_listed_and_revoked() {
     let world = world().await;
     assert!(world.text(&["token", "list"]).contains("There are no tokens"));
     assert_eq!(world.json(&["token", "list"]), serde_json::json!([]));
@@ -159,7 +159,7 @@ async fn tokens() {
 }
 
 #[tokio::test]
-async fn options_that_every_command_has_stand_before_or_after_it() {
+async fn global_options_work_before_and_after_the_subcommand() {
     let world = world().await;
     let url = world.database.url();
     for arguments in [
@@ -174,7 +174,7 @@ async fn options_that_every_command_has_stand_before_or_after_it() {
 }
 
 #[tokio::test]
-async fn repositories() {
+async fn repositories_can_be_created_listed_and_deleted() {
     let world = world().await;
     let data = std::env::temp_dir().join(format!("surehook-cli-{}", Uuid::new_v4()));
     let data_text = data.to_str().unwrap();
@@ -210,7 +210,7 @@ async fn repositories() {
 }
 
 #[tokio::test]
-async fn builds_of_the_receiver() {
+async fn receive_subcommands_handle_an_empty_inbox() {
     let world = world().await;
     assert_eq!(world.json(&["receive", "list"]), serde_json::json!([]));
     assert!(world.text(&["receive", "list", "--limit", "3"]).contains("no builds yet"));
@@ -219,7 +219,7 @@ async fn builds_of_the_receiver() {
 }
 
 #[tokio::test]
-async fn doctor_says_what_is_wrong_and_what_to_do() {
+async fn doctor_reports_problems_with_advice() {
     let world = world().await;
     let report = world.json(&["doctor"]);
     assert_ne!(report["result"], "fail", "{report}");
@@ -235,13 +235,14 @@ async fn doctor_says_what_is_wrong_and_what_to_do() {
     let output = world.run(&["doctor"]);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1), "{text}");
-    for words in ["fail  pending", "warn  endpoint: ci is paused", "surehook endpoint resume ci", "the disk is away"] {
-        assert!(text.contains(words), "{words}: {text}");
+    for printed in ["fail  pending", "warn  endpoint: ci is paused", "surehook endpoint resume ci", "the disk is away"]
+    {
+        assert!(text.contains(printed), "{printed}: {text}");
     }
 }
 
 #[tokio::test]
-async fn doctor_names_who_holds_old_weeks() {
+async fn doctor_reports_why_expired_partitions_are_kept() {
     let world = world().await;
     assert!(world.text(&["doctor"]).contains("ok    retention: 0 expired partitions are still needed"));
     world.text(&["endpoint", "add", "ci", "--url", "https://ci.example.com/", "--repo", "*"]);
@@ -250,23 +251,23 @@ async fn doctor_names_who_holds_old_weeks() {
     world.client.batch_execute(pins).await.unwrap();
     world.client.batch_execute("UPDATE outbox_retention SET published_days = 9").await.unwrap();
     let text = world.text(&["doctor"]);
-    for words in [
+    for printed in [
         "ok    retention: 1 expired partition is still needed; events are kept for 9 days",
         "warn  retention: the partition for the week of 2026-01-05 is kept: ci has 2 dead letters",
         "surehook dlq replay --endpoint ci",
         "ci has pending deliveries in 2 lanes",
     ] {
-        assert!(text.contains(words), "{words}: {text}");
+        assert!(text.contains(printed), "{printed}: {text}");
     }
-    // A week that nobody holds and that is still there.
-    let week =
+    // An expired partition that nothing needs but that still exists.
+    let partition =
         "CREATE TABLE old PARTITION OF outbox_bodies FOR VALUES FROM ('2025-12-29 00:00Z') TO ('2026-01-05 00:00Z')";
-    world.client.batch_execute(week).await.unwrap();
+    world.client.batch_execute(partition).await.unwrap();
     assert!(world.text(&["doctor"]).contains("warn  retention: removal of expired rows is late by"));
 }
 
 #[tokio::test]
-async fn a_reader_that_goes_away_is_no_error() {
+async fn closed_stdout_is_not_an_error() {
     let world = world().await;
     let script = r#""$0" token list --json --database-url "$1" | true; exit "${PIPESTATUS[0]}""#;
     let output = Command::new("bash")

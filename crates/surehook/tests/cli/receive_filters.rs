@@ -22,7 +22,7 @@ async fn assert_builds(filters: &[&str], built: &[&str], warnings: usize) {
         assert_eq!(request.without("webhook-signature").send(address).status, 401);
     }
     assert_eq!(world.count("SELECT count(*) FROM inbox_builds").await, built.len() as i64);
-    let log = std::fs::read_to_string(world.data().join("log")).unwrap();
+    let log = world.log();
     assert_eq!(log.matches("building a pull or merge request").count(), warnings, "{log}");
 }
 

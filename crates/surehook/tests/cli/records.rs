@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::world::*;
 
 #[tokio::test]
-async fn events_and_deliveries() {
+async fn events_and_deliveries_can_be_searched_explained_retried_and_skipped() {
     let world = world().await;
     let app = world.repository("team/app").await;
     world.text(&["endpoint", "add", "ci", "--repo", "team/app", "--url", "https://ci.example.com/"]);
@@ -34,19 +34,19 @@ async fn events_and_deliveries() {
 
     let explained = world.json(&["delivery", "explain", &behind]);
     assert_eq!((&explained["ahead"], &explained["head_delivery_id"]), (&1.into(), &head.as_str().into()));
-    let words = world.text(&["delivery", "explain", &behind]);
+    let printed = world.text(&["delivery", "explain", &behind]);
     assert!(
-        words.contains("behind 1 earlier delivery") && words.contains(&format!("surehook delivery explain {head}")),
-        "{words}"
+        printed.contains("behind 1 earlier delivery") && printed.contains(&format!("surehook delivery explain {head}")),
+        "{printed}"
     );
     let (problem, advice) = world.fails(&["delivery", "retry", &behind]);
     assert!(problem.contains(&head) && advice.contains(&head), "{problem} {advice}");
     assert_eq!(world.json(&["delivery", "retry", &head])["result"], "due");
     world.text(&["endpoint", "pause", "ci", "--reason", "moving"]);
-    let words = world.text(&["delivery", "explain", &head]);
+    let printed = world.text(&["delivery", "explain", &head]);
     assert!(
-        words.contains("paused") && words.contains("moving") && words.contains("surehook endpoint resume ci"),
-        "{words}"
+        printed.contains("paused") && printed.contains("moving") && printed.contains("surehook endpoint resume ci"),
+        "{printed}"
     );
 
     assert_eq!(world.json(&["delivery", "skip", &head])["result"], "skipped");
@@ -61,7 +61,7 @@ async fn events_and_deliveries() {
 }
 
 #[tokio::test]
-async fn dead_letters() {
+async fn dead_letters_can_be_listed_replayed_and_dismissed() {
     let world = world().await;
     let app = world.repository("app").await;
     world.text(&["endpoint", "add", "ci", "--repo", "app", "--url", "https://ci.example.com/"]);
@@ -71,11 +71,11 @@ async fn dead_letters() {
         let delivery = text_of(&world.json(&["delivery", "list", "--event", &event.to_string()])[0]["delivery_id"]);
         dead.push(delivery);
     }
-    world.kill_head(&dead[0]).await;
+    world.dead_letter_head(&dead[0]).await;
     let (problem, advice) = world.fails(&["dlq", "replay", &dead[0]]);
     assert!(problem.contains("refs/heads/main") && advice.contains("--force"), "{problem} {advice}");
-    world.kill_head(&dead[1]).await;
-    world.kill_head(&dead[2]).await;
+    world.dead_letter_head(&dead[1]).await;
+    world.dead_letter_head(&dead[2]).await;
 
     let listed =
         world.json(&["dlq", "list", "--reason", "max_attempts", "--endpoint", "ci", "--repo", "app", "--since", "1h"]);
@@ -90,8 +90,8 @@ async fn dead_letters() {
     );
     assert!(world.text(&["delivery", "explain", &dead[0]]).contains("surehook dlq replay"));
 
-    let words = world.text(&["dlq", "replay", &dead[0]]);
-    assert!(words.contains("409") && words.contains("same id"), "{words}");
+    let printed = world.text(&["dlq", "replay", &dead[0]]);
+    assert!(printed.contains("409") && printed.contains("same id"), "{printed}");
     assert!(world.fails(&["dlq", "replay", &dead[0]]).0.contains("still pending"));
     assert_eq!(world.json(&["dlq", "replay", "--all", "--endpoint", "ci"])["replayed"], 2);
     assert_eq!(world.json(&["dlq", "replay", "--all"])["replayed"], 0);
@@ -105,7 +105,7 @@ async fn dead_letters() {
     for _ in 0..2 {
         let event = world.push(app, "app", "{}").await;
         let delivery = text_of(&world.json(&["delivery", "list", "--event", &event.to_string()])[0]["delivery_id"]);
-        world.kill_head(&delivery).await;
+        world.dead_letter_head(&delivery).await;
         dead.push(delivery);
     }
     assert!(world.text(&["dlq", "dismiss", &dead[3]]).contains("Dismissed 1 dead letter."));

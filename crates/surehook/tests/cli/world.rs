@@ -3,7 +3,7 @@
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-use surehook_outbox::Database;
+
 use surehook_testkit::postgres::{Client, TestDatabase};
 use uuid::Uuid;
 
@@ -13,12 +13,7 @@ pub(crate) struct World {
 }
 
 pub(crate) async fn world() -> World {
-    let database = surehook_testkit::postgres::database("surehook", async |url| {
-        let database = Database::connect(url, "test", 2).unwrap();
-        surehook::store::prepare(&database).await.unwrap();
-        database.close().await;
-    })
-    .await;
+    let database = crate::world::migrated_database().await;
     let client = database.client().await;
     World { database, client }
 }
@@ -48,7 +43,7 @@ impl World {
         serde_json::from_str(&self.text(&[arguments, &["--json"]].concat())).unwrap()
     }
 
-    /// Fails with exit code 1 and two lines: what went wrong, and what to do.
+    /// Expects exit code 1, and returns the two lines of the error: problem and advice.
     pub(crate) fn fails(&self, arguments: &[&str]) -> (String, String) {
         let output = self.run(arguments);
         let stderr = String::from_utf8(output.stderr).unwrap();
@@ -84,7 +79,7 @@ impl World {
             .get(0)
     }
 
-    pub(crate) async fn kill_head(&self, delivery: &str) {
+    pub(crate) async fn dead_letter_head(&self, delivery: &str) {
         let delivery: Uuid = delivery.parse().unwrap();
         for statement in [
             "INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms, created_at)

@@ -5,13 +5,13 @@ use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::Receiver;
 
 use super::matrix::{FAN_OUT, Victim};
-use crate::world::{SOON, World};
+use crate::world::{DEADLINE, World};
 
 const PUBLISH_TWO: &str = "SELECT outbox_publish('T', 'a', to_jsonb($1 + n)) FROM generate_series(0, 1) AS n";
 const COUNTS: &str = "SELECT ARRAY[(SELECT count(*) FROM outbox_events), (SELECT count(*) FROM outbox_deliveries),
                                    (SELECT count(*) FROM outbox_attempts WHERE ends = 'published')]::integer[]";
 
-async fn walk(victim: Victim) {
+async fn run_cases(victim: Victim) {
     let (mut world, cluster) = (World::new().await, Cluster::start(Settings::default()).await);
     let (url, points) = (cluster.url("postgres"), world.data().join("points"));
     std::fs::create_dir(&points).unwrap();
@@ -27,11 +27,11 @@ async fn walk(victim: Victim) {
             let sql = postgres::connect(&url).await;
             // After a restart of PostgreSQL, batches use the pool for a moment, and those have no point before the commit.
             let leader = "SELECT FROM pg_locks WHERE locktype = 'advisory' AND classid = 1936223002";
-            eventually(SOON, async || sql.query_opt(leader, &[]).await.unwrap()).await;
+            eventually(DEADLINE, async || sql.query_opt(leader, &[]).await.unwrap()).await;
             std::fs::write(points.join(row.point), "").unwrap();
             sql.execute(PUBLISH_TWO, &[&published]).await.unwrap();
             published += 2;
-            eventually(SOON, async || std::fs::read(&reached).ok().filter(|pid| !pid.is_empty())).await;
+            eventually(DEADLINE, async || std::fs::read(&reached).ok().filter(|pid| !pid.is_empty())).await;
             if victim == Victim::Postgres {
                 cluster.kill().await;
                 cluster.resume().await;
@@ -44,7 +44,7 @@ async fn walk(victim: Victim) {
         }
         let sql = postgres::connect(&url).await;
         let counts = async || sql.query_one(COUNTS, &[]).await.unwrap().get::<_, Vec<i32>>(0);
-        eventually(SOON, async || (counts().await == [published; 3]).then_some(())).await;
+        eventually(DEADLINE, async || (counts().await == [published; 3]).then_some(())).await;
         let mut next = 0;
         for request in receiver.requests() {
             let n: i32 = request.text().parse().unwrap();
@@ -57,10 +57,10 @@ async fn walk(victim: Victim) {
 
 #[tokio::test]
 async fn published_events_survive_a_killed_worker() {
-    walk(Victim::Surehook).await;
+    run_cases(Victim::Surehook).await;
 }
 
 #[tokio::test]
 async fn published_events_survive_a_killed_database() {
-    walk(Victim::Postgres).await;
+    run_cases(Victim::Postgres).await;
 }

@@ -2,20 +2,20 @@
 
 use surehook_testkit::git::{Checkout, Sandbox};
 
-use super::ground::{APP, Ground};
+use super::deployment::{APP, Deployment};
 
 /// Who is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// The process of surehook that stands at the point, or the server above the git that does.
+    /// The surehook process that is paused at the point, or the server whose git is.
     Surehook,
     /// The git that the server started for the push.
     GitChild,
-    /// The postmaster, and with it its sessions; started again at once.
+    /// The postmaster and its backends. It is restarted immediately.
     Postgres,
 }
 
-/// What brings a process to the point.
+/// The action that brings a process to the point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
     Push,
@@ -54,8 +54,8 @@ const PUSH: &[Row] = &[
     row("push.announced", BOTH, Push),
 ];
 
-/// The announcement.
-const ANNOUNCE: &[Row] = &[
+/// The capture.
+const CAPTURE: &[Row] = &[
     row("announce.cursors_read", BOTH, Push),
     row("announce.disk_read", BOTH, Push),
     row("accept_push.locked", BOTH, Push),
@@ -100,71 +100,71 @@ const RECEIVE: &[Row] = &[
 
 /// All rows, in the order in which a push comes by them.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
-    [PUSH, ANNOUNCE, FAN_OUT, DELIVER, REPLAY, RECEIVE].into_iter().flatten().copied()
+    [PUSH, CAPTURE, FAN_OUT, DELIVER, REPLAY, RECEIVE].into_iter().flatten().copied()
 }
 
-/// One case: the kill, once or twice in a row, and what must be true afterwards.
-async fn case(ground: &mut Ground, work: &Checkout<'_>, row: Row, victim: Victim, kills: usize) {
+/// Kills the victim at the point `kills` times in a row, and checks the outcome.
+async fn case(deployment: &mut Deployment, work: &Checkout<'_>, row: Row, victim: Victim, kills: usize) {
     let what = format!("{victim:?} killed at {}, {kills} in a row", row.point);
     let by_git = row.point.starts_with("git.");
     if (row.point, victim) == ("runner.command_ended", Surehook) {
-        // The command has ended and nobody knows: it is started again, and told so.
-        ground.repeats_allowed += kills;
+        // The command's result is lost, so it runs again with a higher attempt number.
+        deployment.repeats_allowed += kills;
     }
-    let earlier = ground.repeats();
+    let earlier = deployment.repeats();
     let (mut pushes, mut replays) = (Vec::new(), Vec::new());
     for _ in 0..kills {
         if row.trigger == Replay {
-            // The one killed before may have been the server: it takes up what a replay has left undone.
-            ground.start_missing();
-            ground.dead_letter(work).await;
+            // The previous victim may have been the server, which must finish the interrupted replay.
+            deployment.start_missing();
+            deployment.dead_letter(work).await;
         }
-        // Armed before anything is started again: what the start does by itself may be what comes by first.
-        ground.arm(if row.point == BEGINS { AFTER_THE_REFS } else { row.point });
-        ground.start_missing();
+        // Arm before restarting, because recovery may reach the point first.
+        deployment.arm(if row.point == CAPTURE_START { AFTER_THE_REFS } else { row.point });
+        deployment.start_missing();
         match row.trigger {
-            Push => pushes.push(ground.push(work, APP).await),
-            Replay => replays.push(ground.replay()),
+            Push => pushes.push(deployment.push(work, APP).await),
+            Replay => replays.push(deployment.replay()),
             Publish => unreachable!("fan_out.rs walks these rows"),
         }
-        if row.point == BEGINS {
-            ground.reached(AFTER_THE_REFS).await;
-            ground.arm(BEGINS);
-            ground.release(AFTER_THE_REFS);
+        if row.point == CAPTURE_START {
+            deployment.reached(AFTER_THE_REFS).await;
+            deployment.arm(CAPTURE_START);
+            deployment.release(AFTER_THE_REFS);
         }
-        let process = ground.reached(row.point).await;
+        let process = deployment.reached(row.point).await;
         match victim {
-            Surehook => ground.kill(if by_git { ground.server_id() } else { process }).await,
-            GitChild => ground.kill(if by_git { process } else { ground.git_child() }).await,
+            Surehook => deployment.kill(if by_git { deployment.server_id() } else { process }).await,
+            GitChild => deployment.kill(if by_git { process } else { deployment.git_child() }).await,
             Postgres => {
-                ground.cluster.kill().await;
-                ground.cluster.resume().await;
+                deployment.cluster.kill().await;
+                deployment.cluster.resume().await;
             }
         }
         if by_git && victim == Surehook {
-            // The git of the dead server goes on only when the next server has had its first look.
-            ground.start_missing();
+            // The dead server's git resumes only after the next server's first scan.
+            deployment.start_missing();
         }
-        ground.release(row.point);
+        deployment.release(row.point);
     }
-    ground.start_missing();
+    deployment.start_missing();
     for push in pushes {
-        ground.end(push).await;
+        deployment.end(push).await;
     }
     for mut replay in replays {
         replay.wait().unwrap();
     }
     if row.trigger == Replay {
-        ground.replay().wait().unwrap();
+        deployment.replay().wait().unwrap();
     }
-    ground.settle(&what).await;
-    ground.restart_all().await;
-    let push = ground.push(work, APP).await;
-    let output = ground.end(push).await;
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("refs/heads/main\t"), "{what}: {said}{}", String::from_utf8_lossy(&output.stderr));
-    ground.settle(&format!("{what}, and a restart afterwards")).await;
-    let mut repeats = ground.repeats();
+    deployment.settle(&what).await;
+    deployment.restart_all().await;
+    let push = deployment.push(work, APP).await;
+    let output = deployment.end(push).await;
+    let message = String::from_utf8_lossy(&output.stdout);
+    assert!(message.contains("refs/heads/main\t"), "{what}: {message}{}", String::from_utf8_lossy(&output.stderr));
+    deployment.settle(&format!("{what}, and a restart afterwards")).await;
+    let mut repeats = deployment.repeats();
     repeats.retain(|id, times| {
         *times -= earlier.get(id).unwrap_or(&0);
         *times > 0
@@ -176,15 +176,15 @@ async fn case(ground: &mut Ground, work: &Checkout<'_>, row: Row, victim: Victim
     }
 }
 
-/// Announcements also begin by themselves, so this point is armed when the refs of the push have moved.
-const BEGINS: &str = "announce.cursors_read";
+/// Scans also start captures, so this point is armed only after the push has updated its refs.
+const CAPTURE_START: &str = "announce.cursors_read";
 const AFTER_THE_REFS: &str = "git.refs_settled";
 
-/// Worlds in which the cases of one test go on side by side: they wait more than they work.
+/// The number of deployments that run one test's cases concurrently. The cases mostly wait.
 const WORLDS: usize = 2;
 
 /// Kills each victim of these rows `kills` times in a row.
-fn walk(rows: &[Row], kills: usize) {
+fn run_cases(rows: &[Row], kills: usize) {
     let cases: Vec<(Row, Victim, usize)> =
         rows.iter().flat_map(|row| row.victims.iter().map(move |victim| (*row, *victim, kills))).collect();
     std::thread::scope(|scope| {
@@ -193,73 +193,72 @@ fn walk(rows: &[Row], kills: usize) {
             scope.spawn(move || {
                 let runtime =
                     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-                runtime.block_on(walk_through(&share));
+                runtime.block_on(run_in_one_deployment(&share));
             });
         }
     });
 }
 
 /// These cases one after another, in one world.
-async fn walk_through(cases: &[(Row, Victim, usize)]) {
+async fn run_in_one_deployment(cases: &[(Row, Victim, usize)]) {
     let git = Sandbox::new();
     let work = git.init("work").await;
-    let mut ground = Ground::new().await;
+    let mut deployment = Deployment::new().await;
     for (row, victim, kills) in cases {
         let begun = std::time::Instant::now();
-        case(&mut ground, &work, *row, *victim, *kills).await;
+        case(&mut deployment, &work, *row, *victim, *kills).await;
         println!("{:6.1?} {} {victim:?} {kills}", begun.elapsed(), row.point);
     }
 }
 
-/// With its ref git removes the log, and with that what nobody had told yet. The second push here deletes what the first
-/// has made, before the first is announced.
+/// Deleting a ref also deletes its reflog. The second push deletes a branch whose creation is not yet captured.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_deleted_before_it_was_told_is_told_all_the_same() {
+async fn ref_deleted_before_its_capture_keeps_both_events() {
     let git = Sandbox::new();
     let work = git.init("work").await;
-    let mut ground = Ground::new().await;
-    ground.arm("push.git_ended");
-    let first = ground.push(&work, APP).await;
-    ground.reached("push.git_ended").await;
-    let second = ground.push(&work, APP).await;
-    let output = ground.end(second).await;
+    let mut deployment = Deployment::new().await;
+    deployment.arm("push.git_ended");
+    let first = deployment.push(&work, APP).await;
+    deployment.reached("push.git_ended").await;
+    let second = deployment.push(&work, APP).await;
+    let output = deployment.end(second).await;
     assert!(String::from_utf8_lossy(&output.stdout).contains("[deleted]"), "{output:?}");
-    ground.release("push.git_ended");
-    ground.end(first).await;
-    ground.settle("a push deletes what was not told yet").await;
+    deployment.release("push.git_ended");
+    deployment.end(first).await;
+    deployment.settle("a deletion before the capture").await;
 }
 
 #[test]
-fn whoever_is_killed_during_a_push_its_refs_are_told_once() {
-    walk(PUSH, 1);
+fn kill_during_a_push_records_each_ref_update_once() {
+    run_cases(PUSH, 1);
 }
 
 #[test]
-fn whoever_is_killed_during_an_announcement_it_is_made_once() {
-    walk(ANNOUNCE, 1);
+fn kill_during_a_capture_records_each_ref_update_once() {
+    run_cases(CAPTURE, 1);
 }
 
 #[test]
-fn whoever_is_killed_during_a_delivery_it_arrives_and_counts_once() {
-    walk(DELIVER, 1);
+fn kill_during_a_delivery_records_one_success() {
+    run_cases(DELIVER, 1);
 }
 
 #[test]
-fn whoever_is_killed_during_a_replay_it_arrives_once() {
-    walk(REPLAY, 1);
+fn kill_during_a_replay_delivers_once() {
+    run_cases(REPLAY, 1);
 }
 
 #[test]
-fn whoever_is_killed_during_a_receipt_or_a_build_it_is_built_once() {
-    walk(RECEIVE, 1);
+fn kill_in_the_receiver_builds_each_push_once() {
+    run_cases(RECEIVE, 1);
 }
 
 #[test]
 #[ignore = "long: the whole matrix again"]
 fn a_second_kill_during_recovery_loses_nothing() {
     std::thread::scope(|scope| {
-        for rows in [PUSH, ANNOUNCE, DELIVER, REPLAY, RECEIVE] {
-            scope.spawn(|| walk(rows, 2));
+        for rows in [PUSH, CAPTURE, DELIVER, REPLAY, RECEIVE] {
+            scope.spawn(|| run_cases(rows, 2));
         }
     });
 }

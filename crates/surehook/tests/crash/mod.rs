@@ -1,7 +1,7 @@
-//! The crash matrix: at each named step of the product, and of git under it, surehook or its git child or PostgreSQL is
-//! killed, once and twice in a row. Afterwards every ref that moved has exactly one event, which arrived and was built once.
+//! The crash matrix: surehook, its git child or PostgreSQL is killed at each crash point, once and twice in a row.
+//! Afterwards every ref update has exactly one event, which was delivered and built once.
 
+mod deployment;
 mod document;
 mod fan_out;
-mod ground;
 mod matrix;

@@ -38,7 +38,7 @@ async fn backup_and_restore_use_the_certificates() {
 }
 
 #[tokio::test]
-async fn a_pg_dump_without_a_server_beside_it_is_found() {
+async fn pg_dump_from_a_client_only_installation_is_used() {
     let world = World::new().await;
     let version = world.count("SELECT current_setting('server_version_num')::bigint / 10000").await;
     let text = format!(

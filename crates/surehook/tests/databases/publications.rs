@@ -7,7 +7,7 @@ use surehook_testkit::postgres::{self, Pgbouncer};
 use surehook_testkit::receiver::Receiver;
 
 use super::{assert_mentions, exits};
-use crate::world::{SOON, World};
+use crate::world::{DEADLINE, World};
 
 const ENQUEUE: &str = "SELECT outbox_enqueue_many(ARRAY['Happened'], ARRAY['a'], ARRAY['{}'::bytea])";
 
@@ -66,7 +66,8 @@ async fn rejected_writes_are_visible(table: &str, level: &str, failing_loop: &st
     );
     world.sql.batch_execute(&reject).await.unwrap();
     let server = world.serve();
-    let (_, body) = eventually(SOON, async || Some(server.get("/readyz").await).filter(|(code, _)| *code == 503)).await;
+    let (_, body) =
+        eventually(DEADLINE, async || Some(server.get("/readyz").await).filter(|(code, _)| *code == 503)).await;
     assert_mentions(&body, &[failing_loop, "rejected by policy"]);
     if level == "ROW" {
         world.until("the report", "SELECT count(DISTINCT stalled) FROM outbox_workers").await;
@@ -75,7 +76,7 @@ async fn rejected_writes_are_visible(table: &str, level: &str, failing_loop: &st
     let repair = "CREATE OR REPLACE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$";
     world.sql.batch_execute(repair).await.unwrap();
     world.drained().await;
-    eventually(SOON, async || (server.get("/readyz").await.0 == 200).then_some(())).await;
+    eventually(DEADLINE, async || (server.get("/readyz").await.0 == 200).then_some(())).await;
 }
 
 #[tokio::test]

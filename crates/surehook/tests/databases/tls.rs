@@ -115,7 +115,7 @@ async fn an_unverified_certificate_is_logged_once() {
         let url = format!("postgres://encrypted@localhost:{}/postgres{query}", server.port);
         let worker = world.start_with(&url, &["worker", "--listen", "127.0.0.1:0"]);
         assert_eq!(worker.get("/readyz").await.0, 200);
-        let log = std::fs::read_to_string(world.data().join("log")).unwrap();
+        let log = world.log();
         assert_eq!(log.matches("is not verified").count(), warnings, "{log}");
         assert_eq!(exits(0, server.surehook(&url).arg("doctor")).matches("is not verified").count(), warnings);
     }

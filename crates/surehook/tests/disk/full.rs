@@ -1,18 +1,18 @@
-//! A full disk, of the repositories or of PostgreSQL: pushes are refused in words, nothing is half done, all goes on after.
+//! A full repository or database volume rejects pushes with a message, leaves nothing partial, and recovers.
 
 use std::path::Path;
 use std::process::Command;
 
 use surehook_testkit::try_eventually;
 
-use super::locks::leftovers;
-use crate::world::{SOON, World};
+use super::leftovers;
+use crate::world::{DEADLINE, World};
 
 /// A small file system of its own; gone at the end.
-struct Small<'a>(&'a Path);
+struct SmallVolume<'a>(&'a Path);
 
-impl<'a> Small<'a> {
-    /// `None` where nothing may be mounted; then the test says that it was skipped.
+impl<'a> SmallVolume<'a> {
+    /// `None` if mounting is not permitted, which skips the test.
     fn mount(path: &'a Path) -> Option<Self> {
         std::fs::create_dir_all(path).unwrap();
         let output = Command::new("mount").args(["-t", "tmpfs", "-o", "size=8m", "tmpfs"]).arg(path).output();
@@ -34,17 +34,17 @@ impl<'a> Small<'a> {
     }
 }
 
-impl Drop for Small<'_> {
+impl Drop for SmallVolume<'_> {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("--lazy").arg(self.0).status();
     }
 }
 
 #[tokio::test]
-async fn the_volume_of_the_repositories_is_full() {
+async fn full_repository_volume_rejects_pushes_and_recovers() {
     let world = World::new().await;
     let root = world.data().join("repositories");
-    let Some(small) = Small::mount(&root) else { return };
+    let Some(small) = SmallVolume::mount(&root) else { return };
     let server = world.serve();
     let url = world.repository(&server, "app");
     let bare = root.join("app.git");
@@ -66,15 +66,15 @@ async fn the_volume_of_the_repositories_is_full() {
             work.commit("file", "2").await;
         }
         let output = work.run(["push", "origin", "HEAD:main", "HEAD:other"]).await;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(!output.status.success() && said.contains("No space left on device"), "{what}: {said}");
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(!output.status.success() && message.contains("No space left on device"), "{what}: {message}");
         assert_eq!(
             world.git.at(&bare).ok(["for-each-ref", "--format=%(objectname) %(refname)"]).await,
             format!("{first} refs/heads/main"),
             "{what}"
         );
         assert_eq!(world.push_events().await, 1, "{what}");
-        let gone = try_eventually(SOON, async || leftovers(&bare).is_empty().then_some(())).await;
+        let gone = try_eventually(DEADLINE, async || leftovers(&bare).is_empty().then_some(())).await;
         assert!(gone.is_some(), "{what}: {:?}", leftovers(&bare));
     }
     std::fs::remove_file(root.join("ballast")).unwrap();
@@ -83,13 +83,13 @@ async fn the_volume_of_the_repositories_is_full() {
     world.git.at(&bare).ok(["fsck", "--full"]).await;
 }
 
-/// The error that PostgreSQL gives where its disk is full.
+/// Raises the error that PostgreSQL returns on a full disk.
 const FULL: &str = "CREATE FUNCTION full_disk() RETURNS trigger LANGUAGE plpgsql AS
     $$ BEGIN RAISE 'could not extend file: No space left on device' USING ERRCODE = '53100'; END $$;
     CREATE TRIGGER full_disk BEFORE INSERT OR UPDATE ON repository_refs FOR EACH ROW EXECUTE FUNCTION full_disk()";
 
 #[tokio::test]
-async fn postgresql_has_no_space_left() {
+async fn full_database_volume_delays_capture_and_rejects_further_pushes() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -97,16 +97,16 @@ async fn postgresql_has_no_space_left() {
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     world.sql.batch_execute(FULL).await.unwrap();
-    // Only its record shows that PostgreSQL is full: the push is on disk, and it is said that the webhook will follow.
+    // Only the capture fails: the push is stored, and the client learns that its webhooks will follow.
     work.commit("file", "2").await;
     let output = work.run(["push", "origin", "HEAD:main"]).await;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success() && said.contains("its webhooks will follow"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success() && message.contains("its webhooks will follow"), "{message}");
     // From then on nothing is taken that cannot be recorded.
     work.commit("file", "3").await;
     let output = work.run(["push", "origin", "HEAD:main"]).await;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("could not be recorded yet"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && message.contains("could not be recorded yet"), "{message}");
     assert_eq!(world.push_events().await, 1);
     world.sql.batch_execute("DROP TRIGGER full_disk ON repository_refs").await.unwrap();
     world.until_push_events(2).await;

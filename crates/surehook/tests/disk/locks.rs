@@ -1,30 +1,16 @@
 //! Locks and quarantines of killed gits go, unaided; those of gits that are alive stay.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use surehook_testkit::git::Checkout;
 use surehook_testkit::{eventually, try_eventually};
 
-use crate::world::{Running, SOON, World};
+use super::{is_root, kill, leftovers, make_old};
+use crate::world::{DEADLINE, Running, World, descendants};
 
 /// Refs that one push moves: enough for a kill to fall among them.
 const REFS: usize = 12;
-
-/// The processes that descend from this one.
-pub(crate) fn descendants(of: u32) -> Vec<u32> {
-    let mut found = vec![of];
-    let mut at = 0;
-    while let Some(parent) = found.get(at).copied() {
-        for thread in std::fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten() {
-            let children = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-            found.extend(children.split_whitespace().map(|child| child.parse::<u32>().unwrap()));
-        }
-        at += 1;
-    }
-    found.remove(0);
-    found
-}
 
 fn receive_packs(of: u32) -> Vec<u32> {
     let is_one = |pid: &u32| {
@@ -34,24 +20,7 @@ fn receive_packs(of: u32) -> Vec<u32> {
     descendants(of).into_iter().filter(is_one).collect()
 }
 
-pub(crate) fn kill(signal: &str, pids: &[u32]) {
-    for pid in pids {
-        // It may have ended.
-        let _ = std::process::Command::new("kill")
-            .args([&format!("-{signal}"), &pid.to_string()])
-            .stderr(std::process::Stdio::null())
-            .status();
-    }
-}
-
-pub(crate) fn leftovers(bare: &Path) -> Vec<PathBuf> {
-    let mut found = surehook::git::stale::ref_locks(bare).unwrap();
-    let objects = std::fs::read_dir(bare.join("objects")).unwrap().flatten().map(|entry| entry.path());
-    found.extend(objects.filter(|path| path.to_string_lossy().contains("incoming-")));
-    found
-}
-
-/// Pushes a new commit to all refs at once; gives the commit.
+/// Starts pushing a new commit to all refs, and returns the commit and the client.
 async fn push_all(work: &Checkout<'_>, text: &str) -> (String, tokio::process::Child) {
     let commit = work.commit("file", text).await;
     let mut arguments = vec!["push".to_owned(), "--quiet".into(), "--force".into(), "origin".into()];
@@ -63,7 +32,7 @@ async fn push_all(work: &Checkout<'_>, text: &str) -> (String, tokio::process::C
 
 /// Watches the repository during a push, and returns when something of it can be seen: a quarantine in some rounds, the
 /// lock of a ref in others. A push that was faster is fine too.
-async fn in_the_middle(bare: &Path, push: &mut tokio::process::Child, round: usize) {
+async fn until_mid_push(bare: &Path, push: &mut tokio::process::Child, round: usize) {
     let wanted = ["incoming-", "heads/b0.lock", "heads/b7.lock", "HEAD.lock", "heads/b11.lock"][round % 5];
     while push.try_wait().unwrap().is_none() {
         if leftovers(bare).iter().any(|path| path.to_string_lossy().contains(wanted)) {
@@ -83,7 +52,7 @@ async fn rounds(count: usize) {
     let mut left_at_a_kill = 0;
     for round in 0..count {
         let (_, mut push) = push_all(&work, &format!("killed {round}")).await;
-        in_the_middle(&bare, &mut push, round).await;
+        until_mid_push(&bare, &mut push, round).await;
         match round % 4 {
             0 | 2 => kill("KILL", &receive_packs(server.id())),
             1 => kill("TERM", &receive_packs(server.id())),
@@ -106,11 +75,11 @@ async fn rounds(count: usize) {
             output.status.success(),
             "round {round}: the push after the kill was refused:\n{}\n{}",
             String::from_utf8_lossy(&output.stderr),
-            std::fs::read_to_string(world.data().join("log")).unwrap_or_default()
+            world.log()
         );
-        let there = world.git.at(&bare).ok(["rev-parse", "refs/heads/b0", "refs/heads/b11"]).await;
-        assert!(there.lines().all(|line| line == commit), "{there}");
-        let gone = try_eventually(SOON, async || leftovers(&bare).is_empty().then_some(())).await;
+        let values = world.git.at(&bare).ok(["rev-parse", "refs/heads/b0", "refs/heads/b11"]).await;
+        assert!(values.lines().all(|line| line == commit), "{values}");
+        let gone = try_eventually(DEADLINE, async || leftovers(&bare).is_empty().then_some(())).await;
         assert!(gone.is_some(), "round {round}: left after a push: {:?}", leftovers(&bare));
     }
     println!("{left_at_a_kill} locks and quarantines were left by {count} kills");
@@ -118,13 +87,13 @@ async fn rounds(count: usize) {
 }
 
 #[tokio::test]
-async fn after_a_kill_amid_ref_updates_the_next_push_succeeds_unaided() {
+async fn push_succeeds_after_a_kill_during_ref_updates() {
     rounds(16).await;
 }
 
 #[tokio::test]
 #[ignore = "takes minutes"]
-async fn after_two_hundred_kills_amid_ref_updates_each_next_push_succeeds() {
+async fn push_succeeds_after_each_of_two_hundred_kills_during_ref_updates() {
     rounds(200).await;
 }
 
@@ -137,19 +106,14 @@ fn put_leftovers(bare: &Path) {
     }
 }
 
-/// As another account than root, nobody can say who is there: then the age decides.
-fn is_root() -> bool {
-    std::fs::metadata("/proc/self").is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0)
-}
-
-fn make_old(paths: &[PathBuf]) {
-    for path in paths {
-        std::fs::File::open(path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+fn age_leftovers(bare: &Path) {
+    for path in leftovers(bare) {
+        make_old(&path);
     }
 }
 
 #[tokio::test]
-async fn leftovers_go_before_a_push_and_without_one() {
+async fn stale_locks_are_removed_by_a_push_and_by_maintenance() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -159,14 +123,14 @@ async fn leftovers_go_before_a_push_and_without_one() {
     put_leftovers(&bare);
     if !is_root() {
         println!("not root: the leftovers are made old");
-        make_old(&leftovers(&bare));
+        age_leftovers(&bare);
     }
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     assert!(leftovers(&bare).is_empty(), "{:?}", leftovers(&bare));
     // The server finds them by itself, too.
     put_leftovers(&bare);
-    make_old(&leftovers(&bare));
-    let gone = try_eventually(SOON, async || leftovers(&bare).is_empty().then_some(())).await;
+    age_leftovers(&bare);
+    let gone = try_eventually(DEADLINE, async || leftovers(&bare).is_empty().then_some(())).await;
     assert!(gone.is_some(), "{:?}", leftovers(&bare));
 }
 
@@ -179,7 +143,7 @@ fn hold_transactions(bare: &Path) {
 }
 
 async fn held(bare: &Path) {
-    eventually(SOON, async || bare.join("held").exists().then_some(())).await;
+    eventually(DEADLINE, async || bare.join("held").exists().then_some(())).await;
 }
 
 async fn foreign_push_keeps_its_lock(
@@ -200,22 +164,22 @@ async fn foreign_push_keeps_its_lock(
     let lock = bare.join("refs/heads/foreign.lock");
     assert!(lock.exists(), "{:?}", leftovers(&bare));
     // Not even where it is old: a git that is at work there may need it.
-    make_old(std::slice::from_ref(&lock));
+    make_old(&lock);
     let commit = work.commit("file", "2").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     // The server looks by itself each second.
     let looked = Instant::now();
-    eventually(SOON, async || (looked.elapsed() > Duration::from_millis(2500)).then_some(())).await;
+    eventually(DEADLINE, async || (looked.elapsed() > Duration::from_millis(2500)).then_some(())).await;
     assert!(lock.exists(), "the lock of a git that is alive was removed");
     std::fs::remove_file(bare.join("held")).unwrap();
     assert!(foreign.wait().await.unwrap().success());
-    let there = world.git.at(&bare).ok(["rev-parse", "main", "foreign"]).await;
-    assert_eq!(there.lines().next(), Some(commit.as_str()));
+    let values = world.git.at(&bare).ok(["rev-parse", "main", "foreign"]).await;
+    assert_eq!(values.lines().next(), Some(commit.as_str()));
     assert!(leftovers(&bare).is_empty());
 }
 
 #[tokio::test]
-async fn a_git_of_somebody_else_never_loses_its_lock() {
+async fn lock_of_a_running_git_process_is_kept() {
     let world = World::new().await;
     let server = world.serve();
     foreign_push_keeps_its_lock(&world, &server, "pushed", async |bare| {
@@ -226,10 +190,10 @@ async fn a_git_of_somebody_else_never_loses_its_lock() {
     })
     .await;
     foreign_push_keeps_its_lock(&world, &server, "updated", async |bare| {
-        let folder = bare.parent().unwrap();
+        let directory = bare.parent().unwrap();
         world
             .git
-            .at(folder)
+            .at(directory)
             .command(["--git-dir=updated.git", "update-ref", "refs/heads/foreign", "main"])
             .spawn()
             .unwrap()
@@ -238,7 +202,7 @@ async fn a_git_of_somebody_else_never_loses_its_lock() {
 }
 
 #[tokio::test]
-async fn nothing_is_removed_from_a_repository_that_surehook_did_not_make() {
+async fn stale_locks_in_an_imported_repository_are_kept() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -247,11 +211,11 @@ async fn nothing_is_removed_from_a_repository_that_surehook_did_not_make() {
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     put_leftovers(&bare);
-    make_old(&leftovers(&bare));
+    age_leftovers(&bare);
     let before = leftovers(&bare);
     let output = work.run(["push", "origin", "HEAD:main"]).await;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("lock"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && message.contains("lock"), "{message}");
     assert_eq!(leftovers(&bare), before);
     let doctor = world.command(&world.database_url, &["doctor"]).output().unwrap();
     assert!(String::from_utf8_lossy(&doctor.stdout).contains("refs/heads/main.lock"));

@@ -6,9 +6,9 @@ use surehook_testkit::git::Sandbox;
 use super::raw::{feed, gzip, plain, post, push_body};
 use super::server::Server;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn push_clone_and_fetch_in_each_protocol_version() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn push_clone_and_fetch_work_in_each_protocol_version() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("group/sub/x").await;
     let work = sandbox.init("work").await;
     for version in ["0", "1", "2"] {
@@ -32,9 +32,9 @@ async fn push_clone_and_fetch_in_each_protocol_version() {
     assert_eq!(server.backend.pushes()[0].pusher.as_deref(), Some("ada"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn shallow_and_partial_clones() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn shallow_and_partial_clones_work() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     let work = sandbox.init("work").await;
     for number in 0..5 {
@@ -63,9 +63,9 @@ async fn shallow_and_partial_clones() {
     shallow.ok(["push", "--quiet", &server.url("x"), "main"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn many_refs_make_compressed_requests() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn compressed_fetch_requests_for_many_refs_work() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     let history: String = (0..500)
@@ -85,7 +85,7 @@ async fn many_refs_make_compressed_requests() {
         assert_eq!(sandbox.at(sandbox.path().join(mirror)).ok(["for-each-ref"]).await, refs);
     }
     assert_eq!(server.backend.pushes().len(), 1);
-    // Diverged history: both sides have what the other has not.
+    // Diverged history: each side has commits that the other lacks.
     let clone = sandbox.clone(&server.open_url("x"), "diverged").await;
     for number in 0..200 {
         clone.ok(["commit", "--quiet", "--allow-empty", "--message", &format!("mine {number}")]).await;
@@ -96,9 +96,9 @@ async fn many_refs_make_compressed_requests() {
     assert_eq!(clone.ok(["rev-parse", "origin/main"]).await, theirs);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn sha256_repositories() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn sha256_repositories_accept_pushes_and_clones() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create_as("x", ObjectFormat::Sha256).await;
     sandbox.ok(["init", "--quiet", "--object-format=sha256", "work"]).await;
     let work = sandbox.at(sandbox.path().join("work"));
@@ -109,25 +109,25 @@ async fn sha256_repositories() {
     assert_eq!(clone.ok(["rev-parse", "HEAD"]).await, commit);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_push_compressed_by_hand() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn gzip_compressed_push_is_accepted() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
     let body = gzip(&push_body(&work, "refs/heads/main", &commit, " report-status").await).await;
-    let answer = post(&server, "x/git-receive-pack", &["Content-Encoding: gzip"], &body).await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("ok refs/heads/main"), "{answer}");
+    let response = post(&server, "x/git-receive-pack", &["Content-Encoding: gzip"], &body).await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("ok refs/heads/main"), "{response}");
     assert_eq!(sandbox.at(path).ok(["rev-parse", "main"]).await, commit);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn who_may_do_what() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn unauthorized_requests_are_rejected_with_a_reason() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     let work = sandbox.init("work").await;
     work.commit("file", "text").await;
-    for (url, says) in [
+    for (url, expected) in [
         (server.url_for("ada", "wrong", "x"), "Authentication failed"),
         (
             server.url_for("reader", super::server::PASSWORD, "x"),
@@ -138,26 +138,26 @@ async fn who_may_do_what() {
     ] {
         let output = work.run(["push", &url, "main"]).await;
         let messages = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(!output.status.success() && messages.contains(says), "{messages}");
+        assert!(!output.status.success() && messages.contains(expected), "{messages}");
     }
-    let answer = plain(&server, "GET", "/x.git/info/refs?service=git-receive-pack", "").await;
-    assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("www-authenticate: Basic realm=\"surehook\""));
+    let response = plain(&server, "GET", "/x.git/info/refs?service=git-receive-pack", "").await;
+    assert!(response.starts_with("HTTP/1.1 401") && response.contains("www-authenticate: Basic realm=\"surehook\""));
     let wrong = "Authorization: Basic YWRhOndyb25n\r\n";
-    let answer = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", wrong).await;
-    assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("authentication required"));
+    let response = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", wrong).await;
+    assert!(response.starts_with("HTTP/1.1 401") && response.contains("authentication required"));
 
-    server.backend.go_away(Some("the database is away; push again later"));
+    server.backend.set_unavailable(Some("the database is away; push again later"));
     let output = work.run(["push", &server.url("x"), "main"]).await;
     let messages = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(messages.contains("remote: the database is away; push again later"), "{messages}");
     assert!(server.backend.pushes().is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn headers_and_what_is_not_served() {
-    let server = Server::start().await;
+#[tokio::test]
+async fn responses_disable_caching_and_unsupported_paths_are_rejected() {
+    let server = Server::start();
     server.create("x").await;
-    let answer = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", "").await;
+    let response = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", "").await;
     for header in [
         "content-type: application/x-git-upload-pack-advertisement",
         "expires: Fri, 01 Jan 1980 00:00:00 GMT",
@@ -165,12 +165,12 @@ async fn headers_and_what_is_not_served() {
         "cache-control: no-cache, max-age=0, must-revalidate",
         "# service=git-upload-pack",
     ] {
-        assert!(answer.contains(header), "{answer}");
+        assert!(response.contains(header), "{response}");
     }
     let version_2 = "Git-Protocol: version=2\r\n";
-    let answer = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", version_2).await;
-    assert!(!answer.contains("# service") && answer.contains("000eversion 2"), "{answer}");
-    for (method, path, status, says) in [
+    let response = plain(&server, "GET", "/x/info/refs?service=git-upload-pack", version_2).await;
+    assert!(!response.contains("# service") && response.contains("000eversion 2"), "{response}");
+    for (method, path, status, expected) in [
         ("POST", "/x.git/info/lfs/objects/batch", "501", r#"{"message":"Git LFS is not served"#),
         ("GET", "/x/info/lfs/locks", "501", "application/vnd.git-lfs+json"),
         ("GET", "/x.git/info/refs", "403", "smart HTTP"),
@@ -187,7 +187,10 @@ async fn headers_and_what_is_not_served() {
         ("GET", "/-x/info/refs?service=git-upload-pack", "404", "repository not found"),
         ("GET", "/nonsense", "404", "repository not found"),
     ] {
-        let answer = plain(&server, method, path, "Content-Length: 0\r\n").await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")) && answer.contains(says), "{path}: {answer}");
+        let response = plain(&server, method, path, "Content-Length: 0\r\n").await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(expected),
+            "{path}: {response}"
+        );
     }
 }

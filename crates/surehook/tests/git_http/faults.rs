@@ -8,14 +8,15 @@ use surehook_testkit::git::Sandbox;
 use tokio::io::AsyncWriteExt as _;
 
 use super::raw::{
-    SIDE_BAND, WAITING_HOOK, begin, hook, hook_begun, is_used_by_a_process, let_hook_go, noise, processes_using,
-    push_body, read_all, read_until,
+    SIDE_BAND, WAITING_HOOK, begin, hook, is_used_by_a_process, noise, processes_using, push_body, read_all,
+    read_until, release_hook, until_hook_runs,
 };
-use super::server::{Behaviour, PATIENCE, Server};
+use super::server::{Behaviour, Server};
+use crate::world::DEADLINE;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_client_leaves_in_the_middle_of_the_pack() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn disconnect_during_the_pack_updates_no_refs() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
@@ -29,32 +30,32 @@ async fn the_client_leaves_in_the_middle_of_the_pack() {
             stream.write_all(format!("{:x}\r\n", body.len()).as_bytes()).await.unwrap();
         }
         stream.write_all(&body[..cut]).await.unwrap();
-        surehook_testkit::eventually(PATIENCE, async || (server.service.running() > 0).then_some(())).await;
+        surehook_testkit::eventually(DEADLINE, async || (server.service.running() > 0).then_some(())).await;
         drop(stream);
-        server.is_idle().await;
+        server.until_idle().await;
         assert!(!is_used_by_a_process(&path));
         assert_eq!(sandbox.at(&path).ok(["for-each-ref"]).await, "");
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_chunked_push_without_its_last_chunk_moves_nothing() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn chunked_push_without_its_last_chunk_updates_no_refs() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
     let body = push_body(&work, "refs/heads/main", &commit, SIDE_BAND).await;
     let mut stream = begin(&server, "x/git-receive-pack", &["Transfer-Encoding: chunked"]).await;
     stream.write_all(&[format!("{:x}\r\n", body.len()).as_bytes(), &body, b"\r\n"].concat()).await.unwrap();
-    surehook_testkit::eventually(PATIENCE, async || (server.service.running() > 0).then_some(())).await;
+    surehook_testkit::eventually(DEADLINE, async || (server.service.running() > 0).then_some(())).await;
     drop(stream);
-    server.is_idle().await;
+    server.until_idle().await;
     assert_eq!(sandbox.at(&path).ok(["for-each-ref"]).await, "");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_client_leaves_while_git_works_and_while_the_answer_waits() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn disconnect_after_the_pack_does_not_stop_the_push_or_its_capture() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     hook(&path, "pre-receive", WAITING_HOOK);
     server.backend.behave(Behaviour::Wait);
@@ -62,70 +63,70 @@ async fn the_client_leaves_while_git_works_and_while_the_answer_waits() {
     let commit = work.commit("file", "text").await;
     let body = push_body(&work, "refs/heads/main", &commit, SIDE_BAND).await;
     let length = format!("Content-Length: {}", body.len());
-    // Right after the last byte: git is at work, and nobody listens any more.
+    // Disconnect after the last byte, while git is running.
     let mut stream = begin(&server, "x/git-receive-pack", &[&length]).await;
     stream.write_all(&body).await.unwrap();
-    hook_begun(&path).await;
+    until_hook_runs(&path).await;
     drop(stream);
-    let_hook_go(&path);
-    server.backend.pushed_times(1).await;
+    release_hook(&path);
+    server.backend.until_pushes(1).await;
     assert_eq!(sandbox.at(&path).ok(["rev-parse", "main"]).await, commit);
-    // While the answer waits for the announcement.
+    // Disconnect while the report waits for the capture.
     let body = push_body(&work, "refs/heads/other", &commit, SIDE_BAND).await;
     let length = format!("Content-Length: {}", body.len());
     let mut stream = begin(&server, "x/git-receive-pack", &[&length]).await;
     stream.write_all(&body).await.unwrap();
-    server.backend.pushed_times(2).await;
+    server.backend.until_pushes(2).await;
     drop(stream);
-    server.backend.open_gate();
-    server.is_idle().await;
+    server.backend.release_captures();
+    server.until_idle().await;
     assert_eq!(server.backend.finished(), 2);
     assert!(!is_used_by_a_process(&path));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_killed_client_does_not_stop_its_push() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     hook(&path, "update", WAITING_HOOK);
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
     let mut client = work.command(["push", "--quiet", &server.url("x"), "main"]).spawn().unwrap();
-    hook_begun(&path).await;
+    until_hook_runs(&path).await;
     client.kill().await.unwrap();
-    let_hook_go(&path);
-    server.backend.pushed_times(1).await;
+    release_hook(&path);
+    server.backend.until_pushes(1).await;
     assert_eq!(sandbox.at(&path).ok(["rev-parse", "main"]).await, commit);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn git_dies_in_the_middle() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn git_crash_during_a_push_is_reported_and_still_captured() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     hook(&path, "post-receive", "kill -9 $PPID");
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
     // A client with side-bands gets a last word.
-    let output = tokio::time::timeout(PATIENCE, work.run(["push", &server.url("x"), "main"])).await.unwrap();
+    let output = tokio::time::timeout(DEADLINE, work.run(["push", &server.url("x"), "main"])).await.unwrap();
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && text.contains("git exited before reporting"), "{text}");
-    // The ref moved nevertheless, and the backend was told.
+    // The ref was updated nevertheless, and the backend was called.
     assert_eq!(sandbox.at(&path).ok(["rev-parse", "main"]).await, commit);
-    server.backend.pushed_times(1).await;
+    server.backend.until_pushes(1).await;
     // One without gets a status, since nothing went out yet.
     hook(&path, "update", "kill -9 $PPID");
     let body = push_body(&work, "refs/heads/other", &commit, " report-status").await;
     let length = format!("Content-Length: {}", body.len());
     let mut stream = begin(&server, "x/git-receive-pack", &[&length]).await;
     stream.write_all(&body).await.unwrap();
-    let answer = read_all(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 500"), "{answer}");
-    server.backend.pushed_times(2).await;
+    let response = read_all(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 500"), "{response}");
+    server.backend.until_pushes(2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_whose_git_dies_drops_the_connection() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn git_crash_during_a_fetch_drops_the_connection() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     // More than fits into the buffers between git and a client that does not read.
@@ -146,22 +147,22 @@ async fn a_fetch_whose_git_dies_drops_the_connection() {
     }
     let late = read_all(&mut stream).await;
     assert!(!late.ends_with("0\r\n\r\n"), "a broken answer must not look finished");
-    server.is_idle().await;
+    server.until_idle().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stop_waits_then_ends_what_runs_and_announces_it() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn shutdown_terminates_and_captures_a_push_that_outlasts_the_grace_period() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     hook(&path, "post-receive", WAITING_HOOK);
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
     let client = work.command(["push", &server.url("x"), "main"]).stderr(std::process::Stdio::piped()).spawn().unwrap();
-    hook_begun(&path).await;
+    until_hook_runs(&path).await;
     let service = server.service.clone();
     let stopping = async { service.stop(Duration::from_millis(300)).await };
     let refused = async {
-        surehook_testkit::eventually(PATIENCE, async || {
+        surehook_testkit::eventually(DEADLINE, async || {
             let output = work.run(["push", &server.url("x"), "main:late"]).await;
             String::from_utf8_lossy(&output.stderr).contains("remote: the server is stopping").then_some(())
         })
@@ -176,26 +177,26 @@ async fn a_stop_waits_then_ends_what_runs_and_announces_it() {
     assert_eq!(server.service.stop(Duration::ZERO).await, Stopped::Gracefully);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stop_lets_running_pushes_finish() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn shutdown_lets_running_pushes_finish() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     hook(&path, "update", WAITING_HOOK);
     let work = sandbox.init("work").await;
     work.commit("file", "text").await;
     let mut client = work.command(["push", "--quiet", &server.url("x"), "main"]).spawn().unwrap();
-    hook_begun(&path).await;
-    let stopping = async { server.service.stop(PATIENCE).await };
-    let letting = async { let_hook_go(&path) };
+    until_hook_runs(&path).await;
+    let stopping = async { server.service.stop(DEADLINE).await };
+    let letting = async { release_hook(&path) };
     let (stopped, ()) = tokio::join!(stopping, letting);
     assert_eq!(stopped, Stopped::Gracefully);
     assert!(client.wait().await.unwrap().success());
     assert_eq!(server.backend.finished(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_whose_client_left_is_ended() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn disconnect_during_a_fetch_stops_git() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
@@ -204,8 +205,8 @@ async fn a_fetch_whose_client_left_is_ended() {
     let mut stream = begin(&server, "x/git-upload-pack", &["Transfer-Encoding: chunked"]).await;
     let piece = [&want[..], FLUSH].concat();
     stream.write_all(&[format!("{:x}\r\n", piece.len()).as_bytes(), &piece, b"\r\n"].concat()).await.unwrap();
-    surehook_testkit::eventually(PATIENCE, async || is_used_by_a_process(&path).then_some(())).await;
+    surehook_testkit::eventually(DEADLINE, async || is_used_by_a_process(&path).then_some(())).await;
     drop(stream);
-    server.is_idle().await;
+    server.until_idle().await;
     assert!(!is_used_by_a_process(&path));
 }

@@ -8,10 +8,11 @@ use surehook_testkit::git::{Checkout, Sandbox};
 use tokio::io::AsyncWriteExt as _;
 
 use super::raw::{
-    SIDE_BAND, WAITING_HOOK, ZEROS, begin, gzip, hook, hook_begun, let_hook_go, noise, post, push_body, read_all,
-    read_until,
+    SIDE_BAND, WAITING_HOOK, ZEROS, begin, gzip, hook, noise, post, push_body, read_all, read_until, release_hook,
+    until_hook_runs,
 };
 use super::server::Server;
+use crate::world::DEADLINE;
 
 async fn commit_noise(work: &Checkout<'_>, bytes: usize) -> String {
     std::fs::write(work.path().join("noise"), noise(bytes)).unwrap();
@@ -26,15 +27,15 @@ fn left_over(repository: &Path) -> Vec<String> {
     let objects = repository.join("objects");
     [objects.clone(), objects.join("pack")]
         .iter()
-        .flat_map(|folder| std::fs::read_dir(folder).into_iter().flatten().flatten())
+        .flat_map(|directory| std::fs::read_dir(directory).into_iter().flatten().flatten())
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .filter(|name| name.contains("tmp"))
         .collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn large_pushes_with_the_probe() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn large_chunked_pushes_are_accepted_after_a_probe_request() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     for (number, bytes) in [1_900_000, 2_100_000, 2_500_000, 20_000_000].into_iter().enumerate() {
@@ -47,18 +48,21 @@ async fn large_pushes_with_the_probe() {
     assert!(posts.iter().any(|seen| seen.length == Some(4)) && posts.iter().any(|seen| seen.length.is_none()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_probe_alone_is_no_push() {
-    let server = Server::start().await;
+#[tokio::test]
+async fn probe_request_is_not_a_push() {
+    let server = Server::start();
     server.create("x").await;
-    let answer = post(&server, "x/git-receive-pack", &[], FLUSH).await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("application/x-git-receive-pack-result"), "{answer}");
+    let response = post(&server, "x/git-receive-pack", &[], FLUSH).await;
+    assert!(
+        response.starts_with("HTTP/1.1 200") && response.contains("application/x-git-receive-pack-result"),
+        "{response}"
+    );
     assert!(server.backend.pushes().is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_pack_over_the_limit_is_refused_in_words() {
-    let server = Server::with(|settings| settings.pack_bytes_max = 1_000_000).await;
+#[tokio::test]
+async fn oversized_pack_is_rejected_with_a_message() {
+    let server = Server::with(|settings| settings.pack_bytes_max = 1_000_000);
     let sandbox = Sandbox::new();
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
@@ -72,20 +76,19 @@ async fn a_pack_over_the_limit_is_refused_in_words() {
         assert!(!output.status.success(), "{text}");
         assert!(text.contains("pack exceeds maximum allowed size"), "{text}");
         assert_eq!(sandbox.at(&path).ok(["for-each-ref"]).await, refs);
-        server.is_idle().await;
+        server.until_idle().await;
         assert_eq!(left_over(&path), Vec::<String>::new());
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn damaged_and_oversized_bodies() {
+#[tokio::test]
+async fn damaged_and_oversized_bodies_are_rejected() {
     let server = Server::with(|settings| {
         settings.fetch_request_bytes_max = 100_000;
         settings.pack_bytes_max = 1_000_000;
         settings.refs_per_push_max = 10;
         settings.push_option_bytes_max = 100;
-    })
-    .await;
+    });
     let sandbox = Sandbox::new();
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
@@ -94,8 +97,8 @@ async fn damaged_and_oversized_bodies() {
     let push = gzip(&push_body(&work, "refs/heads/main", &commit, SIDE_BAND).await).await;
     // Everything of the pack is there already when only the end of the compression is missing.
     for end in [10, push.len() / 2, push.len() - 8, push.len() - 1] {
-        let answer = post(&server, "x/git-receive-pack", &[zipped], &push[..end]).await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{end}: {answer}");
+        let response = post(&server, "x/git-receive-pack", &[zipped], &push[..end]).await;
+        assert!(response.starts_with("HTTP/1.1 400"), "{end}: {response}");
     }
     let bomb = gzip(&vec![b'0'; 50_000_000]).await;
     let want = gzip(&[&packet(b"command=ls-refs\n")[..], b"0000"].concat()).await;
@@ -126,18 +129,18 @@ async fn damaged_and_oversized_bodies() {
         // git itself turns this down, in a report, after the first bytes.
         ("x/git-receive-pack", vec![zipped], endless, "200"),
     ] {
-        let answer = post(&server, path, &headers, &body).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{path} {headers:?}: {answer}");
-        assert!(!answer.contains("ok refs/heads"), "{answer}");
+        let response = post(&server, path, &headers, &body).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path} {headers:?}: {response}");
+        assert!(!response.contains("ok refs/heads"), "{response}");
     }
-    server.is_idle().await;
+    server.until_idle().await;
     assert_eq!(sandbox.at(&path).ok(["for-each-ref"]).await, "");
     assert_eq!(left_over(&path), Vec::<String>::new());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn expect_continue_and_chunks() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn chunked_push_with_expect_continue_is_accepted() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     let work = sandbox.init("work").await;
     let commit = work.commit("file", "text").await;
@@ -150,19 +153,18 @@ async fn expect_continue_and_chunks() {
         stream.write_all(&[format!("{:x}\r\n", piece.len()).as_bytes(), piece, b"\r\n"].concat()).await.unwrap();
     }
     stream.write_all(b"0\r\n\r\n").await.unwrap();
-    let answer = read_all(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("ok refs/heads/main"), "{answer}");
+    let response = read_all(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("ok refs/heads/main"), "{response}");
     assert_eq!(server.backend.pushes().len(), 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn git_processes_are_bounded_and_pushes_apart_from_fetches() {
+#[tokio::test]
+async fn pushes_and_fetches_have_separate_concurrency_limits() {
     let server = Server::with(|settings| {
         settings.pushes_max = 1;
         settings.fetches_max = 1;
         settings.slot_wait_max = Duration::from_millis(200);
-    })
-    .await;
+    });
     let sandbox = Sandbox::new();
     let path = server.create("x").await;
     server.create("y").await;
@@ -170,44 +172,41 @@ async fn git_processes_are_bounded_and_pushes_apart_from_fetches() {
     let work = sandbox.init("work").await;
     work.commit("file", "text").await;
     let mut first = work.command(["push", "--quiet", &server.url("x"), "main"]).spawn().unwrap();
-    hook_begun(&path).await;
+    until_hook_runs(&path).await;
     let output = work.run(["push", &server.url("y"), "main"]).await;
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && text.contains("remote: the server is busy"), "{text}");
     sandbox.ok(["ls-remote", &server.open_url("y")]).await;
-    // The lock is git's as long as it, or what it started, is there.
+    // git and its children hold the lock until they exit.
     assert!(matches!(lock::exclusive_now(&path).unwrap(), Locked::Busy));
-    let_hook_go(&path);
+    release_hook(&path);
     assert!(first.wait().await.unwrap().success());
-    server.is_idle().await;
+    server.until_idle().await;
     assert!(matches!(lock::exclusive_now(&path).unwrap(), Locked::Held(_)));
     work.ok(["push", "--quiet", &server.url("y"), "main"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_second_waits_for_its_turn() {
-    let server = Server::with(|settings| settings.pushes_max = 1).await;
+#[tokio::test]
+async fn push_over_the_concurrency_limit_waits_for_a_slot() {
+    let server = Server::with(|settings| settings.pushes_max = 1);
     let sandbox = Sandbox::new();
     let path = server.create("x").await;
     hook(&path, "pre-receive", WAITING_HOOK);
     let work = sandbox.init("work").await;
     work.commit("file", "text").await;
     let mut first = work.command(["push", "--quiet", &server.url("x"), "main:a"]).spawn().unwrap();
-    hook_begun(&path).await;
+    until_hook_runs(&path).await;
     let mut second = work.command(["push", "--quiet", &server.url("x"), "main:b"]).spawn().unwrap();
-    surehook_testkit::eventually(Duration::from_secs(10), async || {
-        (server.seen("/info/refs").len() >= 3).then_some(())
-    })
-    .await;
+    surehook_testkit::eventually(DEADLINE, async || (server.seen("/info/refs").len() >= 3).then_some(())).await;
     assert!(second.try_wait().unwrap().is_none());
-    let_hook_go(&path);
+    release_hook(&path);
     assert!(first.wait().await.unwrap().success() && second.wait().await.unwrap().success());
     assert_eq!(server.backend.pushes().len(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn upkeep_that_has_the_repository_to_itself_is_waited_for() {
-    let server = Server::with(|settings| settings.lock_wait_max = Duration::from_millis(100)).await;
+#[tokio::test]
+async fn exclusive_maintenance_lock_blocks_pushes_but_not_fetches() {
+    let server = Server::with(|settings| settings.lock_wait_max = Duration::from_millis(100));
     let sandbox = Sandbox::new();
     let path = server.create("x").await;
     let held = lock::exclusive_now(&path).unwrap();
@@ -222,10 +221,10 @@ async fn upkeep_that_has_the_repository_to_itself_is_waited_for() {
     work.ok(["push", "--quiet", &server.url("x"), "main"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 #[ignore = "long: writes half a gigabyte"]
 async fn memory_stays_flat_under_a_large_push() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     let work = sandbox.init("work").await;
     commit_noise(&work, 300_000_000).await;

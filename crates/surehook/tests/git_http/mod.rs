@@ -1,5 +1,4 @@
-//! Git over smart HTTP against the real git: what clients see, what the backend is told, what is left on disk.
-//! Starts git, binds a port of its own, touches temporary folders only.
+//! Git over smart HTTP with real git clients: responses, backend calls and the state on disk.
 
 mod clients;
 mod faults;

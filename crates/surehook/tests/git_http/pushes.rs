@@ -1,19 +1,20 @@
-//! What a push's answer says, and when.
+//! The content and timing of a push's report.
 
 use std::time::Duration;
 use surehook_testkit::git::Sandbox;
 
 use super::raw::{SIDE_BAND, begin, hook, push_body, read_all, read_until};
 use super::server::{Behaviour, Server};
+use crate::world::DEADLINE;
 use tokio::io::AsyncWriteExt as _;
 
 fn messages(output: &std::process::Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_ref_has_its_own_verdict() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn each_ref_is_accepted_or_rejected_separately() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     hook(&path, "update", r#"case "$1" in refs/heads/bad) echo "not this one" >&2; exit 1;; esac"#);
     let work = sandbox.init("work").await;
@@ -29,14 +30,14 @@ async fn each_ref_has_its_own_verdict() {
     let output = work.run(["push", "--atomic", &server.url("x"), "main:other", "main:bad"]).await;
     assert!(!output.status.success());
     assert!(!sandbox.at(&path).run(["rev-parse", "--verify", "other"]).await.status.success());
-    // git started both times, so both times somebody looks.
+    // git ran for both pushes, so both triggered a capture.
     assert_eq!(server.backend.pushes().len(), 2);
 }
 
-/// git compares nothing where a client names no value, and would delete what another has pushed meanwhile, log and all.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_ref_that_was_not_there_is_not_deleted() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+/// git skips the comparison when the old value is zero, and would delete a ref that another client has just pushed.
+#[tokio::test]
+async fn deletion_without_a_valid_old_value_is_rejected() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
     work.commit("file", "text").await;
@@ -46,7 +47,7 @@ async fn a_ref_that_was_not_there_is_not_deleted() {
     assert!(text.contains("does not exist on the server"), "{text}");
     assert!(!sandbox.at(&path).run(["rev-parse", "--verify", "main"]).await.status.success(), "all or nothing");
 
-    // As a client does that looked before the ref was made.
+    // Like a client that listed the refs before this one was created.
     work.ok(["push", "--quiet", &server.url("x"), "main"]).await;
     let nothing = "0".repeat(40);
     // Nor is a value compared that no object has.
@@ -56,15 +57,15 @@ async fn a_ref_that_was_not_there_is_not_deleted() {
         let length = format!("Content-Length: {}", body.len());
         let mut stream = begin(&server, "x/git-receive-pack", &[&length]).await;
         stream.write_all(body.as_bytes()).await.unwrap();
-        let answer = read_all(&mut stream).await;
-        assert!(answer.contains("does not exist on the server"), "{answer}");
+        let response = read_all(&mut stream).await;
+        assert!(response.contains("does not exist on the server"), "{response}");
         sandbox.at(&path).ok(["rev-parse", "--verify", "main"]).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn push_options_reach_the_backend() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     let work = sandbox.init("work").await;
     work.commit("file", "text").await;
@@ -72,9 +73,9 @@ async fn push_options_reach_the_backend() {
     assert_eq!(server.backend.pushes()[0].push_options, [b"ci.skip".to_vec(), b"note=a b".to_vec()]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn success_waits_for_the_announcement() {
-    let server = Server::with(|settings| settings.keepalive_every = Duration::from_millis(20)).await;
+#[tokio::test]
+async fn push_report_waits_for_the_capture() {
+    let server = Server::with(|settings| settings.keepalive_every = Duration::from_millis(20));
     let sandbox = Sandbox::new();
     let path = server.create("x").await;
     hook(&path, "post-receive", "echo from the hook >&2");
@@ -88,15 +89,15 @@ async fn success_waits_for_the_announcement() {
     let early = read_until(&mut stream, |text| text.matches("0005\u{2}").count() >= 3).await;
     assert!(early.contains("from the hook") && !early.contains("unpack ok"), "{early}");
     assert_eq!(sandbox.at(&path).ok(["rev-parse", "main"]).await, commit);
-    server.backend.open_gate();
+    server.backend.release_captures();
     let late = read_all(&mut stream).await;
     assert!(late.contains("unpack ok") && late.contains("ok refs/heads/main"), "{late}");
     assert!(late.ends_with("0000\r\n0\r\n\r\n"), "{late}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_knows_no_side_band_waits_too() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn push_report_waits_for_the_capture_without_side_band() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     server.backend.behave(Behaviour::Wait);
     let work = sandbox.init("work").await;
@@ -105,25 +106,24 @@ async fn a_client_that_knows_no_side_band_waits_too() {
     let length = format!("Content-Length: {}", body.len());
     let mut stream = begin(&server, "x/git-receive-pack", &[&length]).await;
     stream.write_all(&body).await.unwrap();
-    server.backend.pushed_times(1).await;
+    server.backend.until_pushes(1).await;
     let mut byte = [0];
     assert!(stream.try_read(&mut byte).is_err(), "nothing may be there yet");
-    server.backend.open_gate();
-    let answer = read_all(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("000eunpack ok\n0017ok refs/heads/main\n0000"));
+    server.backend.release_captures();
+    let response = read_all(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("000eunpack ok\n0017ok refs/heads/main\n0000"));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_announcement_that_is_late_or_fails_does_not_hold_the_client() {
+#[tokio::test]
+async fn slow_or_failed_capture_does_not_block_the_client() {
     let server = Server::with(|settings| {
         settings.keepalive_every = Duration::from_millis(10);
         settings.hold_max = Duration::from_millis(100);
-    })
-    .await;
+    });
     let sandbox = Sandbox::new();
     server.create("x").await;
     let work = sandbox.init("work").await;
-    for (behaviour, says) in [
+    for (behaviour, expected) in [
         (Behaviour::Wait, "remote: surehook: the push is stored; its webhooks will follow"),
         (Behaviour::Later, "its webhooks will follow: the database is slow"),
         (Behaviour::Panic, "its webhooks will follow"),
@@ -132,18 +132,17 @@ async fn an_announcement_that_is_late_or_fails_does_not_hold_the_client() {
         work.commit("file", &format!("{behaviour:?}")).await;
         let output = work.run(["push", &server.url("x"), "main"]).await;
         let text = messages(&output);
-        assert!(output.status.success() && text.contains(says), "{behaviour:?}: {text}");
+        assert!(output.status.success() && text.contains(expected), "{behaviour:?}: {text}");
     }
-    // The one that the client did not wait for still goes on.
+    // The capture that timed out for the client is still running.
     assert_eq!(server.backend.finished(), 1);
-    server.backend.open_gate();
-    surehook_testkit::eventually(Duration::from_secs(10), async || (server.backend.finished() == 2).then_some(()))
-        .await;
+    server.backend.release_captures();
+    surehook_testkit::eventually(DEADLINE, async || (server.backend.finished() == 2).then_some(())).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_push_that_changes_nothing_or_is_refused_by_the_client() {
-    let (server, sandbox) = (Server::start().await, Sandbox::new());
+#[tokio::test]
+async fn push_that_sends_no_commands_triggers_no_capture() {
+    let (server, sandbox) = (Server::start(), Sandbox::new());
     server.create("x").await;
     let work = sandbox.init("work").await;
     work.commit("file", "one").await;

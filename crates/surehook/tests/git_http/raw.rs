@@ -1,4 +1,4 @@
-//! HTTP by hand, for what git would never send, and requests that git would send, made by hand.
+//! Raw HTTP requests, both valid ones and ones that git would never send.
 
 use async_compression::tokio::write::GzipEncoder;
 use base64::Engine as _;
@@ -9,7 +9,8 @@ use surehook_testkit::git::Checkout;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::server::{PASSWORD, PATIENCE, Server};
+use super::server::{PASSWORD, Server};
+use crate::world::DEADLINE;
 
 pub(crate) const ZEROS: &str = "0000000000000000000000000000000000000000";
 pub(crate) const SIDE_BAND: &str = " report-status side-band-64k agent=by-hand";
@@ -31,7 +32,7 @@ pub(crate) async fn begin(server: &Server, path: &str, headers: &[&str]) -> TcpS
     stream
 }
 
-/// A POST with a whole body; gives all that comes back.
+/// Sends a POST with a complete body and returns the whole response.
 pub(crate) async fn post(server: &Server, path: &str, headers: &[&str], body: &[u8]) -> String {
     let length = format!("Content-Length: {}", body.len());
     let mut stream = begin(server, path, &[headers, &[&length]].concat()).await;
@@ -49,23 +50,23 @@ pub(crate) async fn plain(server: &Server, method: &str, path: &str, headers: &s
 }
 
 pub(crate) async fn read_all(stream: &mut TcpStream) -> String {
-    let mut answer = Vec::new();
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.expect("an answer in time");
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let _ = tokio::time::timeout(DEADLINE, stream.read_to_end(&mut response)).await.expect("an answer in time");
+    String::from_utf8_lossy(&response).into_owned()
 }
 
-/// Reads until `text` has come, and gives all that came.
-pub(crate) async fn read_until(stream: &mut TcpStream, is_there: impl Fn(&str) -> bool) -> String {
-    let mut answer = Vec::new();
+/// Reads until `is_complete` accepts the response so far, and returns it.
+pub(crate) async fn read_until(stream: &mut TcpStream, is_complete: impl Fn(&str) -> bool) -> String {
+    let mut response = Vec::new();
     loop {
-        let text = String::from_utf8_lossy(&answer).into_owned();
-        if is_there(&text) {
+        let text = String::from_utf8_lossy(&response).into_owned();
+        if is_complete(&text) {
             return text;
         }
         let mut buffer = [0; 4096];
-        let read = tokio::time::timeout(PATIENCE, stream.read(&mut buffer)).await.expect("more in time").unwrap();
+        let read = tokio::time::timeout(DEADLINE, stream.read(&mut buffer)).await.expect("more in time").unwrap();
         assert!(read > 0, "the answer ended early: {text}");
-        answer.extend_from_slice(&buffer[..read]);
+        response.extend_from_slice(&buffer[..read]);
     }
 }
 
@@ -76,7 +77,7 @@ pub(crate) async fn push_body(checkout: &Checkout<'_>, reference: &str, new: &st
     [&command[..], FLUSH, &pack].concat()
 }
 
-/// Runs git with this input, and gives its output.
+/// Runs git with this input and returns its output.
 pub(crate) async fn feed(checkout: &Checkout<'_>, arguments: &[&str], input: &[u8]) -> Vec<u8> {
     let mut command = checkout.command(arguments);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -123,23 +124,20 @@ pub(crate) fn noise(bytes: usize) -> Vec<u8> {
 
 /// Puts a hook into a repository on the server's disk.
 pub(crate) fn hook(repository: &Path, name: &str, script: &str) {
-    use std::os::unix::fs::PermissionsExt as _;
-    let folder = repository.join("hooks");
-    std::fs::create_dir_all(&folder).unwrap();
-    let file = folder.join(name);
-    std::fs::write(&file, format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let hooks = repository.join("hooks");
+    std::fs::create_dir_all(&hooks).unwrap();
+    crate::world::script(&hooks, name, &format!("#!/bin/sh\n{script}\n"));
 }
 
-/// A script that says that it has begun by making the file `begun`, and goes on when the file `go` is there.
+/// A hook that creates the file `begun` and then waits for the file `go`.
 pub(crate) const WAITING_HOOK: &str = "touch begun; while ! [ -e go ]; do sleep 0.02; done";
 
 /// Waits until a [`WAITING_HOOK`] runs.
-pub(crate) async fn hook_begun(repository: &Path) {
+pub(crate) async fn until_hook_runs(repository: &Path) {
     let begun = repository.join("begun");
-    surehook_testkit::eventually(PATIENCE, async || begun.exists().then_some(())).await;
+    surehook_testkit::eventually(DEADLINE, async || begun.exists().then_some(())).await;
 }
 
-pub(crate) fn let_hook_go(repository: &Path) {
+pub(crate) fn release_hook(repository: &Path) {
     std::fs::write(repository.join("go"), "").unwrap();
 }

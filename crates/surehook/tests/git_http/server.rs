@@ -1,4 +1,4 @@
-//! A Git server of the test's own, with a backend that remembers what it was told.
+//! An in-process Git server with a mock backend that records its calls.
 
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
@@ -10,7 +10,6 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use surehook::git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
@@ -18,11 +17,13 @@ use surehook::git::command::{Git, GitSettings};
 use surehook::git::hosted::HostedRepositories;
 use surehook::git::name::RepoName;
 use surehook::web::git::{GitHttpSettings, GitService};
+use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+use crate::world::DEADLINE;
+
 pub(crate) const PASSWORD: &str = "open-sesame";
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A server with hosted repositories; ends with the test.
 pub(crate) struct Server {
@@ -31,11 +32,12 @@ pub(crate) struct Server {
     pub(crate) service: GitService,
     hosted: HostedRepositories,
     seen: Arc<Mutex<Vec<Seen>>>,
-    task: tokio::task::JoinHandle<()>,
-    _folder: tempfile::TempDir,
+    /// Its own, so that a blocking call in the test cannot delay a response.
+    runtime: Option<Runtime>,
+    _directory: tempfile::TempDir,
 }
 
-/// What is remembered of a request.
+/// The recorded parts of a request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Seen {
     pub(crate) path: String,
@@ -48,28 +50,28 @@ pub(crate) struct Seen {
 pub(crate) struct Backend {
     repositories: Mutex<HashMap<String, RepositoryOnDisk>>,
     behaviour: Mutex<Behaviour>,
-    away: Mutex<Option<String>>,
+    unavailable: Mutex<Option<String>>,
     noted: Mutex<HashMap<Uuid, NotedPush>>,
     pushes: Mutex<Vec<NotedPush>>,
     finished: Mutex<usize>,
     prepared: Mutex<usize>,
-    gate: Gate,
+    latch: Latch,
 }
 
-/// What `pushed` does.
+/// The behaviour of `pushed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Behaviour {
     #[default]
-    Announce,
-    /// Waits until the gate opens.
+    Capture,
+    /// Blocks until [`Backend::release_captures`].
     Wait,
     Later,
     Panic,
 }
 
-struct Gate(Semaphore);
+struct Latch(Semaphore);
 
-impl Default for Gate {
+impl Default for Latch {
     fn default() -> Self {
         Self(Semaphore::new(0))
     }
@@ -80,12 +82,12 @@ impl Backend {
         *self.behaviour.lock().unwrap() = behaviour;
     }
 
-    pub(crate) fn go_away(&self, message: Option<&str>) {
-        *self.away.lock().unwrap() = message.map(str::to_owned);
+    pub(crate) fn set_unavailable(&self, message: Option<&str>) {
+        *self.unavailable.lock().unwrap() = message.map(str::to_owned);
     }
 
-    pub(crate) fn open_gate(&self) {
-        self.gate.0.add_permits(1000);
+    pub(crate) fn release_captures(&self) {
+        self.latch.0.add_permits(1000);
     }
 
     pub(crate) fn pushes(&self) -> Vec<NotedPush> {
@@ -101,8 +103,8 @@ impl Backend {
     }
 
     /// Waits until `pushed` was called so many times.
-    pub(crate) async fn pushed_times(&self, times: usize) {
-        surehook_testkit::eventually(PATIENCE, async || (self.pushes().len() >= times).then_some(())).await;
+    pub(crate) async fn until_pushes(&self, times: usize) {
+        surehook_testkit::eventually(DEADLINE, async || (self.pushes().len() >= times).then_some(())).await;
     }
 }
 
@@ -114,7 +116,7 @@ impl GitBackend for Backend {
         credentials: Option<Credentials>,
     ) -> BoxFuture<'a, Result<Granted, Refusal>> {
         async move {
-            if let Some(message) = self.away.lock().unwrap().clone() {
+            if let Some(message) = self.unavailable.lock().unwrap().clone() {
                 return Err(Refusal::Unavailable(message));
             }
             let pusher = match &credentials {
@@ -148,9 +150,9 @@ impl GitBackend for Backend {
             self.pushes.lock().unwrap().push(noted.unwrap_or_default());
             let behaviour = *self.behaviour.lock().unwrap();
             let outcome = match behaviour {
-                Behaviour::Announce => PushOutcome::Announced(1),
+                Behaviour::Capture => PushOutcome::Announced(1),
                 Behaviour::Wait => {
-                    self.gate.0.acquire().await.unwrap().forget();
+                    self.latch.0.acquire().await.unwrap().forget();
                     PushOutcome::Announced(1)
                 }
                 Behaviour::Later => PushOutcome::Later("the database is slow".to_owned()),
@@ -164,29 +166,33 @@ impl GitBackend for Backend {
 }
 
 impl Server {
-    pub(crate) async fn start() -> Self {
-        Self::with(|_| {}).await
+    pub(crate) fn start() -> Self {
+        Self::with(|_| {})
     }
 
-    pub(crate) async fn with(change: impl FnOnce(&mut GitHttpSettings)) -> Self {
-        let folder = tempfile::Builder::new().prefix("surehook-server-").tempdir().unwrap();
+    pub(crate) fn with(change: impl FnOnce(&mut GitHttpSettings)) -> Self {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let _context = runtime.enter();
+        let directory = tempfile::Builder::new().prefix("surehook-server-").tempdir().unwrap();
         let git = Git::new(GitSettings::default());
-        let hosted = HostedRepositories::new(folder.path().to_owned(), git.clone());
+        let hosted = HostedRepositories::new(directory.path().to_owned(), git.clone());
         let (backend, mut settings) = (Arc::new(Backend::default()), GitHttpSettings::default());
         change(&mut settings);
         let service = GitService::new(git, Arc::clone(&backend) as Arc<dyn GitBackend>, settings);
         let seen = Arc::new(Mutex::new(Vec::new()));
         let router = service.router().layer(middleware::from_fn_with_state(Arc::clone(&seen), remember));
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let listener = tokio::net::TcpListener::from_std(listener).unwrap();
         let address = listener.local_addr().unwrap();
-        let task = tokio::spawn(async move {
+        runtime.spawn(async move {
             let router = router.into_make_service_with_connect_info::<SocketAddr>();
             axum::serve(listener, router).await.unwrap();
         });
-        Self { address, backend, service, hosted, seen, task, _folder: folder }
+        Self { address, backend, service, hosted, seen, runtime: Some(runtime), _directory: directory }
     }
 
-    /// Makes a repository and gives its path on disk.
+    /// Creates a repository and returns its path.
     pub(crate) async fn create(&self, name: &str) -> PathBuf {
         self.create_as(name, ObjectFormat::Sha1).await
     }
@@ -220,14 +226,16 @@ impl Server {
     }
 
     /// Waits until no request is being worked on any more.
-    pub(crate) async fn is_idle(&self) {
-        surehook_testkit::eventually(PATIENCE, async || (self.service.running() == 0).then_some(())).await;
+    pub(crate) async fn until_idle(&self) {
+        surehook_testkit::eventually(DEADLINE, async || (self.service.running() == 0).then_some(())).await;
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.task.abort();
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
     }
 }
 

@@ -1,7 +1,7 @@
-//! Random kills around an imported repository: clients push over SSH and `file://` at once, and clients, what they started on
-//! the other side, and the server are ended by SIGKILL. What refs and reflogs say in the end is what must have been told.
+//! Random kills around an imported repository: clients push concurrently over SSH and `file://` while clients, their
+//! remote processes and the server are killed. The events must match the refs and reflogs.
 //!
-//! `SUREHOOK_SEED` repeats what was chosen at random; what the machine does in between is different every time.
+//! `SUREHOOK_SEED` repeats the random choices, but not the timing.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -16,15 +16,13 @@ use surehook_testkit::sshd::{self, SshServer};
 use surehook_testkit::try_eventually;
 use tokio::sync::{RwLock, RwLockReadGuard};
 
-use super::support::Elsewhere;
-use crate::world::Running;
+use super::support::Fixture;
+use crate::world::{DEADLINE, Running};
 
 const CLIENTS: usize = 4;
-/// After so many kills the owner looks after his repository: nothing of the dead stays locked for ever.
-const KILLS_BETWEEN_CARE: usize = 5;
-/// What is to be done when all is over must be done within.
-const IN_THE_END: Duration = Duration::from_secs(60);
-/// Programs that may be killed, if their command line names the folder of the test.
+/// The owner removes stale locks after this many kills.
+const KILLS_BETWEEN_CLEANUPS: usize = 5;
+/// Programs that may be killed, if their command line names this test's directory.
 const VICTIMS: [&str; 4] = ["git", "ssh", "sshd", "sh"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -39,12 +37,12 @@ async fn three_hundred_random_kills_over_ssh_and_file_lose_and_invent_nothing() 
     storm(300).await;
 }
 
-/// What clients and the one who kills share.
-struct Scene {
-    there: Elsewhere,
+/// The state shared by the clients and the killing task.
+struct Storm {
+    fixture: Fixture,
     /// None: OpenSSH is not installed, and all push by `file://`.
     ssh: Option<SshServer>,
-    /// Held by each push; alone by the owner who looks after the repository.
+    /// Shared by pushes, and exclusive during a cleanup.
     quiet: RwLock<()>,
     tries: Mutex<Tries>,
     over: AtomicBool,
@@ -54,13 +52,13 @@ struct Scene {
 
 async fn storm(kills: usize) {
     let mut dice = Dice::from_environment();
-    let there = Elsewhere::new().await;
-    there.import(&there.bare("storm.git").await, &[]);
-    let ssh = sshd::is_installed().then(|| SshServer::start(&there.path("ssh")));
+    let fixture = Fixture::new().await;
+    fixture.import(&fixture.bare("storm.git").await, &[]);
+    let ssh = sshd::is_installed().then(|| SshServer::start(&fixture.path("ssh")));
     ssh.iter().for_each(SshServer::allow_git_shell);
-    let mut server = there.world.serve();
-    let scene = Scene {
-        there,
+    let mut server = fixture.world.serve();
+    let state = Storm {
+        fixture,
         ssh,
         quiet: RwLock::default(),
         tries: Mutex::default(),
@@ -68,47 +66,47 @@ async fn storm(kills: usize) {
         pushes: AtomicUsize::new(0),
         succeeded: AtomicUsize::new(0),
     };
-    let scene_of_all = &scene;
+    let shared = &state;
     let client = async |number: usize, dice: Dice| {
-        let git = &scene_of_all.there.world.git;
-        Pusher::new(git, scene_of_all, number, dice, &scene_of_all.tries).await.push_until_it_is_over().await;
+        let git = &shared.fixture.world.git;
+        Pusher::new(git, shared, number, dice, &shared.tries).await.push_until_it_is_over().await;
     };
     let clients = (0..CLIENTS).map(|number| client(number, dice.split())).collect::<Vec<_>>();
     let killing = async {
         let mut killed = BTreeMap::<&str, usize>::new();
         for n in 1..=kills {
-            let victim = kill_somebody(&scene, &mut server, &mut dice).await;
+            let victim = kill_random_process(&state, &mut server, &mut dice).await;
             *killed.entry(victim).or_default() += 1;
-            if n % KILLS_BETWEEN_CARE == 0 {
-                look_after(&scene, &mut dice).await;
+            if n % KILLS_BETWEEN_CLEANUPS == 0 {
+                clean_up(&state, &mut dice).await;
             }
         }
-        scene.over.store(true, Ordering::SeqCst);
+        state.over.store(true, Ordering::SeqCst);
         killed
     };
     let (killed, _) = tokio::join!(killing, futures_util::future::join_all(clients));
-    look_after(&scene, &mut dice).await;
+    clean_up(&state, &mut dice).await;
     let begun = Instant::now();
-    agreed(&scene).await;
-    let events = scene.there.world.count("SELECT count(*) FROM outbox_events").await;
-    let (pushes, succeeded) = (scene.pushes.load(Ordering::SeqCst), scene.succeeded.load(Ordering::SeqCst));
+    until_consistent(&state).await;
+    let events = state.fixture.world.count("SELECT count(*) FROM outbox_events").await;
+    let (pushes, succeeded) = (state.pushes.load(Ordering::SeqCst), state.succeeded.load(Ordering::SeqCst));
     println!(
-        "killed {killed:?}, {pushes} pushes, {succeeded} heard that they succeeded, {events} events; all told {:?} after the end",
+        "killed {killed:?}, {pushes} pushes, {succeeded} succeeded, {events} events; consistent {:?} after the end",
         begun.elapsed()
     );
     assert!(succeeded > kills / 4 && events > 0, "too little happened between the kills to prove anything");
     drop(server);
 }
 
-/// Waits until what was told is what happened.
-async fn agreed(scene: &Scene) {
-    let path = scene.there.path("storm.git");
-    let bare = scene.there.world.git.at(&path);
+/// Waits until the events match the refs and reflogs.
+async fn until_consistent(state: &Storm) {
+    let path = state.fixture.path("storm.git");
+    let bare = state.fixture.world.git.at(&path);
     let refs = ledger::refs(&bare).await;
     let mut reason = String::new();
-    let agreed = try_eventually(IN_THE_END, async || {
-        let told = ledger::told(&scene.there.world.sql, "storm").await;
-        match ledger::disagreement(&path, &refs, &told, &scene.tries.lock().unwrap()) {
+    let consistent = try_eventually(DEADLINE, async || {
+        let updates = ledger::told(&state.fixture.world.sql, "storm").await;
+        match ledger::disagreement(&path, &refs, &updates, &state.tries.lock().unwrap()) {
             None => Some(()),
             Some(found) => {
                 reason = found;
@@ -117,28 +115,24 @@ async fn agreed(scene: &Scene) {
         }
     })
     .await;
-    if agreed.is_none() {
-        let log = std::fs::read_to_string(scene.there.world.data().join("log")).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        panic!("{reason}\n{}", lines[lines.len().saturating_sub(40)..].join("\n"));
-    }
+    assert!(consistent.is_some(), "{reason}\n{}", state.fixture.world.log_tail());
 }
 
-/// Waits for a moment of chance and kills the server, or something that has to do with a push.
-async fn kill_somebody(scene: &Scene, server: &mut Running, dice: &mut Dice) -> &'static str {
+/// At a random moment, kills the server or a process of a push.
+async fn kill_random_process(state: &Storm, server: &mut Running, dice: &mut Dice) -> &'static str {
     let longest = Duration::from_millis(10 + dice.below(300));
-    let pushes = scene.pushes.load(Ordering::SeqCst) + 1 + dice.below(6) as usize;
+    let pushes = state.pushes.load(Ordering::SeqCst) + 1 + dice.below(6) as usize;
     // Not met: then it is time alone that decides.
-    let _ = try_eventually(longest, async || (scene.pushes.load(Ordering::SeqCst) >= pushes).then_some(())).await;
+    let _ = try_eventually(longest, async || (state.pushes.load(Ordering::SeqCst) >= pushes).then_some(())).await;
     if dice.one_in(3) {
         server.signal("KILL");
         server.ended().await;
-        *server = scene.there.world.serve();
+        *server = state.fixture.world.serve();
         return "server";
     }
-    // Somebody is at work most of the time.
+    // A push is running most of the time.
     let victims = try_eventually(Duration::from_millis(500), async || {
-        let found = processes_of(scene);
+        let found = processes_of(state);
         (!found.is_empty()).then_some(found)
     })
     .await
@@ -152,9 +146,9 @@ async fn kill_somebody(scene: &Scene, server: &mut Running, dice: &mut Dice) -> 
     if is_client { "client side" } else { "repository side" }
 }
 
-/// The running programs whose command line names the folder of this test: nobody else's. True: on the client's side.
-fn processes_of(scene: &Scene) -> Vec<(i32, bool)> {
-    let folder = scene.there.path("").to_str().unwrap().to_owned();
+/// The processes whose command line names this test's directory, and whether each is on the client's side.
+fn processes_of(state: &Storm) -> Vec<(i32, bool)> {
+    let directory = state.fixture.path("").to_str().unwrap().to_owned();
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").unwrap().flatten() {
         let Some(process) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
@@ -162,21 +156,21 @@ fn processes_of(scene: &Scene) -> Vec<(i32, bool)> {
         let name = std::fs::read_to_string(entry.path().join("comm")).unwrap_or_default();
         let line = String::from_utf8_lossy(&line);
         let is_victim = VICTIMS.contains(&name.trim()) || name.starts_with("git-");
-        if is_victim && line.contains(folder.trim_end_matches('/')) {
+        if is_victim && line.contains(directory.trim_end_matches('/')) {
             found.push((process, line.contains("push") || name.trim() == "ssh"));
         }
     }
     found
 }
 
-/// What the owner does when nobody pushes: removes the locks of the dead, since surehook does not, and tidies up.
-async fn look_after(scene: &Scene, dice: &mut Dice) {
-    let _alone = scene.quiet.write().await;
-    // What outlives its client ends by itself.
-    let quiet = try_eventually(Duration::from_secs(20), async || processes_of(scene).is_empty().then_some(())).await;
-    assert!(quiet.is_some(), "something is still at work: {:?}", processes_of(scene));
-    let path = scene.there.path("storm.git");
-    let bare = scene.there.world.git.at(&path);
+/// Pauses pushes, removes stale locks as an owner would, and runs random maintenance.
+async fn clean_up(state: &Storm, dice: &mut Dice) {
+    let _alone = state.quiet.write().await;
+    // Processes that outlive their client exit by themselves.
+    let quiet = try_eventually(DEADLINE, async || processes_of(state).is_empty().then_some(())).await;
+    assert!(quiet.is_some(), "something is still at work: {:?}", processes_of(state));
+    let path = state.fixture.path("storm.git");
+    let bare = state.fixture.world.git.at(&path);
     let mut sweep = std::process::Command::new("find");
     // A git that was killed while it packed leaves this one, too.
     sweep.arg(&path).args(["(", "-name", "*.lock", "-o", "-name", "packed-refs.new", ")", "-print", "-delete"]);
@@ -189,13 +183,13 @@ async fn look_after(scene: &Scene, dice: &mut Dice) {
     }
 }
 
-impl Host for Scene {
+impl Host for Storm {
     fn is_over(&self) -> bool {
         self.over.load(Ordering::SeqCst)
     }
 
     fn target(&self, number: usize) -> Target {
-        let path = self.there.path("storm.git");
+        let path = self.fixture.path("storm.git");
         match &self.ssh {
             Some(ssh) if number.is_multiple_of(2) => {
                 Target { url: ssh.url(path.to_str().unwrap()), settings: vec![ssh.client_setting()] }
@@ -231,21 +225,20 @@ impl Host for Scene {
         self.succeeded.fetch_add(usize::from(succeeded), Ordering::SeqCst);
     }
 
-    /// A deletion takes the log with it, and with it what nobody has looked at yet: so first all of the log must have been
-    /// told. Neither what the client believes nor the value is enough: a push that was cut off after git's verdict got through,
-    /// and a branch that goes back to an older value looks as if nothing had happened.
+    /// A deletion erases the reflog, so all of it must be captured first. The client's result does not show that,
+    /// because an interrupted push may have succeeded. Nor does the value, because a branch can return to an older one.
     async fn may_delete(&self, branch: &str) -> bool {
-        let bare = self.there.world.git.at(self.there.path("storm.git"));
+        let bare = self.fixture.world.git.at(self.fixture.path("storm.git"));
         let log = bare.path().join("logs").join(branch);
         let sql = "SELECT FROM repository_refs WHERE ref = $1 AND value = decode($2, 'hex') AND log_offset = $3";
-        let told = try_eventually(Duration::from_secs(10), async || {
+        let updates = try_eventually(Duration::from_secs(10), async || {
             let output = bare.run(["rev-parse", "--verify", "--quiet", branch]).await;
             let value = String::from_utf8(output.stdout).unwrap().trim().to_owned();
             let length = std::fs::metadata(&log).map_or(0, |log| log.len().cast_signed());
-            let rows = self.there.world.sql.query(sql, &[&branch.as_bytes(), &value, &length]).await.unwrap();
+            let rows = self.fixture.world.sql.query(sql, &[&branch.as_bytes(), &value, &length]).await.unwrap();
             (!rows.is_empty() || self.is_over()).then_some(())
         })
         .await;
-        told.is_some() && !self.is_over()
+        updates.is_some() && !self.is_over()
     }
 }

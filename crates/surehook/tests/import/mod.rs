@@ -1,11 +1,10 @@
-//! Repositories that live elsewhere: imported, followed and let go, with the real program and the ways in which people write
-//! to their repositories: over SSH, by gitolite, in the folder itself.
+//! Imported repositories, written to over SSH, through gitolite and directly on disk.
 
 mod commands;
-mod doorbell;
-mod following;
+mod hook_socket;
 mod kills;
 mod owners;
-mod refusals;
+mod rejections;
+mod scan;
 mod ssh;
 mod support;

@@ -1,4 +1,4 @@
-//! A place for repositories that are not surehook's, and what is said of them.
+//! A directory of repositories to import, and their events.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -9,35 +9,35 @@ use surehook_testkit::git::Checkout;
 
 use crate::world::{Running, World};
 
-/// A scan so rare that only a ring can be the reason of an event.
+/// Scans so rarely that only a hook notification can explain an event.
 const NO_SCAN: &str = "[stop]\ngrace_s = 2\n[scan]\nevery_s = 3600\n[worker]\npoll_ms = 100\n";
 
-/// A world with a folder of somebody else's repositories beside it.
-pub(crate) struct Elsewhere {
+/// A world with a directory of external repositories.
+pub(crate) struct Fixture {
     pub(crate) world: World,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
-/// What was told: ref, before, after.
-pub(crate) type Steps = Vec<(String, String, String)>;
+/// The ref, old value and new value of each event.
+pub(crate) type RefUpdates = Vec<(String, String, String)>;
 
 pub(crate) fn zeros() -> String {
     "0".repeat(40)
 }
 
-impl Elsewhere {
+impl Fixture {
     pub(crate) async fn new() -> Self {
-        let folder = tempfile::Builder::new().prefix("surehook-import-").tempdir().unwrap();
+        let directory = tempfile::Builder::new().prefix("surehook-import-").tempdir().unwrap();
         // Other accounts may pass, as they may in /srv.
-        std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
-        Self { world: World::new().await, folder }
+        std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
+        Self { world: World::new().await, directory }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
-    /// An empty bare repository in that folder.
+    /// Creates an empty bare repository.
     pub(crate) async fn bare(&self, name: &str) -> Checkout<'_> {
         let path = self.path(name);
         self.world.git.ok(["init", "--quiet", "--bare", "--", path.to_str().unwrap()]).await;
@@ -57,7 +57,7 @@ impl Elsewhere {
         self.world.json(&[&["repo", "import", bare.path().to_str().unwrap()], more].concat())
     }
 
-    /// Runs a command that must fail with exit code 1, and gives its two lines: what went wrong, and what to do.
+    /// Expects exit code 1, and returns the two lines of the error: problem and advice.
     pub(crate) fn fails(&self, arguments: &[&str]) -> (String, String) {
         let output = self.world.command(&self.world.database_url, arguments).output().unwrap();
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -67,7 +67,7 @@ impl Elsewhere {
         (lines[0].strip_prefix("error: ").unwrap().to_owned(), lines[1].to_owned())
     }
 
-    /// A server that looks at nothing without a ring, but once at its start.
+    /// Starts a server that scans only at startup.
     pub(crate) fn serve_without_scan(&self) -> Running {
         let config = self.world.data().join("no-scan.toml");
         std::fs::write(&config, NO_SCAN).unwrap();
@@ -75,8 +75,8 @@ impl Elsewhere {
         self.world.start_with(&self.world.database_url, &arguments)
     }
 
-    /// What was told of the repository of this name, in order.
-    pub(crate) async fn told(&self, name: &str) -> Steps {
+    /// The captured updates of a repository, in order.
+    pub(crate) async fn updates(&self, name: &str) -> RefUpdates {
         let sql = "SELECT payload FROM outbox_events WHERE aggregate_name = $1";
         let rows = self.world.sql.query(sql, &[&name]).await.unwrap();
         let mut payloads: Vec<Value> = rows.iter().map(|row| serde_json::from_slice(row.get(0)).unwrap()).collect();
@@ -85,21 +85,21 @@ impl Elsewhere {
             assert_eq!(payload["sequence"], index + 1, "{name}");
         }
         let text = |payload: &Value, field: &str| payload[field].as_str().unwrap().to_owned();
-        payloads.iter().map(|told| (text(told, "ref"), text(told, "before"), text(told, "after"))).collect()
+        payloads.iter().map(|updates| (text(updates, "ref"), text(updates, "before"), text(updates, "after"))).collect()
     }
 
-    /// Waits until so many steps were told of a repository, and gives them.
-    pub(crate) async fn told_in_time(&self, name: &str, count: usize) -> Steps {
+    /// Waits for at least `count` updates of a repository, and returns all.
+    pub(crate) async fn until_updates(&self, name: &str, count: usize) -> RefUpdates {
         let sql =
             format!("SELECT (count(*) >= {count})::integer::bigint FROM outbox_events WHERE aggregate_name = '{name}'");
         self.world.until(&format!("event {count} of {name}"), &sql).await;
-        self.told(name).await
+        self.updates(name).await
     }
 }
 
-impl Drop for Elsewhere {
+impl Drop for Fixture {
     fn drop(&mut self) {
-        // A server that was ended by SIGKILL leaves its doorbell.
+        // A killed server leaves its hook socket behind.
         let id = std::fs::read_to_string(self.world.data().join("repositories/storage-id")).unwrap_or_default();
         if !id.is_empty() {
             let _ = std::fs::remove_file(format!("/run/surehook/{}.bell", id.trim().replace('-', "")));
@@ -107,24 +107,24 @@ impl Drop for Elsewhere {
     }
 }
 
-/// Everything in a repository but its objects, refs and logs: what following might change. Path to owner, mode and bytes.
+/// Like [`all_files`], without objects, refs and reflogs.
 pub(crate) fn settings_of(bare: &Path) -> BTreeMap<PathBuf, (u32, u32, Vec<u8>)> {
-    let mut files = everything(bare);
-    files.retain(|path, _| !["objects", "refs", "logs"].iter().any(|folder| path.starts_with(bare.join(folder))));
+    let mut files = all_files(bare);
+    files.retain(|path, _| !["objects", "refs", "logs"].iter().any(|directory| path.starts_with(bare.join(directory))));
     files
 }
 
 /// The same of everything in it.
-pub(crate) fn everything(folder: &Path) -> BTreeMap<PathBuf, (u32, u32, Vec<u8>)> {
+pub(crate) fn all_files(directory: &Path) -> BTreeMap<PathBuf, (u32, u32, Vec<u8>)> {
     let mut found = BTreeMap::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).unwrap() {
+    let mut directories = vec![directory.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(&directory).unwrap() {
             let path = entry.unwrap().path();
             let metadata = std::fs::symlink_metadata(&path).unwrap();
             let bytes = if metadata.is_file() { std::fs::read(&path).unwrap() } else { Vec::new() };
             if metadata.is_dir() {
-                folders.push(path.clone());
+                directories.push(path.clone());
             }
             found.insert(path, (metadata.uid(), metadata.mode(), bytes));
         }

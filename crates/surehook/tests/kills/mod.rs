@@ -1,6 +1,6 @@
-//! Random kills: real git clients push at once while the server is killed and restarted, alone or with its whole process
-//! tree. What refs and reflogs say in the end is the truth: as many events, in the same order, each of them delivered.
+//! Random kills: git clients push concurrently while the server is killed, alone or with its process tree. The
+//! delivered events must match the refs and reflogs.
 //!
-//! `SUREHOOK_SEED` repeats what was chosen at random; what the machine does in between is different every time.
+//! `SUREHOOK_SEED` repeats the random choices, but not the timing.
 
 mod storm;

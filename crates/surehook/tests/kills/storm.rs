@@ -1,6 +1,6 @@
-//! The storm: clients push, somebody kills. Then the books are compared.
+//! Clients push while the server is killed repeatedly. Events and deliveries are then compared with the disk.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,12 +15,12 @@ use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_testkit::{eventually, try_eventually};
 use tokio::sync::RwLockReadGuard;
 
-use crate::world::{Running, World, script};
+use crate::world::{Running, World, block_on, descendants, script};
 
 const REPOSITORIES: [&str; 2] = ["left", "right"];
 const CLIENTS_PER_REPOSITORY: usize = 3;
-/// What is to be done when all is over must be done within.
-const IN_THE_END: Duration = Duration::from_secs(120);
+/// The deadline for each wait after the last kill.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: a kill storm"]
@@ -34,8 +34,8 @@ async fn three_hundred_random_kills_lose_and_invent_nothing() {
     storm(300).await;
 }
 
-/// Where the server is at present, and what became of the pushes.
-struct Shop {
+/// The server's current address, and counts of pushes.
+struct Storm {
     address: Mutex<String>,
     token: String,
     over: AtomicBool,
@@ -45,18 +45,18 @@ struct Shop {
 
 /// One of its repositories.
 struct Hosted<'a> {
-    shop: &'a Shop,
+    state: &'a Storm,
     repository: &'a str,
 }
 
 impl Host for Hosted<'_> {
     fn is_over(&self) -> bool {
-        self.shop.over.load(Ordering::SeqCst)
+        self.state.over.load(Ordering::SeqCst)
     }
 
     fn target(&self, _number: usize) -> Target {
-        let address = self.shop.address.lock().unwrap();
-        let url = format!("http://ci:{}@{address}/{}.git", self.shop.token, self.repository);
+        let address = self.state.address.lock().unwrap();
+        let url = format!("http://ci:{}@{address}/{}.git", self.state.token, self.repository);
         Target { url, settings: Vec::new() }
     }
 
@@ -65,13 +65,13 @@ impl Host for Hosted<'_> {
     }
 
     async fn entered(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        self.shop.pushes.fetch_add(1, Ordering::SeqCst);
+        self.state.pushes.fetch_add(1, Ordering::SeqCst);
         None
     }
 
     async fn ended(&self, target: &Target, succeeded: bool) {
         if succeeded {
-            self.shop.succeeded.fetch_add(1, Ordering::SeqCst);
+            self.state.succeeded.fetch_add(1, Ordering::SeqCst);
         } else {
             // Most likely the server is gone: the next one is elsewhere.
             let moved = async || (self.target(0) != *target).then_some(());
@@ -88,8 +88,8 @@ async fn storm(kills: usize) {
     let mut dice = Dice::from_environment();
     let world = World::new().await;
     let mut server = world.serve();
-    let mut answers = dice.split();
-    let receiver = Receiver::start(move |_| match answers.below(20) {
+    let mut response_dice = dice.split();
+    let receiver = Receiver::start(move |_| match response_dice.below(20) {
         0 | 1 => Answer::status(503),
         2 => Answer::Reset,
         _ => Answer::status(200),
@@ -101,9 +101,9 @@ async fn storm(kills: usize) {
         std::fs::create_dir_all(&hooks).unwrap();
         script(&hooks, "update", "#!/bin/sh\ncase $1 in refs/heads/refused-*) exit 1 ;; esac\n");
     }
-    let patient = ["--retry-max-delay", "100ms", "--max-attempts", "1000", "--max-unanswered", "1000"];
-    world.endpoint("ci", "*", &receiver.url("/"), &patient);
-    let shop = Shop {
+    let many_retries = ["--retry-max-delay", "100ms", "--max-attempts", "1000", "--max-unanswered", "1000"];
+    world.endpoint("ci", "*", &receiver.url("/"), &many_retries);
+    let state = Storm {
         address: Mutex::new(server.address.clone()),
         token: world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned(),
         over: AtomicBool::new(false),
@@ -111,7 +111,7 @@ async fn storm(kills: usize) {
         succeeded: AtomicUsize::new(0),
     };
     let tries: [Mutex<Tries>; 2] = Default::default();
-    let hosts = REPOSITORIES.map(|repository| Hosted { shop: &shop, repository });
+    let hosts = REPOSITORIES.map(|repository| Hosted { state: &state, repository });
     let server = tokio::task::block_in_place(|| {
         std::thread::scope(|scope| {
             for at in 0..REPOSITORIES.len() {
@@ -119,28 +119,28 @@ async fn storm(kills: usize) {
                     let (dice, tries, host, git) = (dice.split(), &tries[at], &hosts[at], &world.git);
                     let number = at * CLIENTS_PER_REPOSITORY + n;
                     scope.spawn(move || {
-                        alone(async {
+                        block_on(async {
                             Pusher::new(git, host, number, dice, tries).await.push_until_it_is_over().await;
                         });
                     });
                 }
             }
             // Also when this panics, the clients must come to their end.
-            let _ends = EndOfTheStorm(&shop.over);
-            alone(async {
+            let _ends = StopOnDrop(&state.over);
+            block_on(async {
                 for _ in 0..kills {
-                    server = kill_and_restart(&world, server, &shop, &receiver, &mut dice).await;
+                    server = kill_and_restart(&world, server, &state, &receiver, &mut dice).await;
                 }
-                // On a slow machine the kills may have let too little through to prove anything: then a little more goes on after them.
-                let through = || shop.succeeded.load(Ordering::SeqCst);
-                eventually(IN_THE_END, async || (through() > kills / 4).then_some(())).await;
+                // On a slow machine too few pushes may have succeeded, so the clients continue after the kills.
+                let through = || state.succeeded.load(Ordering::SeqCst);
+                eventually(DRAIN_DEADLINE, async || (through() > kills / 4).then_some(())).await;
                 server
             })
         })
     });
     let tries = tries.map(|tries| tries.into_inner().unwrap());
     compare(&world, &receiver, &tries).await;
-    let (pushes, succeeded) = (shop.pushes.load(Ordering::SeqCst), shop.succeeded.load(Ordering::SeqCst));
+    let (pushes, succeeded) = (state.pushes.load(Ordering::SeqCst), state.succeeded.load(Ordering::SeqCst));
     let events = world.count("SELECT count(*) FROM outbox_events").await;
     println!(
         "{kills} kills, {pushes} pushes, {succeeded} of them succeeded, {events} events, {} requests",
@@ -150,33 +150,28 @@ async fn storm(kills: usize) {
     drop(server);
 }
 
-/// Runs this on a runtime of its own, in this thread.
-fn alone<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
-}
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-struct EndOfTheStorm<'a>(&'a AtomicBool);
-
-impl Drop for EndOfTheStorm<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::SeqCst);
     }
 }
 
-/// Waits for a moment of chance, kills, and starts the next server.
+/// Kills the server at a random moment and starts the next one.
 async fn kill_and_restart(
     world: &World,
     mut server: Running,
-    shop: &Shop,
+    state: &Storm,
     receiver: &Receiver,
     dice: &mut Dice,
 ) -> Running {
-    // Counted in what happens, so that as much of it happens on a slow machine; or a time of chance, sometimes long enough
-    // for the next worker to notice the dead one and to take over what it had in hand.
+    // Wait for a number of pushes or requests, which scales with the machine's speed, or for a random time, which is
+    // sometimes long enough for a takeover.
     let counted = dice.below(4);
     let happened = || match counted {
-        0 => shop.pushes.load(Ordering::SeqCst),
-        1 => shop.succeeded.load(Ordering::SeqCst),
+        0 => state.pushes.load(Ordering::SeqCst),
+        1 => state.succeeded.load(Ordering::SeqCst),
         2 => receiver.requests().len(),
         _ => 0,
     };
@@ -193,35 +188,15 @@ async fn kill_and_restart(
     }
     server.ended().await;
     let server = world.serve();
-    shop.address.lock().unwrap().clone_from(&server.address);
+    state.address.lock().unwrap().clone_from(&server.address);
     server
-}
-
-/// The processes below this one.
-fn descendants(root: u32) -> Vec<u32> {
-    let mut parents: HashMap<u32, Vec<u32>> = HashMap::new();
-    for entry in std::fs::read_dir("/proc").unwrap().flatten() {
-        let Ok(stat) = std::fs::read_to_string(entry.path().join("stat")) else { continue };
-        let Some((head, rest)) = stat.rsplit_once(") ") else { continue };
-        let number = |text: Option<&str>| text.and_then(|text| text.parse::<u32>().ok());
-        if let (Some(process), Some(parent)) = (number(head.split(' ').next()), number(rest.split(' ').nth(1))) {
-            parents.entry(parent).or_default().push(process);
-        }
-    }
-    let mut found = vec![root];
-    let mut at = 0;
-    while let Some(process) = found.get(at) {
-        found.extend(parents.get(process).into_iter().flatten().copied().collect::<Vec<_>>());
-        at += 1;
-    }
-    found.split_off(1)
 }
 
 /// When everything has come to rest: transitions are events, and events have arrived.
 async fn compare(world: &World, receiver: &Receiver, tries: &[Tries; 2]) {
     for repository in REPOSITORIES {
         let lock = std::fs::File::open(bare(world, repository).join("surehook.lock")).unwrap();
-        eventually(IN_THE_END, async || flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()).await;
+        eventually(DRAIN_DEADLINE, async || flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()).await;
     }
     // The backlog grows with the machine's speed, but retry delays limit how fast it drains.
     while let pending @ 1.. = world.pending().await {
@@ -231,7 +206,7 @@ async fn compare(world: &World, receiver: &Receiver, tries: &[Tries; 2]) {
     world.drained().await;
     let suspects = replay_the_suspects(world).await;
     let mut reason = String::new();
-    let agreed = try_eventually(IN_THE_END, async || match not_yet(world, receiver, tries, &suspects).await {
+    let agreed = try_eventually(DRAIN_DEADLINE, async || match discrepancy(world, receiver, tries, &suspects).await {
         None => Some(()),
         Some(found) => {
             reason = found;
@@ -239,15 +214,11 @@ async fn compare(world: &World, receiver: &Receiver, tries: &[Tries; 2]) {
         }
     })
     .await;
-    if agreed.is_none() {
-        let log = std::fs::read_to_string(world.data().join("log")).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        panic!("{reason}\n{}", lines[lines.len().saturating_sub(40)..].join("\n"));
-    }
+    assert!(agreed.is_some(), "{reason}\n{}", world.log_tail());
 }
 
-/// A delivery with which workers vanished three times in a row is held to be the reason, and waits for an operator. Chance can
-/// do that too: it hits whatever is in hand. Then this is the operator. Gives the ids of the events.
+/// Replays deliveries that were dead-lettered because they were in flight during three kills in a row. Returns their
+/// event ids.
 async fn replay_the_suspects(world: &World) -> HashSet<String> {
     let open = "SELECT event_id::text, reason FROM outbox_dlq WHERE state = 'dead'";
     let dead = world.sql.query(open, &[]).await.unwrap();
@@ -262,7 +233,12 @@ async fn replay_the_suspects(world: &World) -> HashSet<String> {
     suspects
 }
 
-async fn not_yet(world: &World, receiver: &Receiver, tries: &[Tries; 2], suspects: &HashSet<String>) -> Option<String> {
+async fn discrepancy(
+    world: &World,
+    receiver: &Receiver,
+    tries: &[Tries; 2],
+    suspects: &HashSet<String>,
+) -> Option<String> {
     let arrived: Vec<(String, Told)> = receiver
         .requests()
         .iter()
@@ -274,15 +250,15 @@ async fn not_yet(world: &World, receiver: &Receiver, tries: &[Tries; 2], suspect
     for (repository, tries) in REPOSITORIES.iter().zip(tries) {
         let bare = bare(world, repository);
         let refs = ledger::refs(&world.git.at(&bare)).await;
-        let told = ledger::told(&world.sql, repository).await;
-        if let Some(wrong) = ledger::disagreement(&bare, &refs, &told, tries) {
+        let recorded = ledger::told(&world.sql, repository).await;
+        if let Some(wrong) = ledger::disagreement(&bare, &refs, &recorded, tries) {
             return Some(format!("{repository}: {wrong}"));
         }
         let mut seen = HashSet::new();
         let first = arrived.iter().filter(|(name, event)| name == repository && seen.insert(event.event_id.as_str()));
         let order = |event: &&Told| !suspects.contains(&event.event_id);
         let first: Vec<i64> = first.map(|(_, event)| event).filter(order).map(|event| event.sequence).collect();
-        let expected: Vec<i64> = told.iter().filter(order).map(|event| event.sequence).collect();
+        let expected: Vec<i64> = recorded.iter().filter(order).map(|event| event.sequence).collect();
         if first != expected {
             let at = first.iter().zip(&expected).position(|(first, expected)| first != expected);
             return Some(format!(
@@ -291,7 +267,7 @@ async fn not_yet(world: &World, receiver: &Receiver, tries: &[Tries; 2], suspect
                 expected.len()
             ));
         }
-        if let Some(event) = told.iter().find(|event| !seen.contains(event.event_id.as_str())) {
+        if let Some(event) = recorded.iter().find(|event| !seen.contains(event.event_id.as_str())) {
             return Some(format!("{repository}: number {} has not arrived", event.sequence));
         }
     }

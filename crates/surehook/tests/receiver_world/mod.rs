@@ -1,10 +1,10 @@
-//! What the tests of the receiver share: a database and a data directory, receivers that come and go, raw HTTP requests.
+//! Fixtures for `surehook receive`: a database, a data directory, restartable receivers and raw HTTP requests.
 
 use std::ffi::OsString;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use surehook::receiver::runner::RunnerCommand;
 use surehook::receiver::store::{self, Build};
@@ -19,8 +19,9 @@ use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::world::DEADLINE;
+
 pub(crate) const SECRET: &str = "what both of us know";
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const ZEROS: &str = "0000000000000000000000000000000000000000";
 pub(crate) const COMMIT: &str = "2b1e6f7c9d8a4b3c5d6e7f8091a2b3c4d5e6f708";
 
@@ -36,7 +37,7 @@ pub(crate) fn push() -> String {
 /// A database and a data directory.
 pub(crate) struct World {
     pub(crate) url: String,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
     pub(crate) database: Database,
     pub(crate) _owned: Option<TestDatabase>,
 }
@@ -54,7 +55,7 @@ impl World {
 
     pub(crate) fn at(url: &str) -> Self {
         let database = Database::connect(url, "test", 4).unwrap();
-        Self { url: url.into(), folder: tempfile::tempdir().unwrap(), database, _owned: None }
+        Self { url: url.into(), directory: tempfile::tempdir().unwrap(), database, _owned: None }
     }
 
     fn owning(mut self, database: TestDatabase) -> Self {
@@ -63,7 +64,7 @@ impl World {
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     pub(crate) fn text(&self, name: &str) -> String {
@@ -72,12 +73,12 @@ impl World {
 
     /// Waits for a file.
     pub(crate) async fn appears(&self, name: &str) {
-        eventually(PATIENCE, async || self.path(name).exists().then_some(())).await;
+        eventually(DEADLINE, async || self.path(name).exists().then_some(())).await;
     }
 
     /// Waits for the end of a build.
     pub(crate) async fn ended(&self, build_id: i64) -> Build {
-        eventually(PATIENCE, async || {
+        eventually(DEADLINE, async || {
             let build = store::find(&self.database, build_id).await.unwrap();
             build.filter(|build| build.finished_at.is_some())
         })
@@ -85,8 +86,8 @@ impl World {
     }
 
     pub(crate) fn settings(&self, exec: &str) -> impl Future<Output = ReceiverSettings> + Send + 'static {
-        let exec = exec.replace("$HERE", &self.folder.path().display().to_string());
-        let (url, data_dir) = (self.url.clone(), self.folder.path().to_owned());
+        let exec = exec.replace("$HERE", &self.directory.path().display().to_string());
+        let (url, data_dir) = (self.url.clone(), self.directory.path().to_owned());
         async move {
             ReceiverSettings {
                 listener: tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(),
@@ -104,17 +105,17 @@ impl World {
         }
     }
 
-    /// A receiver that runs `exec`, in which `$HERE` is the folder of the test.
+    /// Starts a receiver that runs `exec`, in which `$HERE` is the test's directory.
     pub(crate) async fn receiver(&self, exec: &str) -> Running {
         self.receiver_with(exec, |_| ()).await
     }
 
     pub(crate) async fn receiver_with(&self, exec: &str, change: fn(&mut ReceiverSettings)) -> Running {
-        // A runtime of its own: to end it is to end the receiver wherever it stands, as SIGKILL would.
+        // Its own runtime, so that dropping it stops the receiver at any point, as SIGKILL would.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let shutdown = CancellationToken::new();
         // Of a receiver that was killed just now a last task may still be on its way out.
-        let receiver = eventually(PATIENCE, async || {
+        let receiver = eventually(DEADLINE, async || {
             let (settings, shutdown) = (self.settings(exec), shutdown.clone());
             let starting = runtime.spawn(async move {
                 let mut settings = settings.await;
@@ -212,20 +213,20 @@ impl Request {
         Self { path, ..self }
     }
 
-    pub(crate) fn send(&self, address: SocketAddr) -> Answer {
+    pub(crate) fn send(&self, address: SocketAddr) -> Response {
         self.try_send(address).unwrap_or_else(|| panic!("no answer from {address}"))
     }
 
-    /// None: the receiver was not there, or went away before it had answered.
-    pub(crate) fn try_send(&self, address: SocketAddr) -> Option<Answer> {
+    /// `None` if the receiver is unreachable or closes the connection without a response.
+    pub(crate) fn try_send(&self, address: SocketAddr) -> Option<Response> {
         let mut text = String::new();
         self.exchange(address, &mut text).ok()?;
-        Answer::parse(&text)
+        Response::parse(&text)
     }
 
-    fn exchange(&self, address: SocketAddr, answer: &mut String) -> std::io::Result<()> {
+    fn exchange(&self, address: SocketAddr, response: &mut String) -> std::io::Result<()> {
         let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(DEADLINE))?;
         let mut head = format!("{} {} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n", self.method, self.path);
         for (name, value) in &self.headers {
             head += &format!("{name}: {value}\r\n");
@@ -246,19 +247,19 @@ impl Request {
         } else {
             stream.write_all(&self.body)?;
         }
-        stream.read_to_string(answer)?;
+        stream.read_to_string(response)?;
         Ok(())
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) json: serde_json::Value,
     head: String,
 }
 
-impl Answer {
+impl Response {
     fn parse(text: &str) -> Option<Self> {
         let (head, body) = text.split_once("\r\n\r\n")?;
         let status = head.split(' ').nth(1)?.parse().ok()?;

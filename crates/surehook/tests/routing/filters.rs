@@ -135,7 +135,7 @@ async fn an_unfiltered_endpoint_is_warned_about_pull_request_refs() {
     push(&work, "main:refs/pull/1/head").await;
     site.settled(1).await;
 
-    let log = std::fs::read_to_string(site.world.data().join("log")).unwrap();
+    let log = site.world.log();
     assert!(log.contains("Endpoint open receives") && !log.contains("Endpoint closed"), "{log}");
     assert!(site.add("new", &[]).contains("refs/pull/1/head"));
     assert_eq!(site.add("wanted", &["--ref", "refs/pull/*"]), "");

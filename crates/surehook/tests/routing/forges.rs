@@ -129,7 +129,7 @@ async fn a_push_that_cannot_be_rendered_becomes_a_dead_letter() {
     assert!(site.receiver.requests().is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_endpoint_inserted_without_routing_receives_pushes() {
     let site = Site::new().await;
     let insert = "INSERT INTO endpoints (name, url, format, event_types, secret, allow_private)

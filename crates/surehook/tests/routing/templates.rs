@@ -5,10 +5,10 @@ use surehook_testkit::eventually;
 use surehook_testkit::receiver::Answer;
 
 use super::{Site, push, push_file, push_message};
-use crate::world::SOON;
+use crate::world::DEADLINE;
 
 #[tokio::test]
-async fn values_are_escaped_for_their_place_in_json() {
+async fn values_are_escaped_for_their_position_in_json() {
     let site = Site::new().await;
     let template = r#"{% set text %}{{ head_commit.message }}{% endset %}{
         "same": ["{{ head_commit.message }}", {{ head_commit.message }}, {{ text | tojson }}, "{{ text | safe }}", {{ text }}],
@@ -131,9 +131,9 @@ async fn pushes_and_alerts_reach_chat() {
     site.add("broken", &["--max-attempts", "1"]);
     let commit = push_message(&site.checkout().await, "Wake <!channel>\n\nDetails").await;
     let alerts = || site.field("alerts", "text").into_iter().filter(|text| text.contains("`dead_letters`"));
-    let opened = eventually(SOON, async || alerts().next()).await;
+    let opened = eventually(DEADLINE, async || alerts().next()).await;
     site.world.run(&["endpoint", "remove", "broken"]);
-    let resolved = eventually(SOON, async || alerts().nth(1)).await;
+    let resolved = eventually(DEADLINE, async || alerts().nth(1)).await;
     site.settled(1).await;
 
     let text = &site.field("pushes", "text")[0];

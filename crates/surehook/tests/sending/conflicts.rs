@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use surehook_testkit::postgres;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::{HURRIED, add, attempts, enqueue, outcomes};
+use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
 
-async fn answering(statuses: &[u16]) -> Receiver {
+async fn responding_with(statuses: &[u16]) -> Receiver {
     Receiver::with_answers(statuses.iter().copied().map(Answer::status), Answer::status(200)).await
 }
 
@@ -18,7 +18,7 @@ async fn a_409_is_retried_unless_the_delivery_may_have_arrived() {
     let _server = world.serve();
     let status = Answer::status;
     let body = br#"{"build":1,"same_body":true,"status":"seen"}"#.to_vec();
-    for (name, answers, expected) in [
+    for (name, responses, expected) in [
         ("busy", vec![status(409), status(409)], &["strike", "strike", "success"][..]),
         ("throttled", vec![status(429), status(409)], &["busy", "strike", "success"]),
         ("lost-response", vec![Answer::Close, status(409)], &["unanswered", "conflict"]),
@@ -26,18 +26,18 @@ async fn a_409_is_retried_unless_the_delivery_may_have_arrived() {
         ("marked", vec![Answer::with_header(409, "X-Webhook-Duplicate", "true")], &["conflict"]),
         ("old-receiver", vec![Answer::Status { code: 409, headers: Vec::new(), body }], &["conflict"]),
     ] {
-        let receiver = Receiver::with_answers(answers, status(200)).await;
-        add(&world, name, &receiver.url("/"), HURRIED);
+        let receiver = Receiver::with_answers(responses, status(200)).await;
+        add(&world, name, &receiver.url("/"), FAST_RETRIES);
         enqueue(&world, name, "{}").await;
         assert_eq!(outcomes(&world, name).await, expected, "{name}");
     }
 }
 
 #[tokio::test]
-async fn a_lost_claim_explains_409s_until_a_delivery_is_new_to_the_receiver() {
+async fn expired_lease_makes_409_count_as_delivered_until_the_first_success() {
     let world = World::new().await;
-    let receiver = answering(&[409, 409, 200, 409, 409]).await;
-    add(&world, "ci", &receiver.url("/"), HURRIED);
+    let receiver = responding_with(&[409, 409, 200, 409, 409]).await;
+    add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
     for _ in 0..4 {
         enqueue(&world, "ci", "{}").await;
     }
@@ -48,11 +48,11 @@ async fn a_lost_claim_explains_409s_until_a_delivery_is_new_to_the_receiver() {
 }
 
 #[tokio::test]
-async fn a_replay_explains_a_409_unless_its_id_is_new() {
+async fn replay_makes_409_count_as_delivered_unless_its_id_is_new() {
     let world = World::new().await;
     let _server = world.serve();
     for (name, flags, expected) in [("same", &[][..], "conflict"), ("new", &["--new-id"], "strike")] {
-        let receiver = answering(&[500, 409]).await;
+        let receiver = responding_with(&[500, 409]).await;
         add(&world, name, &receiver.url("/"), &["--max-attempts", "1"]);
         enqueue(&world, name, "{}").await;
         let id = &attempts(&world, name, "delivery_id", 1).await[0];
@@ -62,7 +62,7 @@ async fn a_replay_explains_a_409_unless_its_id_is_new() {
 }
 
 #[tokio::test]
-async fn a_restore_explains_409s_and_makes_no_dead_letters() {
+async fn restore_makes_409_count_as_delivered() {
     let mut world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -71,8 +71,8 @@ async fn a_restore_explains_409s_and_makes_no_dead_letters() {
         Answer::status(if seen.insert(request.header("x-webhook-id").unwrap().to_owned()) { 202 } else { 409 })
     })
     .await;
-    world.endpoint("recaptured", "app", &receiver.url("/"), HURRIED);
-    add(&world, "pending", &receiver.url("/"), HURRIED);
+    world.endpoint("recaptured", "app", &receiver.url("/"), FAST_RETRIES);
+    add(&world, "pending", &receiver.url("/"), FAST_RETRIES);
     world.run(&["endpoint", "pause", "pending"]);
     enqueue(&world, "pending", "1").await;
     enqueue(&world, "pending", "2").await;
@@ -96,7 +96,7 @@ async fn a_restore_explains_409s_and_makes_no_dead_letters() {
     assert_eq!(attempts(&world, "recaptured", "outcome", 3).await, ["conflict"; 3]);
     assert_eq!(outcomes(&world, "pending").await, ["conflict"; 2]);
 
-    // A later event may be new, so it gets every retry before its 409 is believed.
+    // A later event may be new, so it gets every retry before its 409 counts as delivered.
     receiver.answer_all(Answer::status(409));
     enqueue(&world, "pending", "3").await;
     assert_eq!(outcomes(&world, "pending").await[2..], ["strike", "strike", "strike", "strike", "conflict"]);
@@ -106,8 +106,8 @@ async fn a_restore_explains_409s_and_makes_no_dead_letters() {
 #[tokio::test]
 async fn a_restore_by_other_tools_is_detected() {
     let world = World::new().await;
-    let receiver = answering(&[409]).await;
-    add(&world, "ci", &receiver.url("/"), HURRIED);
+    let receiver = responding_with(&[409]).await;
+    add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
     enqueue(&world, "ci", "{}").await;
     let other = postgres::empty_database().await;
     let database = surehook_outbox::Database::connect(other.url(), "test", 1).unwrap();

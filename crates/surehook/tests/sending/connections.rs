@@ -8,23 +8,23 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::tls::{can_mount, worker_with_mount};
-use super::{HURRIED, add, attempts, enqueue, outcomes};
-use crate::world::{SOON, World};
+use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
+use crate::world::{DEADLINE, World, block_on};
 
 #[tokio::test]
 async fn a_reused_connection_that_closes_without_a_response_is_replaced_within_the_attempt() {
     let world = World::new().await;
     let _server = world.serve();
     let status = Answer::status;
-    for (name, answers, expected) in [
+    for (name, responses, expected) in [
         ("closed", vec![Answer::Close], &["success"][..]),
         ("reset", vec![Answer::Reset], &["success"]),
         ("processed", vec![Answer::Close, status(409)], &["conflict"]),
         ("twice", vec![Answer::Close, Answer::Close], &["unanswered", "success"]),
         ("begun", vec![Answer::HalfHead], &["unanswered", "success"]),
     ] {
-        let receiver = Receiver::with_answers([status(200)].into_iter().chain(answers), status(200)).await;
-        add(&world, name, &receiver.url("/"), HURRIED);
+        let receiver = Receiver::with_answers([status(200)].into_iter().chain(responses), status(200)).await;
+        add(&world, name, &receiver.url("/"), FAST_RETRIES);
         enqueue(&world, name, "1").await;
         enqueue(&world, name, "2").await;
         assert_eq!(outcomes(&world, name).await[1..], *expected, "{name}");
@@ -32,12 +32,27 @@ async fn a_reused_connection_that_closes_without_a_response_is_replaced_within_t
     }
 }
 
+/// Starts a thread that sends each response verbatim on a new connection, and returns its URL.
+fn raw_receiver(responses: Vec<String>) -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        block_on(async {
+            let listener = TcpListener::from_std(listener).unwrap();
+            for response in responses {
+                let (mut stream, _) = tokio::time::timeout(DEADLINE, listener.accept()).await.unwrap().unwrap();
+                read_request(&mut stream, &mut BytesMut::new()).await.unwrap();
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+    });
+    url
+}
+
 #[tokio::test]
 async fn the_status_of_a_loosely_formed_response_counts() {
     let world = World::new().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    add(&world, "ci", &format!("http://{}/", listener.local_addr().unwrap()), &["--max-attempts", "1"]);
-    let _server = world.serve();
     let many_headers = format!("HTTP/1.1 200 OK\r\n{}\r\n", "Set-Cookie: a=b\r\n".repeat(500));
     let responses = [
         ("HTTP/1.1 200 OK\r\nX-Folded: a\r\n b\r\n\r\n", "200"),
@@ -50,12 +65,11 @@ async fn the_status_of_a_loosely_formed_response_counts() {
         (&many_headers, "200"),
         ("HTTP/1.1 500 Oops\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nno", "500"),
     ];
+    let url = raw_receiver(responses.map(|(response, _)| response.to_owned()).into());
+    add(&world, "ci", &url, &["--max-attempts", "1"]);
+    let _server = world.serve();
     for (n, (response, status)) in responses.into_iter().enumerate() {
         enqueue(&world, "ci", "{}").await;
-        let (mut stream, _) = tokio::time::timeout(SOON, listener.accept()).await.unwrap().unwrap();
-        read_request(&mut stream, &mut BytesMut::new()).await.unwrap();
-        stream.write_all(response.as_bytes()).await.unwrap();
-        drop(stream);
         assert_eq!(attempts(&world, "ci", "status_code", n + 1).await[n], status, "{response:?}");
     }
 }

@@ -19,7 +19,7 @@ fn paste(text: &str, label: &str) -> String {
     let line = text.lines().find_map(|line| line.split_once(label)).unwrap_or_else(|| panic!("{label} in {text}")).1;
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("echo {SECRET} | {line}")]).env("SUREHOOK_DATABASE_URL", "invalid");
-    let output = tokio::task::block_in_place(|| shell.output()).unwrap();
+    let output = shell.output().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
@@ -30,7 +30,7 @@ async fn dead_letter(world: &World, name: &str, url: &str) -> String {
     attempts(world, name, "delivery_id", 1).await.remove(0)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_new_url_is_not_suggested_if_it_would_drop_credentials() {
     let world = World::new().await;
     let _server = world.serve();
@@ -40,7 +40,7 @@ async fn a_new_url_is_not_suggested_if_it_would_drop_credentials() {
     assert!(text.contains("/new") && !text.contains("Use the new URL"), "{text}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn suggestions_fix_a_401_and_a_301() {
     let world = World::new().await;
     let _server = world.serve();
@@ -76,7 +76,7 @@ async fn suggestions_fix_a_401_and_a_301() {
     paste(&with_options(&world, &["token", "revoke", "abcd"]), "with:");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_queued_delivery_reports_the_failure_of_the_one_ahead() {
     let world = World::new().await;
     let receiver = Receiver::start(|_| Answer::Close).await;

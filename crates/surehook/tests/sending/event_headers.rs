@@ -9,8 +9,8 @@ fn event_headers(request: &Request) -> [&str; 3] {
     ["x-event-type", "x-event-id", "x-aggregate-id"].map(|name| request.header(name).expect(name))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn they_are_encoded_and_the_same_however_an_event_is_sent() {
+#[tokio::test]
+async fn event_headers_are_encoded_identically_for_every_way_of_sending() {
     let world = World::new().await;
     let receiver = Receiver::with_answers([400, 200, 400].map(Answer::status), Answer::status(200)).await;
     world.endpoint("ci", "*", &receiver.url("/"), &["--max-attempts", "1"]);

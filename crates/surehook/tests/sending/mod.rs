@@ -12,7 +12,7 @@ mod tls;
 use crate::world::{SECRET, World};
 
 /// Endpoint flags that keep retries short.
-const HURRIED: &[&str] = &["--retry-max-delay", "50ms"];
+const FAST_RETRIES: &[&str] = &["--retry-max-delay", "50ms"];
 
 /// Adds an endpoint that receives only the events enqueued for its name.
 fn add(world: &World, name: &str, url: &str, more: &[&str]) -> String {

@@ -2,7 +2,7 @@
 
 use surehook_testkit::receiver::{Answer, Receiver, Request};
 
-use super::{HURRIED, add, attempts, enqueue, failure, outcomes};
+use super::{FAST_RETRIES, add, attempts, enqueue, failure, outcomes};
 use crate::world::{World, payloads};
 
 const ROUTING_KEY: &str = "0123456789abcdef0123456789abcdef";
@@ -11,7 +11,7 @@ const ROUTING_KEY: &str = "0123456789abcdef0123456789abcdef";
 async fn page(world: &World, statuses: &[u16]) -> (Receiver, Receiver) {
     let pager = Receiver::with_answers(statuses.iter().copied().map(Answer::status), Answer::status(202)).await;
     let arguments = ["endpoint", "add", "pager", "--alerts", "--format", "pagerduty", "--secret", ROUTING_KEY];
-    world.run(&[&arguments[..], &["--url", &pager.url("/"), "--allow-private"], HURRIED].concat());
+    world.run(&[&arguments[..], &["--url", &pager.url("/"), "--allow-private"], FAST_RETRIES].concat());
     let ci = Receiver::start(|_| Answer::status(404)).await;
     add(world, "ci", &ci.url("/"), &["--max-attempts", "1"]);
     enqueue(world, "ci", "{}").await;
@@ -19,7 +19,7 @@ async fn page(world: &World, statuses: &[u16]) -> (Receiver, Receiver) {
 }
 
 #[tokio::test]
-async fn a_page_outlasts_server_errors() {
+async fn page_is_retried_through_server_errors() {
     let world = World::new().await;
     let (pager, _ci) = page(&world, &[500, 500, 500, 500, 500, 501, 429]).await;
     let _server = world.serve();

@@ -4,7 +4,7 @@ use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::Secret;
 use surehook_webhook::signature::x_signature;
 
-use super::{HURRIED, add, attempts, enqueue, failure, outcomes};
+use super::{FAST_RETRIES, add, attempts, enqueue, failure, outcomes};
 use crate::world::{SECRET, World};
 
 #[tokio::test]
@@ -28,7 +28,7 @@ async fn url_credentials_become_basic_auth_and_are_never_shown() {
     for invalid in ["ftp://user:password", "user:password", "http://user:pa/ssword", "http://user:pa#ssword"] {
         shown += &failure(&world, &["endpoint", "set", "ci", "--url", &format!("{invalid}@{address}/")]);
     }
-    shown += &std::fs::read_to_string(world.data().join("log")).unwrap();
+    shown += &world.log();
     assert!(!shown.contains("ssword") && !shown.contains("dXNlcjpw"), "{shown}");
 
     for (credentials, expected) in [("token@", Some("Basic dG9rZW46")), ("", None)] {
@@ -43,7 +43,7 @@ async fn url_credentials_become_basic_auth_and_are_never_shown() {
 async fn accepted_statuses_count_as_delivered() {
     let world = World::new().await;
     let receiver = Receiver::with_answers([301, 404, 410, 301].map(Answer::status), Answer::status(200)).await;
-    add(&world, "ci", &receiver.url("/"), &[&["--accept-status", "3xx,410"], HURRIED].concat());
+    add(&world, "ci", &receiver.url("/"), &[&["--accept-status", "3xx,410"], FAST_RETRIES].concat());
     enqueue(&world, "ci", "1").await;
     enqueue(&world, "ci", "2").await;
     let _server = world.serve();

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::{HURRIED, add, attempts, enqueue, outcomes};
+use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
 
 #[tokio::test]
 async fn request_timeouts_and_cdn_errors_are_transient() {
     let world = World::new().await;
-    let answers = [408, 520, 521, 522, 523, 524, 530].map(Answer::status);
-    let receiver = Receiver::with_answers(answers, Answer::status(200)).await;
-    add(&world, "ci", &receiver.url("/"), HURRIED);
+    let responses = [408, 520, 521, 522, 523, 524, 530].map(Answer::status);
+    let receiver = Receiver::with_answers(responses, Answer::status(200)).await;
+    add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
     enqueue(&world, "ci", "{}").await;
     let _server = world.serve();
     assert_eq!(outcomes(&world, "ci").await, [&["busy"; 7][..], &["success"]].concat());
@@ -36,7 +36,7 @@ async fn only_the_first_retries_after_a_success_are_quick() {
         enqueue(&world, name, "2").await;
         attempts(&world, name, "outcome", successes + expected.len()).await;
         // The log has the delays that were chosen, which do not depend on the speed of this machine.
-        let log = std::fs::read_to_string(world.data().join("log")).unwrap();
+        let log = world.log();
         let delays = log.lines().filter(|line| line.contains(name)).filter_map(|line| {
             line.split_once("retry_in_ms")?.1.split(|c: char| !c.is_ascii_digit()).find_map(|n| n.parse::<u32>().ok())
         });
@@ -48,7 +48,7 @@ async fn only_the_first_retries_after_a_success_are_quick() {
 async fn the_timeout_doubles_unless_it_was_set() {
     let world = World::new().await;
     let receiver = Receiver::start(|_| Answer::Hang).await;
-    add(&world, "adaptive", &receiver.url("/"), HURRIED);
+    add(&world, "adaptive", &receiver.url("/"), FAST_RETRIES);
     add(&world, "fixed", &receiver.url("/"), &["--timeout", "500ms", "--retry-max-delay", "50ms"]);
     // Start lower than 10 s to keep the test short.
     world.sql.execute("UPDATE endpoints SET adaptive_timeout_ms = 500", &[]).await.unwrap();
@@ -73,7 +73,7 @@ async fn a_prompt_retry_resets_the_timeout_unless_the_receiver_was_slow_recently
     let _server = world.serve();
     for (name, hours_since_slow, expected_ms) in [("recovered", 25, 10_000), ("slow", 1, 40_000)] {
         let receiver = Receiver::with_answers([Answer::Close], Answer::status(200)).await;
-        add(&world, name, &receiver.url("/"), HURRIED);
+        add(&world, name, &receiver.url("/"), FAST_RETRIES);
         let sql =
             "UPDATE endpoints SET adaptive_timeout_ms = 40000, slow_response_at = now() - make_interval(hours => $1)";
         world.sql.execute(sql, &[&hours_since_slow]).await.unwrap();

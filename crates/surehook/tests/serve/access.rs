@@ -1,11 +1,11 @@
-//! Who is let in: what the protocol answers, and what stock git makes of it.
+//! Git access control: the HTTP status for each credential, and the git client's result.
 
 use surehook_testkit::try_eventually;
 
-use crate::world::{SOON, World};
+use crate::world::{DEADLINE, World};
 
 #[tokio::test]
-async fn each_refusal_has_its_status_and_git_ends_by_itself() {
+async fn each_credential_gets_the_right_status_and_git_exits() {
     let world = World::new().await;
     let server = world.serve();
     let pusher = world.repository(&server, "app");
@@ -40,11 +40,11 @@ async fn each_refusal_has_its_status_and_git_ends_by_itself() {
         let at = credentials.map(|token| format!("x:{token}@")).unwrap_or_default();
         let url = format!("http://{at}{}/app.git", server.address);
         let mut git = work.command(["push", &url, "HEAD:main"]).spawn().unwrap();
-        let ended = try_eventually(SOON, async || git.try_wait().unwrap()).await;
+        let ended = try_eventually(DEADLINE, async || git.try_wait().unwrap()).await;
         assert_eq!(ended.map(|status| status.success()), Some(push == 200), "{what}");
     }
     assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 1, "of the one that may");
-    // Whoever may not read cannot find out which repositories there are.
+    // A token without access cannot find out which repositories exist.
     let missing = world.head(&server, "/missing.git/info/refs?service=git-upload-pack", Some(&stranger)).0;
     assert_eq!(missing, 403);
 }

@@ -1,11 +1,11 @@
-//! Alerts: opened, told to PagerDuty and to a plain webhook, resolved; never about themselves.
+//! Alerts are opened, sent to PagerDuty and to a native endpoint, and resolved. A failed alert raises no further alert.
 
 use serde_json::Value;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver, Request};
 
-use super::pager::{ROUTING_KEY, objections};
-use crate::world::{SOON, World, payloads};
+use super::pager::{ROUTING_KEY, violations};
+use crate::world::{DEADLINE, World, payloads};
 
 fn pager(world: &World, receiver: &Receiver) {
     world.run(&[
@@ -27,7 +27,7 @@ fn bodies(requests: &[Request]) -> Vec<Value> {
     requests
         .iter()
         .map(|request| {
-            assert_eq!(objections(request), Vec::<String>::new());
+            assert_eq!(violations(request), Vec::<String>::new());
             serde_json::from_str(request.text()).unwrap()
         })
         .collect()
@@ -41,17 +41,17 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
     let ci = Receiver::start(|_| Answer::status(400)).await;
     // PagerDuty is busy at first: an alert is retried like everything else.
     let busy = Answer::with_header(429, "retry-after", "1");
-    let duty = Receiver::with_answers([busy], Answer::status(202)).await;
+    let pagerduty = Receiver::with_answers([busy], Answer::status(202)).await;
     let chat = Receiver::accepting().await;
     world.endpoint("ci", "app", &ci.url("/"), &["--max-attempts", "1"]);
     world.endpoint("everything", "*", &chat.url("/all"), &[]);
-    pager(&world, &duty);
+    pager(&world, &pagerduty);
     world.run(&["endpoint", "add", "chat", "--alerts", "--url", &chat.url("/alerts"), "--allow-private"]);
 
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    let paged = bodies(&duty.wait_for(2).await);
+    let paged = bodies(&pagerduty.wait_for(2).await);
     assert_eq!(paged[0], paged[1], "a retry says the same");
     assert_eq!(paged[0]["routing_key"], ROUTING_KEY);
     assert_eq!(paged[0]["event_action"], "trigger");
@@ -69,20 +69,20 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
     ci.answer_all(Answer::status(200));
     let dead = world.json(&["dlq", "list"]);
     world.run(&["dlq", "replay", dead[0]["delivery_id"].as_str().unwrap()]);
-    let paged = bodies(&duty.wait_for(3).await);
+    let paged = bodies(&pagerduty.wait_for(3).await);
     assert_eq!(paged[2]["event_action"], "resolve");
     assert_eq!(paged[2]["dedup_key"], paged[0]["dedup_key"]);
     assert_eq!(paged[2]["routing_key"], ROUTING_KEY);
     assert_eq!(world.json(&["alert", "list"]), serde_json::json!([]));
     assert_eq!(world.json(&["alert", "list", "--all"]).as_array().unwrap().len(), 1);
 
-    // The plain webhook says the same, and who asked for every push got no alert.
-    let told = eventually(SOON, async || {
-        let told: Vec<Request> = chat.requests().into_iter().filter(|r| r.path == "/alerts").collect();
-        (told.len() >= 2).then_some(told)
+    // The native endpoint gets the same alert, and the endpoint for all pushes gets none.
+    let sent = eventually(DEADLINE, async || {
+        let sent: Vec<Request> = chat.requests().into_iter().filter(|r| r.path == "/alerts").collect();
+        (sent.len() >= 2).then_some(sent)
     })
     .await;
-    let states: Vec<Value> = payloads(&told).iter().map(|body| body["state"].clone()).collect();
+    let states: Vec<Value> = payloads(&sent).iter().map(|body| body["state"].clone()).collect();
     assert_eq!(states, ["open", "resolved"]);
     world.drained().await;
     let pushes: Vec<Request> = chat.requests().into_iter().filter(|r| r.path == "/all").collect();
@@ -90,14 +90,14 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
 }
 
 #[tokio::test]
-async fn an_alert_never_tells_of_itself() {
+async fn undeliverable_alert_raises_no_further_alert() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
     let ci = Receiver::start(|_| Answer::status(410)).await;
-    let duty = Receiver::start(|_| Answer::status(400)).await;
+    let pagerduty = Receiver::start(|_| Answer::status(400)).await;
     world.endpoint("ci", "app", &ci.url("/"), &[]);
-    pager(&world, &duty);
+    pager(&world, &pagerduty);
     world.run(&["endpoint", "set", "pager", "--max-attempts", "1"]);
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
@@ -105,10 +105,8 @@ async fn an_alert_never_tells_of_itself() {
     // The alert itself becomes a dead letter, which opens no further one.
     world.until("the alert is dead", "SELECT count(*) FROM outbox_dlq WHERE event_type = 'surehook.alert'").await;
     let seen = world.count("SELECT count(*) FROM outbox_events").await;
-    let looks = world.count("SELECT txid_current()::bigint").await;
-    world
-        .until("the watch has looked again", &format!("SELECT (txid_current() > {looks} + 20)::integer::bigint"))
-        .await;
+    let checks = world.count("SELECT txid_current()::bigint").await;
+    world.until("more alert checks", &format!("SELECT (txid_current() > {checks} + 20)::integer::bigint")).await;
     assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, seen);
     let open = world.json(&["alert", "list"]);
     assert_eq!(open.as_array().unwrap().len(), 1);
@@ -117,7 +115,7 @@ async fn an_alert_never_tells_of_itself() {
 }
 
 #[tokio::test]
-async fn pagerduty_needs_a_key_and_is_told_of_alerts_alone() {
+async fn pagerduty_endpoint_requires_a_routing_key_and_alerts() {
     let world = World::new().await;
     let refused = |arguments: &[&str]| {
         let output = world.command(&world.database_url, arguments).output().unwrap();

@@ -1,16 +1,12 @@
-//! A new endpoint that is told of earlier pushes, with the program as processes that are killed.
+//! Backfilling a new endpoint, including while workers are killed.
 
 use std::collections::BTreeMap;
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use crate::world::{Running, SECRET, World};
+use crate::world::{SECRET, World};
 
 const LANES: i64 = 5;
-
-fn worker(world: &World) -> Running {
-    world.start_with(&world.database_url, &["worker", "--listen", "127.0.0.1:0"])
-}
 
 /// Events `from` to `to` of each repository.
 async fn pushes(world: &World, from: i64, to: i64) {
@@ -23,13 +19,8 @@ async fn pushes(world: &World, from: i64, to: i64) {
     }
 }
 
-async fn until_done(world: &World, items: i64) {
-    let sql = format!("SELECT count(*) FROM outbox_jobs WHERE items_done >= {items}");
-    world.until(&format!("{items} items"), &sql).await;
-}
-
 #[tokio::test]
-async fn whoever_is_killed_in_the_middle_each_event_arrives_in_its_order() {
+async fn backfill_keeps_order_across_worker_kills() {
     let world = World::new().await;
     pushes(&world, 0, 80).await;
     let receiver = Receiver::with_answers([], Answer::status(200)).await;
@@ -42,16 +33,16 @@ async fn whoever_is_killed_in_the_middle_each_event_arrives_in_its_order() {
         (&"backfill".into(), &400.into(), &LANES.into())
     );
 
-    let mut first = worker(&world);
-    until_done(&world, 100).await;
+    let mut first = world.worker();
+    world.until_job_items(100).await;
     first.signal("KILL");
     first.ended().await;
     pushes(&world, 80, 84).await;
-    let mut second = worker(&world);
-    until_done(&world, 200).await;
+    let mut second = world.worker();
+    world.until_job_items(200).await;
     second.signal("KILL");
     second.ended().await;
-    let nodes = [worker(&world), worker(&world)];
+    let nodes = [world.worker(), world.worker()];
     pushes(&world, 84, 88).await;
     world.until("the end of the job", "SELECT (state = 'done')::integer::bigint FROM outbox_jobs").await;
     pushes(&world, 88, 90).await;
@@ -64,7 +55,7 @@ async fn whoever_is_killed_in_the_middle_each_event_arrives_in_its_order() {
     let mut arrived: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     let mut known = std::collections::BTreeSet::new();
     for request in receiver.requests() {
-        // What a killed worker had sent is sent again, under the same id.
+        // A killed worker's requests are sent again with the same id.
         if known.insert(request.header("x-webhook-id").unwrap().to_owned()) {
             let body: serde_json::Value = serde_json::from_slice(&request.body).unwrap();
             let lane = request.header("x-webhook-id").unwrap().to_owned();
@@ -83,7 +74,7 @@ async fn whoever_is_killed_in_the_middle_each_event_arrives_in_its_order() {
 }
 
 #[tokio::test]
-async fn pushes_from_before_the_endpoint_come_before_those_after_it() {
+async fn backfilled_pushes_arrive_before_new_pushes() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -101,11 +92,11 @@ async fn pushes_from_before_the_endpoint_come_before_those_after_it() {
     heads.push(work.ok(["rev-parse", "HEAD"]).await.trim().to_owned());
     let requests = receiver.wait_for(4).await;
     world.drained().await;
-    let told: Vec<String> = requests
+    let delivered: Vec<String> = requests
         .iter()
         .map(|request| {
             serde_json::from_slice::<serde_json::Value>(&request.body).unwrap()["after"].as_str().unwrap().to_owned()
         })
         .collect();
-    assert_eq!((told, receiver.requests().len()), (heads, 4));
+    assert_eq!((delivered, receiver.requests().len()), (heads, 4));
 }

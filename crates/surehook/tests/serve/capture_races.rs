@@ -7,10 +7,10 @@ use serde_json::Value;
 use surehook_testkit::eventually;
 use surehook_testkit::git::Checkout;
 
-use crate::world::{Running, SOON, World, script};
+use crate::world::{DEADLINE, Running, World, script};
 
 /// How long a push that must wait is given to finish, wrongly, instead.
-const CHANCE: Duration = Duration::from_secs(2);
+const BLOCKED_FOR: Duration = Duration::from_secs(2);
 
 /// Without frequent scans, so that only pushes trigger a capture.
 fn serve(world: &World) -> Running {
@@ -60,7 +60,7 @@ async fn begin_deletion(world: &World, work: &Checkout<'_>) -> (tokio::process::
     script(&hooks, "pre-receive", hook);
     let mut command = work.command(["push", "origin", ":topic"]);
     let deletion = command.stderr(std::process::Stdio::null()).spawn().unwrap();
-    eventually(SOON, async || paused.exists().then_some(())).await;
+    eventually(DEADLINE, async || paused.exists().then_some(())).await;
     (deletion, paused)
 }
 
@@ -75,7 +75,7 @@ async fn a_ref_cannot_move_while_it_is_being_deleted() {
         // Other refs are not held up.
         work.ok(["push", "origin", "main"]).await;
         let mut update = Box::pin(work.run(["push", "origin", "main:topic"]));
-        assert!(tokio::time::timeout(CHANCE, &mut update).await.is_err(), "the update overtook the deletion");
+        assert!(tokio::time::timeout(BLOCKED_FOR, &mut update).await.is_err(), "the update overtook the deletion");
         std::fs::remove_file(paused).unwrap();
         update.await;
         assert_eq!(deletion.wait().await.unwrap().success(), !kill_server);
@@ -95,7 +95,7 @@ async fn a_ref_recreated_with_an_identical_reflog_keeps_both_events() {
     work.ok(["push", "origin", "main:caught-up"]).await;
     // The orphaned git deletes the ref, and no server captures that.
     std::fs::remove_file(paused).unwrap();
-    eventually(SOON, async || (!git_dir.join("refs/heads/topic").exists()).then_some(())).await;
+    eventually(DEADLINE, async || (!git_dir.join("refs/heads/topic").exists()).then_some(())).await;
     // As if the ref were created again within the same second.
     script(
         &git_dir.join("hooks"),

@@ -1,4 +1,4 @@
-//! From a push to its receipt, and what an operator does on the way.
+//! Delivery from a push to its receiver, including replays, outages and several workers.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -11,10 +11,10 @@ use surehook_webhook::signature::x_signature;
 use surehook_webhook::{Secret, Secrets, envelope};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::world::{SECRET, SOON, World, payloads, script};
+use crate::world::{DEADLINE, SECRET, World, payloads, script};
 
 #[tokio::test]
-async fn a_push_is_built_once_and_its_repeat_is_answered_409() {
+async fn push_is_built_once_and_its_duplicate_gets_409() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "team/app");
@@ -37,7 +37,7 @@ async fn a_push_is_built_once_and_its_repeat_is_answered_409() {
         let output = world.command(inbox.url(), &["receive", "list", "--json"]).output().unwrap();
         serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
     };
-    let built = eventually(SOON, async || {
+    let built = eventually(DEADLINE, async || {
         builds().await.as_array().filter(|all| all.len() == 1 && all[0]["state"] == "finished").cloned()
     })
     .await;
@@ -45,14 +45,14 @@ async fn a_push_is_built_once_and_its_repeat_is_answered_409() {
     let log = world.command(inbox.url(), &["receive", "log", "1"]).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&log.stdout).trim(), format!("built {commit}"));
 
-    // The same delivery once more, by somebody who has the secret.
+    // Send the same delivery again, with a valid signature.
     let event = world.sql.query_one("SELECT payload FROM outbox_events", &[]).await.unwrap();
     let (body, id) = (event.get::<_, &[u8]>(0), built[0]["webhook_id"].as_str().unwrap());
-    assert_eq!(by_hand(&hook, id.parse().unwrap(), body).await, 409);
-    let answers = "SELECT count(*) FROM outbox_attempts WHERE outcome = 'success' AND status_code = 202";
-    assert_eq!((world.count(answers).await, builds().await.as_array().unwrap().len()), (1, 1));
+    assert_eq!(post_signed(&hook, id.parse().unwrap(), body).await, 409);
+    let successes = "SELECT count(*) FROM outbox_attempts WHERE outcome = 'success' AND status_code = 202";
+    assert_eq!((world.count(successes).await, builds().await.as_array().unwrap().len()), (1, 1));
 
-    // The same delivery, put back as if the answer had been lost.
+    // Requeue the delivery as if the response had been lost.
     let delivered = world.json(&["delivery", "list"]);
     let id = delivered[0]["delivery_id"].as_str().unwrap();
     assert_eq!((&delivered[0]["status"], built[0]["webhook_id"].as_str().unwrap()), (&"published".into(), id));
@@ -68,8 +68,8 @@ async fn a_push_is_built_once_and_its_repeat_is_answered_409() {
     assert_eq!(builds().await.as_array().unwrap().len(), 1, "one build");
 }
 
-/// Signs and posts a body as surehook does; gives the status of the answer.
-async fn by_hand(url: &str, id: uuid::Uuid, body: &[u8]) -> u16 {
+/// Signs and posts a body as surehook does, and returns the response status.
+async fn post_signed(url: &str, id: uuid::Uuid, body: &[u8]) -> u16 {
     let now_s = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     let secrets = Secrets::from(Secret::parse(SECRET).unwrap());
     let headers = envelope::headers(id, i64::try_from(now_s).unwrap(), body, &secrets);
@@ -112,7 +112,7 @@ async fn a_dead_letter_is_replayed_with_its_id_and_bytes() {
 }
 
 #[tokio::test]
-async fn five_refusals_are_a_dead_letter_and_its_replay_is_the_same_delivery() {
+async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -145,25 +145,24 @@ async fn five_refusals_are_a_dead_letter_and_its_replay_is_the_same_delivery() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_receiver_outlasts_five_kills_and_arrives_in_order() {
-    away_for(Duration::ZERO, &["--retry-max-delay", "1s"]).await;
+async fn backlog_survives_five_kills_and_arrives_in_order() {
+    deliver_after_outage(Duration::ZERO, &["--retry-max-delay", "1s"]).await;
 }
 
 #[tokio::test]
 #[ignore = "takes two minutes; ./test --long runs it"]
-async fn what_waits_for_two_minutes_arrives_in_order() {
-    away_for(Duration::from_secs(120), &[]).await;
+async fn backlog_survives_a_two_minute_outage_and_arrives_in_order() {
+    deliver_after_outage(Duration::from_secs(120), &[]).await;
 }
 
-/// 50 pushes while the receiver is away, which comes back no sooner than this after the first. After each tenth the server is
-/// killed and started again.
-async fn away_for(least: Duration, endpoint: &[&str]) {
+/// Pushes 50 times while the receiver is unavailable for at least `least`. The server is killed and restarted after
+/// every tenth push.
+async fn deliver_after_outage(least: Duration, endpoint: &[&str]) {
     let world = World::new().await;
     let mut server = world.serve();
     let (url, first_address) = (world.repository(&server, "app"), server.address.clone());
     let (_reservation, address) = reserve_port();
     world.endpoint("ci", "app", &format!("http://{address}/"), endpoint);
-    let log = || std::fs::read_to_string(world.data().join("log")).unwrap();
     let begun = Instant::now();
     let work = world.git.init("work").await;
     let mut ids: Vec<String> = Vec::new();
@@ -172,19 +171,19 @@ async fn away_for(least: Duration, endpoint: &[&str]) {
         work.ok(["push", "-q", &url.replace(&first_address, &server.address), "HEAD:main"]).await;
         if n % 10 == 0 {
             // Between two tries: a delivery with which three servers were killed would be held to be the reason.
-            let rests = "SELECT count(*) FROM outbox_lanes WHERE owner IS NULL AND ready_at > now() + interval '300 milliseconds'";
-            world.until("the next try is some way off", rests).await;
+            let waiting = "SELECT count(*) FROM outbox_lanes WHERE owner IS NULL AND ready_at > now() + interval '300 milliseconds'";
+            world.until("the next try is some way off", waiting).await;
             server.signal("KILL");
             server.ended().await;
             let new = "SELECT delivery_id::text FROM outbox_deliveries WHERE seq > $1 ORDER BY seq";
             let new = world.sql.query(new, &[&i64::try_from(ids.len()).unwrap()]).await.unwrap();
             ids.extend(new.iter().map(|row| row.get::<_, String>(0)));
-            assert_eq!(ids.len(), n, "every push has a delivery:\n{}", log());
+            assert_eq!(ids.len(), n, "every push has a delivery:\n{}", world.log());
             server = world.serve();
         }
     }
-    assert_eq!(world.pending().await, 50, "no delivery finishes during the outage:\n{}", log());
-    eventually(least + SOON, async || (begun.elapsed() >= least).then_some(())).await;
+    assert_eq!(world.pending().await, 50, "no delivery finishes during the outage:\n{}", world.log());
+    eventually(least + DEADLINE, async || (begun.elapsed() >= least).then_some(())).await;
     world.until("a failed attempt", "SELECT (count(*) > 0)::integer::bigint FROM outbox_attempts").await;
     let receiver = Receiver::start_at(address, |_| Answer::status(200)).await;
     world.drained().await;
@@ -202,7 +201,7 @@ fn value(text: &str, name: &str) -> Option<f64> {
 }
 
 #[tokio::test]
-async fn workers_elsewhere_share_the_work() {
+async fn separate_workers_deliver_each_event_once() {
     let world = World::new().await;
     let server = world.serve();
     let mut workers: Vec<_> =
@@ -236,20 +235,20 @@ async fn the_commit_can_be_fetched_when_its_webhook_arrives() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    // Looks before it answers: nothing of the push may still be on its way then.
+    // The receiver fetches before it responds, so the push must be complete on disk.
     let fetched = world.git.init_bare("fetched").await;
-    let git = |folder: &Path, arguments: &[&str]| {
-        let output = std::process::Command::new("git").arg("-C").arg(folder).args(arguments).output().unwrap();
+    let git = |directory: &Path, arguments: &[&str]| {
+        let output = std::process::Command::new("git").arg("-C").arg(directory).args(arguments).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
-    let (folder, from) = (fetched.path().to_owned(), url.clone());
+    let (directory, from) = (fetched.path().to_owned(), url.clone());
     let receiver = Receiver::start(move |request| {
         let payload: serde_json::Value = serde_json::from_slice(&request.body).unwrap();
         let (name, after) = (payload["ref"].as_str().unwrap(), payload["after"].as_str().unwrap());
-        let shown = git(&folder, &["ls-remote", &from, name]) == format!("{after}\t{name}\n");
-        git(&folder, &["fetch", "--quiet", &from, name]);
-        let there = git(&folder, &["cat-file", "-t", after]) == "commit\n";
-        Answer::status(if shown && there { 200 } else { 500 })
+        let shown = git(&directory, &["ls-remote", &from, name]) == format!("{after}\t{name}\n");
+        git(&directory, &["fetch", "--quiet", &from, name]);
+        let is_commit = git(&directory, &["cat-file", "-t", after]) == "commit\n";
+        Answer::status(if shown && is_commit { 200 } else { 500 })
     })
     .await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "60s"]);
@@ -257,7 +256,7 @@ async fn the_commit_can_be_fetched_when_its_webhook_arrives() {
     for n in 0..30 {
         work.commit("file", &n.to_string()).await;
         work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-        // The next push comes after the look, so that the ref must show this very commit.
+        // The next push must not move the ref before the receiver has checked it.
         receiver.wait_for(n + 1).await;
     }
     world.drained().await;
@@ -266,7 +265,7 @@ async fn the_commit_can_be_fetched_when_its_webhook_arrives() {
 }
 
 #[tokio::test]
-async fn the_metrics_tell_what_waits() {
+async fn metrics_report_pending_deliveries() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use crate::world::{SOON, World};
+use crate::world::{DEADLINE, World};
 
 async fn publish(world: &World) {
     let sql = "SELECT outbox_enqueue_many(ARRAY['OrderPlaced'], ARRAY['order'], ARRAY['{}'::bytea])";
@@ -13,14 +13,14 @@ async fn publish(world: &World) {
 
 /// Waits until the only endpoint has this health, pending count and dead-letter count.
 async fn wait_for_status(world: &World, expected: Value) -> Value {
-    eventually(SOON, async || {
+    eventually(DEADLINE, async || {
         let listed = world.json(&["endpoint", "list"])[0].take();
         (json!([listed["health"], listed["pending"], listed["dead_letters"]]) == expected).then_some(listed)
     })
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_dead_letter_alerts_until_its_replay_reaches_the_corrected_url() {
     let (world, fixed) = (World::new().await, Receiver::accepting().await);
     let broken = Receiver::start(|_| Answer::status(401)).await;
@@ -46,7 +46,7 @@ async fn a_dead_letter_alerts_until_its_replay_reaches_the_corrected_url() {
     assert_eq!(world.count("SELECT count(*) FROM alerts").await, 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn text_output_hides_credentials_unless_revealed() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     world.endpoint("ci", "*", &receiver.url("/?key=hush1"), &["--header", "X-Team: hush2"]);
@@ -63,7 +63,7 @@ async fn text_output_hides_credentials_unless_revealed() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_new_url_closes_the_circuit() {
     let (world, broken) = (World::new().await, Receiver::start(|_| Answer::Reset).await);
     let _server = world.serve();

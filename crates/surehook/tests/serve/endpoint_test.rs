@@ -13,7 +13,7 @@ fn failure(world: &World, arguments: &[&str]) -> String {
     text
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn prints_the_request_as_sent_and_the_response() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     let headers = vec![("X-Jobs".into(), "0".into())];
@@ -33,7 +33,7 @@ async fn prints_the_request_as_sent_and_the_response() {
     assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_exit_status_follows_the_endpoints_rules() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     world.endpoint("ci", "*", &receiver.url("/"), &["--accept-status", "301"]);
@@ -59,7 +59,7 @@ async fn the_exit_status_follows_the_endpoints_rules() {
     assert_eq!(receiver.requests().len(), 8);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn latest_respects_the_scope_and_the_filters() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     let server = world.serve();
@@ -90,7 +90,7 @@ async fn latest_respects_the_scope_and_the_filters() {
     assert_eq!(world.json(&["delivery", "list"]), json!([]));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn surehook_receive_verifies_a_ping_and_builds_nothing() {
     let world = World::new().await;
     let arguments = ["receive", "--listen", "127.0.0.1:0", "--exec", "true"];

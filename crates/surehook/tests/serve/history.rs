@@ -47,7 +47,7 @@ fn history() -> String {
 }
 
 #[tokio::test]
-async fn a_long_history_goes_in_and_comes_back_whole_with_one_event_per_ref() {
+async fn long_history_round_trips_with_one_event_per_ref() {
     let world = World::new().await;
     // Without frequent scans, which could capture the push in two parts.
     let server = world.start_with(&world.database_url, &["serve", "--listen", "127.0.0.1:0"]);
@@ -74,31 +74,31 @@ async fn a_long_history_goes_in_and_comes_back_whole_with_one_event_per_ref() {
     assert!(fsck.status.success() && fsck.stderr.is_empty(), "{}", String::from_utf8_lossy(&fsck.stderr));
 
     world.drained().await;
-    let told = payloads(&receiver.requests());
-    let sequences: Vec<i64> = told.iter().map(|p| p["sequence"].as_i64().unwrap()).collect();
+    let delivered = payloads(&receiver.requests());
+    let sequences: Vec<i64> = delivered.iter().map(|p| p["sequence"].as_i64().unwrap()).collect();
     assert_eq!(
         sequences,
         (1..=i64::try_from(refs.lines().count()).unwrap()).collect::<Vec<_>>(),
         "one event per ref, in order"
     );
-    let mut names: Vec<&str> = told.iter().map(|p| p["ref"].as_str().unwrap()).collect();
+    let mut names: Vec<&str> = delivered.iter().map(|p| p["ref"].as_str().unwrap()).collect();
     names.sort_unstable();
     let expected: Vec<&str> = refs.lines().map(|line| line.rsplit_once('\t').unwrap().1).collect();
     assert_eq!(names, expected);
-    let new_commits: i64 = told.iter().map(|p| p["total_commits"].as_i64().unwrap()).sum();
+    let new_commits: i64 = delivered.iter().map(|p| p["total_commits"].as_i64().unwrap()).sum();
     assert_eq!(new_commits, i64::try_from(COMMITS).unwrap(), "each commit is new exactly once");
     // Of the default branch all is new: the newest hundred of its commits, oldest first.
-    let first = told.iter().find(|p| p["ref"] == "refs/heads/main").unwrap();
+    let first = delivered.iter().find(|p| p["ref"] == "refs/heads/main").unwrap();
     let listed: Vec<&str> = first["commits"].as_array().unwrap().iter().map(|c| c["id"].as_str().unwrap()).collect();
     let name = first["ref"].as_str().unwrap();
     let newest = source.ok(["rev-list", "--max-count=100", "--reverse", name]).await;
     assert_eq!(listed, newest.lines().collect::<Vec<_>>(), "{name}");
     assert_eq!(first["total_commits"].to_string(), source.ok(["rev-list", "--count", name]).await);
-    for payload in &told {
+    for payload in &delivered {
         let after = source.ok(["rev-parse", &format!("{}^{{commit}}", payload["ref"].as_str().unwrap())]).await;
         assert_eq!(payload["head_commit"]["id"], after.trim(), "the head is the peeled commit");
     }
-    // A later push brings exactly what is new, oldest first.
+    // A later push lists only its new commits, oldest first.
     let work = world.git.clone(&url, "work").await;
     work.ok(["checkout", "--quiet", "main"]).await;
     let (first, second) = (work.commit("a", "1").await, work.commit("b", "2").await);

@@ -5,21 +5,12 @@ use std::collections::BTreeMap;
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_testkit::try_eventually;
 
-use crate::world::{Running, SECRET, SOON, World};
+use crate::world::{DEADLINE, SECRET, World};
 
 const LETTERS: i64 = 120;
 
-fn worker(world: &World) -> Running {
-    world.start_with(&world.database_url, &["worker", "--listen", "127.0.0.1:0"])
-}
-
-async fn until_done(world: &World, items: i64) {
-    let sql = format!("SELECT count(*) FROM outbox_jobs WHERE items_done >= {items}");
-    world.until(&format!("{items} items"), &sql).await;
-}
-
 #[tokio::test]
-async fn whoever_is_killed_in_the_middle_of_a_job_each_letter_is_replayed_once() {
+async fn replay_job_replays_each_dead_letter_once_across_kills() {
     let world = World::new().await;
     let receiver = Receiver::start(|_| Answer::status(500)).await;
     let url = receiver.url("/");
@@ -30,7 +21,7 @@ async fn whoever_is_killed_in_the_middle_of_a_job_each_letter_is_replayed_once()
         let sql = "SELECT outbox_enqueue('RepositoryPushed', $1, $2)";
         world.sql.query_one(sql, &[&format!("repo-{}", n % 4), &payload.as_bytes()]).await.unwrap();
     }
-    let mut first = worker(&world);
+    let mut first = world.worker();
     world.until("the dead", &format!("SELECT (count(*) = {LETTERS})::integer::bigint FROM outbox_dlq")).await;
     first.signal("KILL");
     first.ended().await;
@@ -38,18 +29,18 @@ async fn whoever_is_killed_in_the_middle_of_a_job_each_letter_is_replayed_once()
     let counted = world.json(&["dlq", "replay", "--all", "--dry-run"]);
     assert_eq!((&counted["letters"], &counted["counts"][0]["endpoint_name"]), (&LETTERS.into(), &"ci".into()));
 
-    // No worker runs: the command does the steps itself, until it is killed.
+    // Without a worker, the command runs the job itself until it is killed.
     let mut command =
         world.command(&world.database_url, &["dlq", "replay", "--all", "--rate", "30", "--json"]).spawn().unwrap();
-    until_done(&world, 15).await;
+    world.until_job_items(15).await;
     command.kill().unwrap();
     command.wait().unwrap();
-    // A worker goes on with it, until it is killed too. Then two of them do.
-    let mut second = worker(&world);
-    until_done(&world, 60).await;
+    // A worker continues the job until it is killed too, and then two workers finish it.
+    let mut second = world.worker();
+    world.until_job_items(60).await;
     second.signal("KILL");
     second.ended().await;
-    let nodes = [worker(&world), worker(&world)];
+    let nodes = [world.worker(), world.worker()];
     world.until("the end of the job", "SELECT (state = 'done')::integer::bigint FROM outbox_jobs").await;
     world.drained().await;
 
@@ -72,7 +63,7 @@ async fn whoever_is_killed_in_the_middle_of_a_job_each_letter_is_replayed_once()
 
     let (_, metrics) = nodes[0].get("/metrics").await;
     assert!(metrics.contains("surehook_jobs_running 0"), "{metrics}");
-    let counted = try_eventually(SOON, async || {
+    let counted = try_eventually(DEADLINE, async || {
         let mut items = 0;
         for node in &nodes {
             let (_, text) = node.get("/metrics").await;
@@ -87,7 +78,7 @@ async fn whoever_is_killed_in_the_middle_of_a_job_each_letter_is_replayed_once()
 }
 
 #[tokio::test]
-async fn a_detached_job_is_watched_cancelled_and_resumed() {
+async fn detached_job_can_be_cancelled_and_resumed() {
     let world = World::new().await;
     let add = ["endpoint", "add", "ci", "--repo", "*", "--url", "https://ci.example.com/"];
     world.run(&add);
@@ -107,9 +98,9 @@ async fn a_detached_job_is_watched_cancelled_and_resumed() {
     assert_eq!(world.json(&["job", "list", "--state", "running"]), serde_json::json!([]));
 }
 
-/// What was accepted is told, also when its repository is deleted in between; its history stays readable.
+/// The repository's events also stay readable.
 #[tokio::test]
-async fn a_deleted_repository_leaves_what_was_accepted_to_be_delivered() {
+async fn pending_deliveries_survive_repository_deletion() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");

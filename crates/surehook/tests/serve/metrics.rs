@@ -1,4 +1,4 @@
-//! What a scrape says, held against what people watch it with: `promtool`, the alert rules and the dashboard in deploy/.
+//! Metrics, checked against `promtool`, the documentation, and the alert rules and dashboard in deploy/.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -8,7 +8,7 @@ use surehook::store::alerts::kind_names;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::Receiver;
 
-use crate::world::{SOON, World};
+use crate::world::{DEADLINE, World};
 
 const RULES: &str = include_str!("../../../../deploy/prometheus-rules.yml");
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana-dashboard.json");
@@ -20,7 +20,7 @@ fn named(text: &str) -> BTreeSet<&str> {
 }
 
 #[tokio::test]
-async fn what_is_watched_is_there() {
+async fn metrics_used_by_the_rules_and_the_dashboard_exist() {
     let world = World::new().await;
     let server = world.serve();
     let (status, text) = server.get("/metrics").await;
@@ -43,7 +43,7 @@ async fn what_is_watched_is_there() {
 }
 
 #[tokio::test]
-async fn promtool_has_one_objection_which_is_known() {
+async fn promtool_objects_only_to_outbox_pending_count() {
     if !surehook_testkit::prerequisite::programs(&["promtool"]) {
         return;
     }
@@ -60,10 +60,10 @@ async fn promtool_has_one_objection_which_is_known() {
         .unwrap();
     child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
-    let objections = String::from_utf8(output.stderr).unwrap();
+    let violations = String::from_utf8(output.stderr).unwrap();
     // The one name that is fixed from outside ends like a histogram's count.
-    for line in objections.lines() {
-        assert!(line.starts_with("outbox_pending_count "), "{objections}");
+    for line in violations.lines() {
+        assert!(line.starts_with("outbox_pending_count "), "{violations}");
     }
 }
 
@@ -75,8 +75,8 @@ fn the_alert_rules_pass_their_tests() {
     let deploy = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy");
     for arguments in [["check", "rules", "prometheus-rules.yml"], ["test", "rules", "prometheus-rules-test.yml"]] {
         let output = Command::new("promtool").args(arguments).current_dir(deploy).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{said}");
+        let message = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{message}");
     }
 }
 
@@ -139,7 +139,7 @@ fn value(text: &str, name: &str) -> f64 {
 }
 
 #[tokio::test]
-async fn the_document_says_what_a_scrape_shows() {
+async fn documented_metrics_match_a_scrape() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -156,7 +156,7 @@ async fn the_document_says_what_a_scrape_shows() {
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
         .map(|(name, kind)| (name.to_owned(), kind.to_owned()))
         .collect();
-    // One has a series only where a week is held, which takes a month.
+    // This metric has a series only while an expired partition is kept.
     let always = documented.iter().filter(|row| row.name != "surehook_retention_held_weeks");
     let written: BTreeSet<_> = always.map(|row| (row.name.clone(), row.kind.clone())).collect();
     assert_eq!(written, shown, "docs/metrics.md against /metrics");
@@ -188,7 +188,7 @@ async fn the_document_says_what_a_scrape_shows() {
 }
 
 #[tokio::test]
-async fn without_workers_the_age_of_due_work_climbs_and_a_drain_brings_it_back_to_zero() {
+async fn due_age_grows_without_workers_and_resets_after_a_drain() {
     let world = World::new().await;
     let server = world.serve();
     world.until("a worker", "SELECT count(*) FROM outbox_workers WHERE heartbeat >= 2").await;
@@ -204,7 +204,7 @@ async fn without_workers_the_age_of_due_work_climbs_and_a_drain_brings_it_back_t
         assert_eq!(status, 200, "{text}");
         text
     };
-    let nobody = eventually(SOON, async || {
+    let nobody = eventually(DEADLINE, async || {
         let text = scrape().await;
         (value(&text, "surehook_workers_alive") == 0.0).then_some(text)
     })
@@ -220,7 +220,7 @@ async fn without_workers_the_age_of_due_work_climbs_and_a_drain_brings_it_back_t
         .await
         .unwrap();
     let first = value(&scrape().await, "surehook_outbox_oldest_due_age_seconds");
-    let text = eventually(SOON, async || {
+    let text = eventually(DEADLINE, async || {
         let text = scrape().await;
         (value(&text, "surehook_outbox_oldest_due_age_seconds") >= first + 2.0).then_some(text)
     })
@@ -244,7 +244,8 @@ async fn without_workers_the_age_of_due_work_climbs_and_a_drain_brings_it_back_t
 }
 
 #[tokio::test]
-async fn an_old_transaction_and_what_it_keeps_from_being_cleaned_up_are_shown() {
+async fn old_transaction_and_its_dead_rows_are_reported() {
+    let started = std::time::Instant::now();
     let world = World::new().await;
     let server = world.serve();
     let mut client = world.database.client().await;
@@ -262,19 +263,20 @@ async fn an_old_transaction_and_what_it_keeps_from_being_cleaned_up_are_shown() 
         let all = samples(text);
         all.into_iter().find(|(name, labels, _)| name == "surehook_database_dead_rows" && is_lanes(labels)).unwrap().2
     };
-    let text = eventually(SOON, async || {
+    let text = eventually(DEADLINE, async || {
         let (_, text) = server.get("/metrics").await;
         (dead(&text) >= 50.0 && value(&text, "surehook_database_oldest_transaction_seconds") >= 2.0).then_some(text)
     })
     .await;
-    assert!(value(&text, "surehook_database_oldest_transaction_seconds") < 60.0);
+    let age_s = value(&text, "surehook_database_oldest_transaction_seconds");
+    assert!(age_s <= started.elapsed().as_secs_f64().ceil(), "no transaction is older than its database: {age_s}");
     // Autovacuum works while it is open, and in vain.
     world.sql.batch_execute("VACUUM outbox_lanes").await.unwrap();
     let still: i64 = world.count("SELECT n_dead_tup FROM pg_stat_user_tables WHERE relname = 'outbox_lanes'").await;
     assert!(still >= 50, "{still}");
     old.rollback().await.unwrap();
-    eventually(SOON, async || {
-        // Repeated, because the worker's sessions can report their dead rows after a VACUUM.
+    eventually(DEADLINE, async || {
+        // Repeated, because the worker's connections can report their dead rows after a VACUUM.
         world.sql.batch_execute("VACUUM outbox_lanes").await.unwrap();
         let (_, text) = server.get("/metrics").await;
         (dead(&text) == 0.0 && value(&text, "surehook_database_oldest_transaction_seconds") < 2.0).then_some(())

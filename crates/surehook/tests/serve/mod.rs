@@ -16,6 +16,6 @@ mod paging;
 mod redeliver;
 mod repositories;
 mod restore;
+mod shutdown;
 mod slow_receivers;
-mod stops;
 mod watchdog;

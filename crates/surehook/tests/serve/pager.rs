@@ -1,12 +1,11 @@
-//! A stand-in for PagerDuty: refuses what its Events API v2 refuses by its public documentation, and keeps a book of what
-//! was triggered and resolved, by key.
+//! A mock of PagerDuty. It rejects requests that violate the documented Events API v2, and counts triggers and resolves
+//! by key.
 
 use serde_json::Value;
 use surehook_testkit::receiver::{Answer, Receiver, Request};
 use surehook_testkit::try_eventually;
-use tokio::runtime::{Handle, RuntimeFlavor};
 
-use crate::world::{SOON, World};
+use crate::world::{DEADLINE, World};
 
 pub(crate) const ROUTING_KEY: &str = "0123456789abcdef0123456789abcdef";
 
@@ -14,7 +13,7 @@ pub(crate) struct Pager {
     pub(crate) receiver: Receiver,
 }
 
-/// What was accepted for one key.
+/// The accepted messages for one key.
 #[derive(Debug, Default)]
 pub(crate) struct Incident {
     pub(crate) triggers: Vec<Value>,
@@ -22,12 +21,9 @@ pub(crate) struct Incident {
 }
 
 impl Pager {
-    /// Needs a multi-threaded runtime. Otherwise a blocking command in the test delays the response, and the sender's
-    /// retry is counted as another page.
     pub(crate) async fn start() -> Self {
-        assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread);
-        let answer = |request: &Request| Answer::status(if objections(request).is_empty() { 202 } else { 400 });
-        Self { receiver: Receiver::start(answer).await }
+        let respond = |request: &Request| Answer::status(if violations(request).is_empty() { 202 } else { 400 });
+        Self { receiver: Receiver::start(respond).await }
     }
 
     pub(crate) fn url(&self) -> String {
@@ -41,12 +37,12 @@ impl Pager {
         world.run(&[&arguments[..], &["--url", &url, "--allow-private"]].concat());
     }
 
-    /// What was said under keys that begin like this. A repetition of a trigger that is open is counted as one more.
+    /// The messages for keys with this prefix. A repeated trigger is counted again.
     pub(crate) fn incident(&self, key: &str) -> Incident {
         let mut incident = Incident::default();
         for request in self.receiver.requests() {
-            let objections = objections(&request);
-            assert!(objections.is_empty(), "{objections:?}: {}", request.text());
+            let violations = violations(&request);
+            assert!(violations.is_empty(), "{violations:?}: {}", request.text());
             let body: Value = serde_json::from_str(request.text()).unwrap();
             if !body["dedup_key"].as_str().unwrap().starts_with(key) {
                 continue;
@@ -61,21 +57,20 @@ impl Pager {
 
     /// Waits until it was triggered, and resolved, this often; not more often either. Returns the last trigger.
     pub(crate) async fn until(&self, world: &World, key: &str, triggers: usize, resolves: usize) -> Value {
-        let met = try_eventually(SOON, async || {
+        let met = try_eventually(DEADLINE, async || {
             let now = self.incident(key);
             (now.triggers.len() >= triggers && now.resolves >= resolves).then_some(())
         })
         .await;
-        let log = || std::fs::read_to_string(world.data().join("log")).unwrap_or_default();
         let now = self.incident(key);
-        assert!(met.is_some(), "{key}: {now:?}\n{}", log());
-        assert_eq!((now.triggers.len(), now.resolves), (triggers, resolves), "{key}: {now:?}\n{}", log());
+        assert!(met.is_some(), "{key}: {now:?}\n{}", world.log());
+        assert_eq!((now.triggers.len(), now.resolves), (triggers, resolves), "{key}: {now:?}\n{}", world.log());
         now.triggers.last().cloned().unwrap_or_default()
     }
 }
 
-/// What PagerDuty would not accept.
-pub(crate) fn objections(request: &Request) -> Vec<String> {
+/// The reasons why PagerDuty would reject this request.
+pub(crate) fn violations(request: &Request) -> Vec<String> {
     let mut found = Vec::new();
     let mut unless = |good: bool, what: &str| {
         if !good {

@@ -1,4 +1,4 @@
-//! Each kind of alert over HTTP to a stand-in for PagerDuty: one trigger, no second one while it is open, one resolve.
+//! Each kind of alert reaches a mock of PagerDuty as one trigger and one resolve.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,9 +10,9 @@ use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
 use super::pager::Pager;
-use crate::world::{Running, SOON, World};
+use crate::world::{DEADLINE, Running, World};
 
-/// Settings under which alerts come soon. `more` goes on where the section `alerts` ends.
+/// Writes settings with low alert thresholds. `more` is appended to the `alerts` section.
 fn config(world: &World, more: &str) -> PathBuf {
     let path = world.data().join("paging.toml");
     let text = format!(
@@ -27,16 +27,16 @@ fn start(world: &World, command: &str, config: &std::path::Path, environment: &[
     world.start_in(&world.database_url, &arguments, environment)
 }
 
-/// Waits until the watch has looked several times.
-async fn looked_at_again(world: &World) {
-    let looks =
+/// Waits for several more alert checks.
+async fn until_more_alert_checks(world: &World) {
+    let checks =
         "SELECT sum(seq_scan + coalesce(idx_scan, 0))::bigint FROM pg_stat_user_tables WHERE relname = 'alerts'";
-    let before = world.count(looks).await;
-    world.until("the watch has looked again", &format!("SELECT (({looks}) >= {before} + 12)::integer::bigint")).await;
+    let before = world.count(checks).await;
+    world.until("more alert checks", &format!("SELECT (({checks}) >= {before} + 12)::integer::bigint")).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_is_silent_pages_once_and_resolves_when_it_answers() {
+#[tokio::test]
+async fn open_circuit_pages_once_and_resolves_on_recovery() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
@@ -56,8 +56,8 @@ async fn an_endpoint_that_is_silent_pages_once_and_resolves_when_it_answers() {
     let shown = world.run(&["endpoint", "show", "ci"]);
     let circuit = shown.lines().find(|line| line.contains("circuit opened")).unwrap_or_else(|| panic!("{shown}"));
     let before = circuit.split_once(" consecutive failures").map(|(before, _)| before);
-    let silences: Option<u32> = before.and_then(|before| before.rsplit(' ').next()?.parse().ok());
-    assert!(silences.is_some_and(|silences| silences >= 5), "fewer open no circuit: {circuit}");
+    let failures: Option<u32> = before.and_then(|before| before.rsplit(' ').next()?.parse().ok());
+    assert!(failures.is_some_and(|failures| failures >= 5), "fewer open no circuit: {circuit}");
     let page = pager.until(&world, "surehook:circuit_open:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
     ci.answer_all(Answer::status(200));
@@ -70,8 +70,8 @@ async fn an_endpoint_that_is_silent_pages_once_and_resolves_when_it_answers() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_waits_for_too_long_pages_once_and_resolves_when_it_is_through() {
+#[tokio::test]
+async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
     let world = World::new().await;
     let config = config(&world, "oldest_pending_s = 1\nrunbook_url = \"https://wiki.example.com/surehook\"\n");
     let server = start(&world, "serve", &config, &[]);
@@ -88,14 +88,14 @@ async fn what_waits_for_too_long_pages_once_and_resolves_when_it_is_through() {
     let details = &page["payload"]["custom_details"];
     assert!(details["what to do"].as_str().unwrap().contains("surehook endpoint show ci"), "{details}");
     assert_eq!(page["links"][0]["href"], "https://wiki.example.com/surehook#oldest_pending");
-    looked_at_again(&world).await;
+    until_more_alert_checks(&world).await;
     ci.answer_all(Answer::status(200));
     pager.until(&world, "surehook:oldest_pending:", 1, 1).await;
     pager.until(&world, "surehook:", 1, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_endpoint_that_is_gone_pages_until_it_is_resumed() {
+#[tokio::test]
+async fn gone_endpoint_pages_until_it_is_resumed() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
@@ -113,24 +113,24 @@ async fn an_endpoint_that_is_gone_pages_until_it_is_resumed() {
     pager.until(&world, "surehook:endpoint_gone:", 1, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_storage_that_is_away_pages_until_it_is_back() {
+#[tokio::test]
+async fn unavailable_storage_pages_until_it_returns() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
     pager.register(&world);
     world.repository(&server, "app");
-    let (there, away) = (world.data().join("repositories"), world.data().join("away"));
-    std::fs::rename(&there, &away).unwrap();
+    let (there, unmounted) = (world.data().join("repositories"), world.data().join("away"));
+    std::fs::rename(&there, &unmounted).unwrap();
     let page = pager.until(&world, "surehook:storage_unavailable:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "critical");
-    looked_at_again(&world).await;
-    std::fs::rename(&away, &there).unwrap();
+    until_more_alert_checks(&world).await;
+    std::fs::rename(&unmounted, &there).unwrap();
     pager.until(&world, "surehook:storage_unavailable:", 1, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_ref_that_moves_past_the_server_pages_and_a_push_does_not() {
+#[tokio::test]
+async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, "drift_quiet_s = 3\n"), &[]);
     let pager = Pager::start().await;
@@ -142,7 +142,7 @@ async fn a_ref_that_moves_past_the_server_pages_and_a_push_does_not() {
         work.commit("file", &n.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     }
-    world.until("all are told", "SELECT (count(*) = 20)::integer::bigint FROM outbox_events").await;
+    world.until("all events", "SELECT (count(*) = 20)::integer::bigint FROM outbox_events").await;
     let bare = world.data().join("repositories/app.git");
     let moved = Command::new("git")
         .args(["-C", bare.to_str().unwrap(), "update-ref", "refs/heads/past", "refs/heads/main"])
@@ -157,8 +157,8 @@ async fn a_ref_that_moves_past_the_server_pages_and_a_push_does_not() {
     pager.until(&world, "surehook:drift:", 1, 1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_hangs_pages_until_it_moves_again() {
+#[tokio::test]
+async fn stalled_worker_pages_until_it_resumes() {
     let world = World::new().await;
     let config = config(&world, "");
     let server = start(&world, "serve", &config, &[]);
@@ -173,7 +173,7 @@ async fn a_worker_that_hangs_pages_until_it_moves_again() {
         .until("three workers", "SELECT (count(*) = 3)::integer::bigint FROM outbox_workers WHERE heartbeat >= 2")
         .await;
 
-    // One loop of one worker hangs: its heartbeat goes on.
+    // One loop of one worker stalls while its heartbeat continues.
     let ci = Receiver::accepting().await;
     world.endpoint("ci", "*", &ci.url("/"), &[]);
     std::fs::write(points.join("claim.chosen"), "").unwrap();
@@ -190,18 +190,18 @@ async fn a_worker_that_hangs_pages_until_it_moves_again() {
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.contains("its claims loop is stalled"), "{summary}");
     assert!(summary.contains(&format!("(process {})", hangs.id())), "{summary}");
-    looked_at_again(&world).await;
+    until_more_alert_checks(&world).await;
     std::fs::remove_file(&reached).unwrap();
     pager.until(&world, "surehook:worker_stuck:", 1, 1).await;
 
-    // All of another stands still: the others take over, and somebody is told.
-    // Drained first: a page that this worker had sent but not recorded would be sent again.
+    // Another worker stalls entirely: the others take over and send an alert. Drain first, because a page that this
+    // worker had sent but not recorded would be sent again.
     world.drained().await;
     stopped.signal("STOP");
     let page = pager.until(&world, "surehook:worker_stuck:", 2, 1).await;
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.contains(&format!("(process {})", stopped.id())), "{summary}");
-    let shown = eventually(SOON, async || {
+    let shown = eventually(DEADLINE, async || {
         let (status, text) = server.get("/metrics").await;
         (status == 200 && text.contains("surehook_workers_stuck 1\n")).then_some(text)
     })
@@ -211,8 +211,8 @@ async fn a_worker_that_hangs_pages_until_it_moves_again() {
     pager.until(&world, "surehook:worker_stuck:", 2, 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn work_without_a_worker_is_an_alert_which_the_next_worker_tells() {
+#[tokio::test]
+async fn alert_about_missing_workers_is_sent_by_the_next_worker() {
     let world = World::new().await;
     let pager = Pager::start().await;
     pager.register(&world);
@@ -223,12 +223,12 @@ async fn work_without_a_worker_is_an_alert_which_the_next_worker_tells() {
     let database = Database::connect(&world.database_url, "test", 1).unwrap();
     let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute: Vec::new() };
     let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
-    let told = watch(&database, &settings, nothing).await.unwrap().told;
-    assert_eq!(told, 1);
+    let alerts_sent = watch(&database, &settings, nothing).await.unwrap().told;
+    assert_eq!(alerts_sent, 1);
     let open = world.json(&["alert", "list"]);
     assert_eq!(open[0]["kind"], "workers_away", "{open}");
     database.close().await;
-    // That one said nothing; here it is told anew, as a process would that has hung and goes on.
+    // That check rendered an empty message. Mark the alert as unsent, so that the server sends it.
     world.sql.batch_execute("DELETE FROM outbox_lanes WHERE ordering_key LIKE 'surehook.alerts%'").await.unwrap();
     world.sql.batch_execute("UPDATE alerts SET told = NULL").await.unwrap();
     let _server = start(&world, "serve", &config(&world, ""), &[]);
@@ -238,8 +238,8 @@ async fn work_without_a_worker_is_an_alert_which_the_next_worker_tells() {
     assert_eq!(ci.requests().len(), 1);
 }
 
-/// How many beginnings and ends one turn tells of, with these kinds muted.
-async fn told(database: &Database, mute: &[&str]) -> usize {
+/// Runs one alert check with these kinds muted, and returns the number of triggers and resolves that it sent.
+async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
     let mute = mute.iter().map(|kind| (*kind).to_owned()).collect();
     let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute };
     let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
@@ -247,35 +247,35 @@ async fn told(database: &Database, mute: &[&str]) -> usize {
 }
 
 #[tokio::test]
-async fn whoever_was_told_of_a_beginning_is_told_of_the_end() {
+async fn resolution_is_sent_only_if_the_trigger_was_sent() {
     let world = World::new().await;
     world.endpoint("ci", "*", "http://127.0.0.1:9/", &[]);
     let database = Database::connect(&world.database_url, "test", 1).unwrap();
     let gone = "UPDATE endpoints SET state = 'paused', state_reason = 'it answered 410'";
     let back = "UPDATE endpoints SET state = 'active', state_reason = NULL";
-    for (muted_first, muted_then, tells) in [(&[][..], &["endpoint_gone"][..], 1), (&["endpoint_gone"], &[], 0)] {
+    for (muted_first, muted_later, expected) in [(&[][..], &["endpoint_gone"][..], 1), (&["endpoint_gone"], &[], 0)] {
         world.sql.batch_execute(gone).await.unwrap();
-        assert_eq!(told(&database, muted_first).await, tells);
+        assert_eq!(alerts_sent(&database, muted_first).await, expected);
         world.sql.batch_execute(back).await.unwrap();
-        assert_eq!(told(&database, muted_then).await, tells);
+        assert_eq!(alerts_sent(&database, muted_later).await, expected);
     }
     database.close().await;
 }
 
 /// Who pages has one page for both: the end of the first must not close that of the second.
 #[tokio::test]
-async fn an_alert_that_begins_anew_at_once_stays_open() {
+async fn reopened_alert_is_not_closed_by_the_earlier_resolution() {
     let world = World::new().await;
     let database = Database::connect(&world.database_url, "test", 1).unwrap();
     let begins = "INSERT INTO alerts (kind, subject, details, opened_at) VALUES ('storage_unavailable', 'disk', 'away', clock_timestamp())";
     let ends = "UPDATE alerts SET resolved_at = clock_timestamp() WHERE resolved_at IS NULL";
-    let said = "SELECT string_agg(convert_from(payload, 'UTF8'), ' ' ORDER BY created_at, position_in_call) FROM outbox_events";
+    let sent_states = "SELECT string_agg(convert_from(payload, 'UTF8'), ' ' ORDER BY created_at, position_in_call) FROM outbox_events";
     let states = async || {
         let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute: Vec::new() };
         let state = |alert: &Alert| if alert.resolved_at.is_some() { b"end".to_vec() } else { b"begin".to_vec() };
         let render = |alert: &Alert| RenderedAlert { native: state(alert), pagerduty: b"{}".to_vec() };
         watch(&database, &settings, render).await.unwrap();
-        world.sql.query_one(said, &[]).await.unwrap().get::<_, String>(0)
+        world.sql.query_one(sent_states, &[]).await.unwrap().get::<_, String>(0)
     };
     for sql in [begins, ends, begins] {
         world.sql.batch_execute(sql).await.unwrap();
@@ -290,7 +290,7 @@ async fn an_alert_that_begins_anew_at_once_stays_open() {
 }
 
 #[tokio::test]
-async fn a_circuit_that_is_open_only_where_nothing_is_sent_is_no_alert() {
+async fn open_circuit_alert_resolves_when_another_worker_succeeds() {
     let world = World::new().await;
     world.endpoint("ci", "*", "http://127.0.0.1:9/", &[]);
     let database = Database::connect(&world.database_url, "test", 1).unwrap();
@@ -298,16 +298,16 @@ async fn a_circuit_that_is_open_only_where_nothing_is_sent_is_no_alert() {
                 INSERT INTO outbox_windows (endpoint_id, worker_id, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at)
                 SELECT endpoint_id, worker_id, 0, 1, 5, 'open', now() - interval '5 minutes', now(), now() - interval '5 minutes' FROM endpoints, outbox_workers";
     world.sql.batch_execute(open).await.unwrap();
-    assert_eq!(told(&database, &[]).await, 1);
+    assert_eq!(alerts_sent(&database, &[]).await, 1);
     let by_another = "INSERT INTO endpoint_successes SELECT endpoint_id, now() - interval '1 minute' FROM endpoints";
     world.sql.batch_execute(by_another).await.unwrap();
-    assert_eq!(told(&database, &[]).await, 1, "it ends");
+    assert_eq!(alerts_sent(&database, &[]).await, 1, "it ends");
     assert_eq!(world.json(&["alert", "list"]), serde_json::json!([]));
     database.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn kinds_that_are_muted_are_shown_and_told_to_nobody() {
+#[tokio::test]
+async fn muted_alerts_are_listed_but_not_sent() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, "mute = [\"endpoint_gone\"]\n"), &[]);
     let pager = Pager::start().await;
@@ -318,12 +318,7 @@ async fn kinds_that_are_muted_are_shown_and_told_to_nobody() {
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    world
-        .until(
-            "it is told of by no event",
-            "SELECT count(*) FROM alerts WHERE kind = 'endpoint_gone' AND told = 'muted'",
-        )
-        .await;
+    world.until("the muted alert", "SELECT count(*) FROM alerts WHERE kind = 'endpoint_gone' AND told = 'muted'").await;
     assert_eq!(
         world.json(&["alert", "list"])[0]["what_to_do"][1].as_str().unwrap().split(':').next(),
         Some("If it is still in use")

@@ -49,7 +49,7 @@ impl Fixture {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_published_delivery_is_sent_again_with_the_same_body() {
     for options in [&[][..], &["--unordered"]] {
         let fixture = Fixture::new(options).await;
@@ -63,7 +63,7 @@ async fn a_published_delivery_is_sent_again_with_the_same_body() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_rejected_redelivery_becomes_a_dead_letter_that_can_be_redelivered() {
     let fixture = Fixture::new(&[]).await;
     let id = fixture.deliver("main").await;
@@ -78,7 +78,7 @@ async fn a_rejected_redelivery_becomes_a_dead_letter_that_can_be_redelivered() {
     fixture.assert_refused(&id, &fixture.deliver("main").await);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_older_push_of_the_same_ref_needs_anyway() {
     let fixture = Fixture::new(&[]).await;
     let old = fixture.deliver("main").await;
@@ -91,7 +91,7 @@ async fn an_older_push_of_the_same_ref_needs_anyway() {
     assert_eq!(fixture.received_ids()[3..], [new.clone(), old, new]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn concurrent_redeliveries_queue_one_copy_that_survives_a_table_rewrite() {
     let fixture = Fixture::new(&[]).await;
     let world = &fixture.world;
@@ -115,7 +115,7 @@ async fn concurrent_redeliveries_queue_one_copy_that_survives_a_table_rewrite() 
     assert_eq!(fixture.received_ids(), [id]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn unknown_ids_expired_events_and_removed_endpoints_are_refused() {
     let fixture = Fixture::new(&[]).await;
     let id = fixture.deliver("main").await;

@@ -1,4 +1,4 @@
-//! After a restore nothing is missing, whichever half is older; what arrives again has the same id.
+//! A restore loses no event, whether the disk or the database is older. Repeated events keep their ids.
 
 use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::try_eventually;
 
-use crate::world::{Running, SOON, World};
+use crate::world::{DEADLINE, Running, World};
 
 /// A restored data directory and database.
 struct Restored {
@@ -22,9 +22,9 @@ struct Restored {
 
 impl World {
     fn backup(&self, name: &str) -> PathBuf {
-        let folder = self.data().join(name);
-        self.run(&["backup", folder.to_str().unwrap()]);
-        folder
+        let directory = self.data().join(name);
+        self.run(&["backup", directory.to_str().unwrap()]);
+        directory
     }
 
     async fn restore(&self, backup: &Path) -> Restored {
@@ -38,33 +38,33 @@ impl World {
         Restored { database, data, sql }
     }
 
-    fn serve_there(&self, url: &str, data: &Path) -> Running {
+    fn serve_from(&self, url: &str, data: &Path) -> Running {
         let config = self.data().join("surehook.toml");
         let (config, data) = (config.to_str().unwrap(), data.to_str().unwrap());
         self.start_with(url, &["serve", "--listen", "127.0.0.1:0", "--config", config, "--data", data])
     }
 
     /// Waits until so many events are recorded and all are delivered.
-    async fn told_and_delivered(&self, sql: &Client, events: usize) -> Vec<Told> {
+    async fn until_delivered(&self, sql: &Client, events: usize) -> Vec<Event> {
         let lanes = "SELECT l::text FROM outbox_lanes AS l WHERE ready_at IS NOT NULL";
         let mut last = (0, Vec::new());
-        let done = try_eventually(SOON, async || {
-            let told = told(sql).await;
+        let done = try_eventually(DEADLINE, async || {
+            let recorded = recorded(sql).await;
             let pending: Vec<String> = sql.query(lanes, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();
-            last = (told.len(), pending);
-            (last.0 >= events && last.1.is_empty()).then_some(told)
+            last = (recorded.len(), pending);
+            (last.0 >= events && last.1.is_empty()).then_some(recorded)
         })
         .await;
         done.unwrap_or_else(|| {
-            let log = std::fs::read_to_string(self.data().join("log")).unwrap();
-            panic!("{} of {events} events told, lanes with work left: {:#?}\n{log}", last.0, last.1)
+            let log = self.log();
+            panic!("{} of {events} events recorded, lanes with work left: {:#?}\n{log}", last.0, last.1)
         })
     }
 }
 
-/// What is told of an event.
+/// The fields of a push event that these tests compare.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Told {
+struct Event {
     id: String,
     name: String,
     before: String,
@@ -74,13 +74,13 @@ struct Told {
     reconstructed: bool,
 }
 
-async fn told(sql: &Client) -> Vec<Told> {
+async fn recorded(sql: &Client) -> Vec<Event> {
     let pushes = "SELECT payload FROM outbox_events WHERE event_type = 'RepositoryPushed'";
     let rows = sql.query(pushes, &[]).await.unwrap();
-    let told = |row: &tokio_postgres::Row| {
+    let recorded = |row: &tokio_postgres::Row| {
         let payload: Value = serde_json::from_slice(row.get(0)).unwrap();
         let text = |field: &str| payload[field].as_str().unwrap().to_owned();
-        Told {
+        Event {
             id: text("event_id"),
             name: text("ref"),
             before: text("before"),
@@ -90,11 +90,11 @@ async fn told(sql: &Client) -> Vec<Told> {
             reconstructed: payload["reconstructed"].as_bool().unwrap(),
         }
     };
-    rows.iter().map(told).collect()
+    rows.iter().map(recorded).collect()
 }
 
-fn ids(told: &[Told]) -> BTreeSet<&str> {
-    told.iter().map(|told| told.id.as_str()).collect()
+fn ids(recorded: &[Event]) -> BTreeSet<&str> {
+    recorded.iter().map(|recorded| recorded.id.as_str()).collect()
 }
 
 fn webhook_ids(requests: &[surehook_testkit::receiver::Request]) -> HashSet<String> {
@@ -121,7 +121,7 @@ async fn values_on_disk(bare: &Checkout<'_>) -> usize {
 }
 
 #[tokio::test]
-async fn a_backup_amid_pushes_is_whole_and_the_restored_server_goes_on() {
+async fn backup_during_pushes_is_consistent_and_the_restored_server_resumes() {
     const CLIENTS: usize = 3;
     let world = World::new().await;
     let mut server = world.serve();
@@ -141,7 +141,7 @@ async fn a_backup_amid_pushes_is_whole_and_the_restored_server_goes_on() {
     };
     let taken = async {
         receiver.wait_for(5 * CLIENTS).await;
-        // In a thread of its own: the clients are to go on.
+        // On another thread, so that the clients keep pushing.
         let arguments = ["backup", world.data().join("monday").to_str().unwrap()].map(str::to_owned);
         let mut command = world.command(&world.database_url, &arguments.each_ref().map(String::as_str));
         let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
@@ -152,22 +152,22 @@ async fn a_backup_amid_pushes_is_whole_and_the_restored_server_goes_on() {
     };
     futures_util::join!(taken, futures_util::future::join_all((0..CLIENTS).map(client)));
     world.drained().await;
-    let original = told(&world.sql).await;
+    let original = recorded(&world.sql).await;
     // The machine is gone.
     server.signal("KILL");
     server.ended().await;
 
     let restored = world.restore(&world.data().join("monday")).await;
-    let known = told(&restored.sql).await;
+    let known = recorded(&restored.sql).await;
     let bare = world.git.at(restored.data.join("repositories/app.git"));
     bare.ok(["fsck", "--strict", "--connectivity-only"]).await;
-    let given_out = folder::read_high_water(bare.path()).expect("five pushes per client were told before").sequence;
-    let numbers_lost = given_out > known.iter().map(|told| told.sequence).max().unwrap();
+    let given_out = folder::read_high_water(bare.path()).expect("five pushes per client were captured before").sequence;
+    let numbers_lost = given_out > known.iter().map(|recorded| recorded.sequence).max().unwrap();
     let before = receiver.requests();
-    let server = world.serve_there(restored.database.url(), &restored.data);
+    let server = world.serve_from(restored.database.url(), &restored.data);
     let disk = values_on_disk(&bare).await;
-    let now = world.told_and_delivered(&restored.sql, disk).await;
-    assert_eq!(now.len(), disk, "each value of the restored disk is told, and no other");
+    let now = world.until_delivered(&restored.sql, disk).await;
+    assert_eq!(now.len(), disk, "each value of the restored disk has an event, and no other");
     assert!(ids(&now).is_subset(&ids(&original)), "under the ids that they had");
     let after = receiver.requests()[before.len()..].to_vec();
     assert!(webhook_ids(&after).is_subset(&webhook_ids(&before)), "so a receiver swallows what it has seen");
@@ -177,14 +177,14 @@ async fn a_backup_amid_pushes_is_whole_and_the_restored_server_goes_on() {
     let url = url.replace(url.split(['@', '/']).nth(3).unwrap(), &server.address);
     let commit = work.commit("file", "afterwards").await;
     work.ok(["push", "--quiet", &url, "HEAD:afterwards"]).await;
-    let now = world.told_and_delivered(&restored.sql, disk + 1).await;
-    assert!(now.iter().any(|told| told.after == commit));
-    let epochs: HashSet<&str> = now.iter().map(|told| told.epoch.as_str()).collect();
+    let now = world.until_delivered(&restored.sql, disk + 1).await;
+    assert!(now.iter().any(|recorded| recorded.after == commit));
+    let epochs: HashSet<&str> = now.iter().map(|recorded| recorded.epoch.as_str()).collect();
     assert_eq!(epochs.len(), 1 + usize::from(numbers_lost), "a new epoch exactly if numbers were lost");
 }
 
 #[tokio::test]
-async fn a_database_older_than_the_disk_is_told_all_again_under_the_same_ids_in_a_new_epoch() {
+async fn database_older_than_the_disk_recaptures_with_the_same_ids_in_a_new_epoch() {
     let world = World::new().await;
     let mut server = world.serve();
     let url = world.repository(&server, "app");
@@ -196,7 +196,7 @@ async fn a_database_older_than_the_disk_is_told_all_again_under_the_same_ids_in_
     }
     world.drained().await;
     let base = world.backup("base");
-    // The replica that takes over has not got what comes now.
+    // The backup lacks the following pushes.
     for n in 4..7 {
         push(&work, &n.to_string(), "HEAD:main").await;
     }
@@ -204,31 +204,34 @@ async fn a_database_older_than_the_disk_is_told_all_again_under_the_same_ids_in_
     work.ok(["reset", "--quiet", "--hard", "HEAD~2"]).await;
     push(&work, "forced", "HEAD:main").await;
     world.drained().await;
-    let original = told(&world.sql).await;
+    let original = recorded(&world.sql).await;
     server.signal("KILL");
     server.ended().await;
     let before = receiver.requests();
 
     let replica = world.restore(&base).await;
-    let _server = world.serve_there(replica.database.url(), world.data());
-    let now = world.told_and_delivered(&replica.sql, original.len()).await;
+    let _server = world.serve_from(replica.database.url(), world.data());
+    let now = world.until_delivered(&replica.sql, original.len()).await;
     assert_eq!(ids(&now), ids(&original));
     let after = receiver.requests()[before.len()..].to_vec();
     assert!(!after.is_empty() && webhook_ids(&after).is_subset(&webhook_ids(&before)));
-    let mut old: Vec<&Told> = now.iter().filter(|told| told.epoch == original[0].epoch).collect();
-    let mut new: Vec<&Told> = now.iter().filter(|told| told.epoch != original[0].epoch).collect();
-    old.sort_by_key(|told| told.sequence);
-    new.sort_by_key(|told| told.sequence);
-    assert_eq!(old.iter().map(|told| told.sequence).collect::<Vec<_>>(), [1, 2, 3, 4]);
-    assert_eq!(new.iter().map(|told| told.sequence).collect::<Vec<_>>(), (5..5 + new.len() as i64).collect::<Vec<_>>());
-    assert!(new.iter().all(|told| told.epoch == new[0].epoch), "one new epoch");
+    let mut old: Vec<&Event> = now.iter().filter(|recorded| recorded.epoch == original[0].epoch).collect();
+    let mut new: Vec<&Event> = now.iter().filter(|recorded| recorded.epoch != original[0].epoch).collect();
+    old.sort_by_key(|recorded| recorded.sequence);
+    new.sort_by_key(|recorded| recorded.sequence);
+    assert_eq!(old.iter().map(|recorded| recorded.sequence).collect::<Vec<_>>(), [1, 2, 3, 4]);
+    assert_eq!(
+        new.iter().map(|recorded| recorded.sequence).collect::<Vec<_>>(),
+        (5..5 + new.len() as i64).collect::<Vec<_>>()
+    );
+    assert!(new.iter().all(|recorded| recorded.epoch == new[0].epoch), "one new epoch");
     let values: Vec<&str> =
-        new.iter().filter(|told| told.name == "refs/heads/main").map(|t| t.before.as_str()).collect();
+        new.iter().filter(|recorded| recorded.name == "refs/heads/main").map(|t| t.before.as_str()).collect();
     assert_eq!(values.len(), 4, "each step of the branch: {new:?}");
 }
 
 #[tokio::test]
-async fn a_disk_older_than_the_database_tells_where_its_refs_are_and_nothing_of_the_past() {
+async fn disk_older_than_the_database_reports_only_the_current_ref_values() {
     let world = World::new().await;
     let mut server = world.serve();
     let url = world.repository(&server, "app");
@@ -247,47 +250,51 @@ async fn a_disk_older_than_the_database_tells_where_its_refs_are_and_nothing_of_
     }
     work.ok(["push", "--quiet", "origin", "HEAD:later"]).await;
     world.drained().await;
-    let original = told(&world.sql).await;
+    let original = recorded(&world.sql).await;
     assert_eq!(original.len(), 7);
     server.signal("TERM");
     server.ended().await;
 
     let restored = world.restore(&base).await;
-    let server = world.serve_there(&world.database_url, &restored.data);
-    let now = world.told_and_delivered(&world.sql, 9).await;
-    let fresh: Vec<&Told> = now.iter().filter(|told| !ids(&original).contains(told.id.as_str())).collect();
+    let server = world.serve_from(&world.database_url, &restored.data);
+    let now = world.until_delivered(&world.sql, 9).await;
+    let fresh: Vec<&Event> = now.iter().filter(|recorded| !ids(&original).contains(recorded.id.as_str())).collect();
     let of = |name: &str| {
-        let found = fresh.iter().find(|told| told.name == name);
-        found.map(|told| (told.before.as_str(), told.after.as_str(), told.reconstructed))
+        let found = fresh.iter().find(|recorded| recorded.name == name);
+        found.map(|recorded| (recorded.before.as_str(), recorded.after.as_str(), recorded.reconstructed))
     };
     let zeros = "0".repeat(40);
     assert_eq!(fresh.len(), 2, "{fresh:?}");
     assert_eq!(of("refs/heads/main"), Some((commits[4].as_str(), commits[2].as_str(), true)));
     assert_eq!(of("refs/heads/later"), Some((commits[4].as_str(), zeros.as_str(), false)));
 
-    // What was lost is pushed again, and is told: it happened again.
+    // Pushing the lost commits again produces new events.
     let url = url.replace(url.split(['@', '/']).nth(3).unwrap(), &server.address);
     work.ok(["push", "--quiet", &url, &format!("{}:main", commits[3])]).await;
     work.ok(["push", "--quiet", &url, "HEAD:main", "HEAD:later"]).await;
-    let now = world.told_and_delivered(&world.sql, 12).await;
+    let now = world.until_delivered(&world.sql, 12).await;
     assert_eq!(now.len(), 12);
-    let sequences: BTreeSet<i64> = now.iter().map(|told| told.sequence).collect();
+    let sequences: BTreeSet<i64> = now.iter().map(|recorded| recorded.sequence).collect();
     assert_eq!(sequences, (1..=12).collect(), "no number twice, none left out");
-    assert!(now.iter().all(|told| told.epoch == original[0].epoch));
+    assert!(now.iter().all(|recorded| recorded.epoch == original[0].epoch));
     assert_eq!(webhook_ids(&receiver.requests()).len(), 12, "none is taken for a repeat");
-    let last = now.iter().filter(|told| told.name == "refs/heads/main").max_by_key(|told| told.sequence).unwrap();
+    let last = now
+        .iter()
+        .filter(|recorded| recorded.name == "refs/heads/main")
+        .max_by_key(|recorded| recorded.sequence)
+        .unwrap();
     assert_eq!((last.before.as_str(), last.after.as_str()), (commits[3].as_str(), commits[4].as_str()));
 }
 
 #[tokio::test]
-async fn what_is_no_backup_is_not_restored_and_what_is_there_is_not_overwritten() {
+async fn restore_and_backup_reject_invalid_sources_and_existing_targets() {
     let world = World::new().await;
     let half = world.data().join("half");
     std::fs::create_dir(&half).unwrap();
-    let fails = |arguments: &[&str], words: &str| {
+    let fails = |arguments: &[&str], expected: &str| {
         let output = world.command(&world.database_url, arguments).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.code() == Some(1) && said.contains(words), "{arguments:?}: {said}");
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.code() == Some(1) && message.contains(expected), "{arguments:?}: {message}");
     };
     let half = half.to_str().unwrap();
     fails(&["restore", half], "is not a backup");
@@ -299,13 +306,13 @@ async fn what_is_no_backup_is_not_restored_and_what_is_there_is_not_overwritten(
 }
 
 #[tokio::test]
-async fn a_backup_without_the_repositories_that_the_database_knows_is_none() {
+async fn backup_fails_without_the_hosted_repositories() {
     let world = World::new().await;
     world.run(&["repo", "create", "app"]);
-    let (folder, elsewhere) = (world.data().join("backup"), world.data().join("elsewhere"));
-    let arguments = ["backup", folder.to_str().unwrap(), "--data", elsewhere.to_str().unwrap()];
+    let (directory, elsewhere) = (world.data().join("backup"), world.data().join("elsewhere"));
+    let arguments = ["backup", directory.to_str().unwrap(), "--data", elsewhere.to_str().unwrap()];
     let output = world.command(&world.database_url, &arguments).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && said.contains("--data"), "{said}");
-    assert!(!folder.join("backup.json").exists());
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && message.contains("--data"), "{message}");
+    assert!(!directory.join("backup.json").exists());
 }

@@ -1,18 +1,19 @@
-//! Receivers that keep their answers waiting, many at once, and a small pool of sessions.
+//! Many hanging receivers with a small connection pool.
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
 use crate::world::World;
 
 const RECEIVERS: usize = 50;
-const SESSIONS_MAX: i64 = 5;
+const CONNECTIONS_MAX: i64 = 5;
 const PUSHES: usize = 5;
 
 #[tokio::test]
-async fn fifty_receivers_that_hang_hold_neither_sessions_nor_transactions() {
+async fn fifty_hanging_receivers_hold_no_connections_or_transactions() {
     let world = World::new().await;
     let config = world.data().join("small.toml");
-    let settings = format!("[database]\nsessions_max = {SESSIONS_MAX}\n[worker]\npoll_ms = 100\n[stop]\ngrace_s = 2\n");
+    let settings =
+        format!("[database]\nsessions_max = {CONNECTIONS_MAX}\n[worker]\npoll_ms = 100\n[stop]\ngrace_s = 2\n");
     std::fs::write(&config, settings).unwrap();
     let listen = ["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     let server = world.start_with(&world.database_url, &listen);
@@ -34,12 +35,16 @@ async fn fifty_receivers_that_hang_hold_neither_sessions_nor_transactions() {
         for page in ["/readyz", "/metrics"] {
             assert_eq!(server.get(page).await.0, 200, "{page} beside {RECEIVERS} that hang");
         }
-        let sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'surehook'";
-        // One more hears of new work.
-        assert!(world.count(sessions).await <= SESSIONS_MAX + 1);
-        let idle = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
-                     AND state LIKE 'idle in transaction%' AND clock_timestamp() - state_change > interval '1 second'";
-        assert_eq!(world.count(idle).await, 0);
+        let connections = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'surehook'";
+        // The LISTEN connection is outside the pool.
+        assert!(world.count(connections).await <= CONNECTIONS_MAX + 1);
+        // A transaction that spanned one of the hanging requests would stay open for longer than this wait.
+        let now: String = world.sql.query_one("SELECT clock_timestamp()::text", &[]).await.unwrap().get(0);
+        let finished = format!(
+            "SELECT (count(*) = 0)::integer::bigint FROM pg_stat_activity
+             WHERE datname = current_database() AND backend_type = 'client backend' AND xact_start < '{now}'"
+        );
+        world.until("the end of all earlier transactions", &finished).await;
     }
     assert_eq!(hanging.requests().len(), RECEIVERS, "each has one request, and what follows waits behind it");
 }

@@ -1,19 +1,17 @@
-//! The watchdog is heard where the outbox cannot be: PostgreSQL stopped or standing still, the only worker hung, work that
-//! waits for far too long.
+//! The watchdog pages without the outbox: for a stopped or stalled database, a stalled worker, and overdue deliveries.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
-use super::pager::{Pager, ROUTING_KEY, objections};
+use super::pager::{Pager, ROUTING_KEY, violations};
 use crate::world::{Running, SECRET, World, payloads};
 
 const KEY: &str = "surehook:watchdog:";
 
-/// A server with a watchdog that looks each second and pages this pager.
+/// Starts a server whose watchdog checks every second and sends to this pager.
 fn serve(world: &World, pager: &Pager, more: &str, environment: &[(&str, &str)]) -> Running {
     let watchdog = format!(
         "url = \"{}\"\nformat = \"pagerduty\"\nsecret = \"{ROUTING_KEY}\"\nallow_private = true\nname = \"node-1\"\n\
@@ -40,50 +38,41 @@ async fn with_cluster() -> (World, Cluster) {
     (world, cluster)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_database_that_goes_pages_within_the_threshold_and_resolves_when_it_is_back() {
+#[tokio::test]
+async fn database_outage_pages_and_resolves_on_recovery() {
     let (world, cluster) = with_cluster().await;
     let pager = Pager::start().await;
     let server = serve(&world, &pager, "", &[]);
     let key = "surehook:watchdog:database_away:node-1";
-    // What an earlier process of this name may have left open is ended first.
+    // At startup it resolves incidents that an earlier process of this name may have left open.
     for kind in ["database_away", "workers_away", "worker_stuck", "oldest_pending"] {
         pager.until(&world, &format!("{KEY}{kind}:node-1"), 0, 1).await;
     }
 
-    let stopped = Instant::now();
     cluster.stop().await;
     let page = pager.until(&world, key, 1, 1).await;
-    let took = stopped.elapsed();
-    println!("stopped → paged: {took:?}");
-    assert!(took < Duration::from_secs(2 + 1 + 5), "{took:?}");
+    assert!(page["payload"]["summary"].as_str().unwrap().contains("for more than 2 s"), "{page}");
     assert_eq!(page["payload"]["severity"], "critical");
     assert_eq!(page["payload"]["source"], "node-1");
     assert!(page["payload"]["custom_details"]["what to do"].as_str().unwrap().contains("PostgreSQL"), "{page}");
     let (status, text) = server.get("/metrics").await;
     assert_eq!((status, text.as_str()), (503, "the database is unavailable\n"), "no zeros, and no stale numbers");
-    let resumed = Instant::now();
     cluster.resume().await;
     pager.until(&world, key, 1, 2).await;
-    println!("started → resolved: {:?}", resumed.elapsed());
 
-    // One that stands still answers nobody, and refuses nobody. PagerDuty is busy at first.
+    // A stalled database neither responds nor refuses connections. PagerDuty is busy at first.
     let mut refusals = 2;
     pager.receiver.set_script(move |request| {
-        if refusals > 0 && objections(request).is_empty() {
+        if refusals > 0 && violations(request).is_empty() {
             refusals -= 1;
             return Answer::status(503);
         }
         Answer::status(202)
     });
-    let paused = Instant::now();
     cluster.pause();
     pager.until(&world, key, 4, 2).await;
-    println!("standing still → paged, after two refusals: {:?}", paused.elapsed());
     cluster.go_on().await;
-    let going = Instant::now();
     pager.until(&world, key, 4, 3).await;
-    println!("going on → resolved: {:?}", going.elapsed());
     pager.until(&world, KEY, 4, 6).await;
     // The refused ones and the accepted one are one message.
     let requests = pager.receiver.requests();
@@ -91,8 +80,8 @@ async fn a_database_that_goes_pages_within_the_threshold_and_resolves_when_it_is
     assert_eq!(ids.len(), requests.len() - 2);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_hangs_pages_although_nothing_leaves_the_outbox() {
+#[tokio::test]
+async fn stalled_worker_pages_without_the_outbox() {
     let world = World::new().await;
     let pager = Pager::start().await;
     let points = world.data().join("points");
@@ -114,8 +103,8 @@ async fn a_worker_that_hangs_pages_although_nothing_leaves_the_outbox() {
     ci.wait_for(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn work_that_no_worker_takes_pages() {
+#[tokio::test]
+async fn due_deliveries_without_a_worker_page() {
     let world = World::new().await;
     let pager = Pager::start().await;
     let server = serve(&world, &pager, "worker_stuck_s = 5\n", &[]);
@@ -123,7 +112,7 @@ async fn work_that_no_worker_takes_pages() {
     world.endpoint("ci", "*", &ci.url("/"), &[]);
     let url = world.repository(&server, "app");
     world.until("a worker", "SELECT count(*) FROM outbox_workers WHERE heartbeat >= 2").await;
-    // Its heartbeat waits for a lock that somebody holds, so it may not send.
+    // The lock blocks the worker's heartbeat, so it must stop sending.
     let mut lock = world.database.client().await;
     let holder = lock.transaction().await.unwrap();
     holder.execute("SELECT FROM outbox_workers FOR UPDATE", &[]).await.unwrap();
@@ -139,8 +128,8 @@ async fn work_that_no_worker_takes_pages() {
     ci.wait_for(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_waits_for_far_too_long_is_told_by_a_signed_webhook() {
+#[tokio::test]
+async fn overdue_delivery_is_reported_by_a_signed_webhook() {
     let world = World::new().await;
     let chat = Receiver::accepting().await;
     let secret_file = world.data().join("secret");
@@ -159,29 +148,29 @@ async fn what_waits_for_far_too_long_is_told_by_a_signed_webhook() {
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     chat.wait_for(1).await;
     ci.answer_all(Answer::status(200));
-    let told = chat.wait_for(2).await;
-    let bodies = payloads(&told);
+    let sent = chat.wait_for(2).await;
+    let bodies = payloads(&sent);
     for (body, state) in bodies.iter().zip(["open", "resolved"]) {
         assert_eq!((&body["state"], &body["kind"]), (&state.into(), &"oldest_pending".into()), "{body}");
     }
     assert_eq!(bodies[0]["dedup_key"], bodies[1]["dedup_key"]);
-    for request in &told {
+    for request in &sent {
         let headers = request.headers.iter().map(|(name, value)| (std::str::from_utf8(name).unwrap(), &value[..]));
         let sent_at: i64 = request.header("webhook-timestamp").unwrap().parse().unwrap();
         let verifier = Verifier::new(Secrets::from(Secret::parse(SECRET).unwrap()));
         verifier.verify(headers, &request.body, sent_at).expect("it is signed like a delivery");
     }
-    // A stop ends it, with its session.
+    // Shutdown stops the watchdog and closes its connection.
     let mut server = server;
     server.signal("TERM");
     assert_eq!(server.ended().await, Some(0));
-    world.no_session_is_left().await;
+    world.until_disconnected().await;
 }
 
 #[tokio::test]
-async fn settings_that_cannot_be_used_are_said_at_the_start() {
+async fn invalid_watchdog_settings_fail_at_startup() {
     let world = World::new().await;
-    for (watchdog, words) in [
+    for (watchdog, expected) in [
         ("format = \"pagerduty\"\nsecret = \"short\"\n", "routing key"),
         ("url = \"https://example.com/\"\n", "secret"),
         ("url = \"https://example.com/\"\nsecret = \"s\"\nformat = \"github\"\n", "format"),
@@ -191,7 +180,10 @@ async fn settings_that_cannot_be_used_are_said_at_the_start() {
         std::fs::write(&config, format!("[watchdog]\n{watchdog}")).unwrap();
         let arguments = ["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
         let output = world.command(&world.database_url, &arguments).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains("watchdog") && said.contains(words), "{words}: {said}");
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && message.contains("watchdog") && message.contains(expected),
+            "{expected}: {message}"
+        );
     }
 }

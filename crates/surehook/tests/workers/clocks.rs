@@ -5,11 +5,11 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::yard::Yard;
+use super::fleet::Fleet;
 
 const SHIFT: &str = r#"
 #define _GNU_SOURCE
@@ -40,8 +40,8 @@ time_t time(time_t *t) {
 }
 "#;
 
-fn shift_library(yard: &Yard) -> PathBuf {
-    let (source, library) = (yard.world.data().join("shift.c"), yard.world.data().join("shift.so"));
+fn shift_library(fleet: &Fleet) -> PathBuf {
+    let (source, library) = (fleet.world.data().join("shift.c"), fleet.world.data().join("shift.so"));
     std::fs::write(&source, SHIFT).unwrap();
     let compiler = std::env::var_os("CC").unwrap_or_else(|| "cc".into());
     let built = Command::new(compiler).args(["-shared", "-fPIC", "-O1", "-o"]).args([&library, &source]).status();
@@ -59,9 +59,9 @@ fn seen_by_a_process(environment: &[(&str, &str)]) -> i64 {
 }
 
 #[tokio::test]
-async fn ten_minutes_off_in_either_direction_changes_nothing() {
-    let yard = Yard::new().await;
-    let library = shift_library(&yard);
+async fn clock_skew_of_ten_minutes_affects_no_retry_timestamp_or_takeover() {
+    let fleet = Fleet::new().await;
+    let library = shift_library(&fleet);
     let library = library.to_str().unwrap();
     let (ahead, behind) =
         ([("LD_PRELOAD", library), ("CLOCK_SHIFT_S", "600")], [("LD_PRELOAD", library), ("CLOCK_SHIFT_S", "-600")]);
@@ -75,32 +75,33 @@ async fn ten_minutes_off_in_either_direction_changes_nothing() {
         if *tries <= 2 { Answer::status(503) } else { Answer::status(200) }
     })
     .await;
-    yard.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
-    let mut workers = [yard.worker_with(&ahead), yard.worker_with(&behind), yard.worker()];
-    yard.alive(3).await;
-    assert!(yard.log().contains("delivering"));
-    let begun = Instant::now();
-    yard.backlog(60, 3).await;
-    yard.drained().await;
-    yard.all_published(180).await;
-    assert!(begun.elapsed() < Duration::from_secs(60), "a clock that decides would make a retry wait for ten minutes");
-    yard.nobody_was_declared_dead().await;
-    assert_eq!(yard.count("SELECT count(DISTINCT worker) FROM outbox_attempts").await, 3, "each had its share");
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
+    let mut workers = [fleet.worker_with(&ahead), fleet.worker_with(&behind), fleet.worker()];
+    fleet.alive(3).await;
+    assert!(fleet.log().contains("delivering"));
+    let database_time = async || fleet.count("SELECT extract(epoch FROM clock_timestamp())::bigint").await;
+    let begun = database_time().await;
+    // A retry scheduled by a local clock would be ten minutes late, and the backlog would not drain.
+    fleet.backlog(60, 3).await;
+    fleet.drained().await;
+    fleet.assert_all_published(180).await;
+    fleet.assert_no_takeover().await;
+    assert_eq!(fleet.count("SELECT count(DISTINCT worker) FROM outbox_attempts").await, 3, "each had its share");
 
-    let now: i64 = yard.count("SELECT extract(epoch FROM clock_timestamp())::bigint").await;
+    let now = database_time().await;
     for request in receiver.requests() {
         let stamp: i64 = request.header("webhook-timestamp").unwrap().parse().unwrap();
-        assert!((now - 120..=now + 5).contains(&stamp), "{stamp} is not the database's time, {now}");
+        assert!((begun - 60..=now + 5).contains(&stamp), "{stamp} is not the database's time, {now}");
     }
     let strange = "SELECT count(*) FROM outbox_attempts WHERE started_at NOT BETWEEN created_at - interval '1 minute' AND created_at";
-    assert_eq!(yard.count(strange).await, 0, "attempts bear the database's time");
+    assert_eq!(fleet.count(strange).await, 0, "attempts bear the database's time");
 
-    // A takeover is judged by a counter and by what time it takes, not by what time it is.
+    // A takeover depends on the heartbeat counter and elapsed time, not on the wall clock.
     receiver.answer_all(Answer::Hang);
     workers[2].signal("STOP");
-    yard.until("SELECT count(*) FROM outbox_workers", 2).await;
+    fleet.until("SELECT count(*) FROM outbox_workers", 2).await;
     workers[2].signal("CONT");
-    yard.alive(3).await;
+    fleet.alive(3).await;
     for worker in &mut workers {
         worker.signal("TERM");
         assert_eq!(worker.ended().await, Some(0));

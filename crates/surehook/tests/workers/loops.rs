@@ -1,4 +1,4 @@
-//! A loop of a worker panics or stands still: the worker is replaced, reported, and nothing is lost or stuck.
+//! A worker whose loop panics or stalls is restarted and reported, and no delivery is lost.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::yard::{Yard, arrivals};
-use crate::world::{Running, SOON};
+use super::fleet::{Fleet, arrivals};
+use crate::world::{DEADLINE, Running};
 
-/// A worker whose crash points lie in a folder of its own, and whose loops stand still after a second.
-fn worker(yard: &Yard) -> (Running, PathBuf) {
-    let points = yard.world.data().join("points");
+/// Starts a worker with its own crash points, whose loops count as stalled after a second.
+fn worker(fleet: &Fleet) -> (Running, PathBuf) {
+    let points = fleet.world.data().join("points");
     std::fs::create_dir_all(&points).unwrap();
-    let config = yard.world.data().join("loops.toml");
+    let config = fleet.world.data().join("loops.toml");
     std::fs::write(&config, "[stop]\ngrace_s = 2\n[worker]\npoll_ms = 100\nstill_after_s = 1\n").unwrap();
     let arguments = ["worker", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
-    let running = yard.world.start_in(&yard.url, &arguments, &[("CRASH_POINTS", points.to_str().unwrap())]);
+    let running = fleet.world.start_in(&fleet.url, &arguments, &[("CRASH_POINTS", points.to_str().unwrap())]);
     (running, points)
 }
 
@@ -29,44 +29,44 @@ async fn restarts(worker: &Running, name: &str) -> u64 {
 /// Lets the process come by a point, where it panics.
 async fn panics_at(points: &std::path::Path, point: &str) {
     std::fs::write(points.join(point), "panic").unwrap();
-    eventually(SOON, async || (!points.join(point).exists()).then_some(())).await;
+    eventually(DEADLINE, async || (!points.join(point).exists()).then_some(())).await;
 }
 
 #[tokio::test]
-async fn a_claim_loop_that_panics_is_replaced_and_told_of() {
-    let yard = Yard::new().await;
+async fn panicked_claim_loop_is_restarted_and_logged() {
+    let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| Answer::status(200)).await;
-    yard.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
-    let (mut worker, points) = worker(&yard);
-    yard.alive(1).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
+    let (mut worker, points) = worker(&fleet);
+    fleet.alive(1).await;
     assert_eq!(restarts(&worker, "claims").await, 0);
     std::fs::write(points.join("claim.chosen"), "panic").unwrap();
-    yard.backlog(20, 3).await;
-    yard.drained().await;
-    yard.all_published(60).await;
+    fleet.backlog(20, 3).await;
+    fleet.drained().await;
+    fleet.assert_all_published(60).await;
     assert_eq!(restarts(&worker, "claims").await, 1);
-    assert_eq!(restarts(&worker, "recorder").await, 0, "what follows from it is not told twice");
-    let log = yard.log();
+    assert_eq!(restarts(&worker, "recorder").await, 0, "one failure counts as one restart");
+    let log = fleet.log();
     assert!(log.contains("ERROR") && log.contains("it panicked: panic requested at crash point claim.chosen"), "{log}");
-    assert_eq!(yard.count("SELECT count(*) FROM charges").await, 0, "it held nothing yet");
+    assert_eq!(fleet.count("SELECT count(*) FROM counted_crashes").await, 0, "it held nothing yet");
     assert_eq!(worker.get("/readyz").await.0, 200);
     worker.signal("TERM");
     assert_eq!(worker.ended().await, Some(0));
-    assert_eq!(yard.count("SELECT count(*) FROM outbox_workers").await, 0);
+    assert_eq!(fleet.count("SELECT count(*) FROM outbox_workers").await, 0);
 }
 
 #[tokio::test]
-async fn what_a_recorder_that_panics_had_to_say_is_done_again() {
-    let yard = Yard::new().await;
+async fn results_lost_in_a_recorder_panic_are_redelivered() {
+    let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| Answer::status(200)).await;
-    yard.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
-    let (worker, points) = worker(&yard);
-    yard.alive(1).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
+    let (worker, points) = worker(&fleet);
+    fleet.alive(1).await;
     std::fs::write(points.join("record.gathered"), "panic").unwrap();
-    yard.backlog(20, 3).await;
+    fleet.backlog(20, 3).await;
     // Long before the leases of a minute and more.
-    yard.drained().await;
-    yard.all_published(60).await;
+    fleet.drained().await;
+    fleet.assert_all_published(60).await;
     assert_eq!(restarts(&worker, "recorder").await, 1);
     let arrivals = arrivals(&receiver.requests());
     assert_eq!(arrivals.len(), 60);
@@ -74,62 +74,62 @@ async fn what_a_recorder_that_panics_had_to_say_is_done_again() {
 }
 
 #[tokio::test]
-async fn a_delivery_that_makes_a_loop_panic_each_time_is_given_up_and_stops_nothing_else() {
-    let yard = Yard::new().await;
+async fn delivery_that_always_panics_the_recorder_is_dead_lettered() {
+    let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| Answer::status(200)).await;
-    yard.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
-    let (worker, points) = worker(&yard);
-    yard.alive(1).await;
-    yard.backlog(1, 1).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
+    let (worker, points) = worker(&fleet);
+    fleet.alive(1).await;
+    fleet.backlog(1, 1).await;
     for _ in 0..3 {
         panics_at(&points, "record.gathered").await;
     }
-    yard.until("SELECT count(*) FROM outbox_dlq WHERE reason = 'crashed_worker'", 1).await;
-    yard.backlog(10, 2).await;
-    yard.drained().await;
-    assert_eq!(yard.count("SELECT count(*) FROM outbox_attempts WHERE ends = 'published'").await, 20);
-    assert_eq!(yard.count("SELECT count(*) FROM outbox_dlq").await, 1);
+    fleet.until("SELECT count(*) FROM outbox_dlq WHERE reason = 'crashed_worker'", 1).await;
+    fleet.backlog(10, 2).await;
+    fleet.drained().await;
+    assert_eq!(fleet.count("SELECT count(*) FROM outbox_attempts WHERE ends = 'published'").await, 20);
+    assert_eq!(fleet.count("SELECT count(*) FROM outbox_dlq").await, 1);
     assert_eq!(restarts(&worker, "recorder").await, 3);
 }
 
 #[tokio::test]
-async fn a_delivery_that_panics_each_time_is_given_up_long_before_its_leases_end() {
-    let yard = Yard::new().await;
+async fn delivery_that_always_panics_is_dead_lettered_before_its_leases_expire() {
+    let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| Answer::status(200)).await;
-    yard.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
-    let (worker, points) = worker(&yard);
-    yard.alive(1).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
+    let (worker, points) = worker(&fleet);
+    fleet.alive(1).await;
     let armed = points.join("send.ready");
     std::fs::write(&armed, "panic always").unwrap();
-    yard.backlog(1, 1).await;
-    yard.until("SELECT count(*) FROM outbox_dlq WHERE reason = 'crashed_worker'", 1).await;
+    fleet.backlog(1, 1).await;
+    fleet.until("SELECT count(*) FROM outbox_dlq WHERE reason = 'crashed_worker'", 1).await;
     std::fs::remove_file(&armed).unwrap();
-    yard.backlog(10, 2).await;
-    yard.drained().await;
-    assert_eq!(yard.count("SELECT count(*) FROM outbox_attempts WHERE ends = 'published'").await, 20);
+    fleet.backlog(10, 2).await;
+    fleet.drained().await;
+    assert_eq!(fleet.count("SELECT count(*) FROM outbox_attempts WHERE ends = 'published'").await, 20);
     assert_eq!(restarts(&worker, "claims").await, 0, "the worker goes on");
 }
 
 #[tokio::test]
-async fn a_loop_that_stands_still_is_replaced_and_does_no_harm_when_it_goes_on() {
-    let yard = Yard::new().await;
+async fn stalled_loop_is_replaced_and_sends_nothing_when_it_resumes() {
+    let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| Answer::status(200)).await;
-    yard.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
-    let (mut worker, points) = worker(&yard);
-    yard.alive(1).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
+    let (mut worker, points) = worker(&fleet);
+    fleet.alive(1).await;
     std::fs::write(points.join("claim.committed"), "").unwrap();
-    yard.backlog(20, 3).await;
+    fleet.backlog(20, 3).await;
     let reached = points.join("claim.committed.reached");
-    eventually(SOON, async || reached.exists().then_some(())).await;
-    // While it still stands there with what it has claimed.
-    yard.drained().await;
-    yard.all_published(60).await;
+    eventually(DEADLINE, async || reached.exists().then_some(())).await;
+    // The old loop is still paused, with its claims.
+    fleet.drained().await;
+    fleet.assert_all_published(60).await;
     assert_eq!(restarts(&worker, "claims").await, 1);
-    assert!(yard.log().contains("it has been stalled for"), "{}", yard.log());
+    assert!(fleet.log().contains("it has been stalled for"), "{}", fleet.log());
     std::fs::remove_file(&reached).unwrap();
-    yard.backlog(20, 1).await;
-    yard.drained().await;
-    yard.all_published(80).await;
+    fleet.backlog(20, 1).await;
+    fleet.drained().await;
+    fleet.assert_all_published(80).await;
     assert_eq!(receiver.requests().len(), 80, "each came once: the old one sent nothing");
     worker.signal("TERM");
     assert_eq!(worker.ended().await, Some(0));

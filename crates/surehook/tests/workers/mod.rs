@@ -1,13 +1,13 @@
 //! Several workers on one backlog: killed, paused, cut off from the database, with clocks that are wrong.
 
 mod clocks;
+mod fleet;
 #[cfg(feature = "crash-points")]
 mod loops;
-mod news;
+mod notifications;
 mod outages;
 mod pooler;
 mod producers;
 mod replica;
 mod rolling;
 mod takeover;
-mod yard;

@@ -1,14 +1,14 @@
-//! Everything through a pgbouncer in transaction mode: a push on its way to its receiver, the nouns, PostgreSQL restarted behind
-//! it; and what is said to those who do not name it.
+//! Delivery, commands and a database restart through pgbouncer in transaction mode, and the error for an undeclared
+//! pooler.
 
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Pgbouncer};
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::yard::{Yard, arrivals, in_order};
-use crate::world::{SOON, World, payloads};
+use super::fleet::{Fleet, arrivals, assert_in_order};
+use crate::world::{DEADLINE, World, payloads};
 
-/// Server sessions for all programs of a test together; each of them has more than that of its own.
+/// The pooler's server connections, fewer than any one program's pool.
 const SERVER_SESSIONS: u32 = 4;
 
 async fn pooled_world() -> Option<(World, Pgbouncer)> {
@@ -20,7 +20,7 @@ async fn pooled_world() -> Option<(World, Pgbouncer)> {
 }
 
 #[tokio::test]
-async fn a_push_reaches_its_receiver_through_a_pooler_and_every_noun_works() {
+async fn delivery_and_commands_work_through_a_transaction_pooler() {
     let Some((world, _pgbouncer)) = pooled_world().await else { return };
     let receiver = Receiver::accepting().await;
     let mut server = world.serve();
@@ -40,9 +40,9 @@ async fn a_push_reaches_its_receiver_through_a_pooler_and_every_noun_works() {
     checkout.commit("file", "refused").await;
     checkout.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
     receiver.wait_for(6).await;
-    // It waits until it is told to be tried, however long the commands take.
+    // Postpone the retry until `delivery retry`, however long the commands take.
     let put_off = "UPDATE outbox_lanes SET ready_at = now() + interval '1 hour' WHERE attempts = 1 AND owner IS NULL";
-    eventually(SOON, async || (world.sql.execute(put_off, &[]).await.unwrap() == 1).then_some(())).await;
+    eventually(DEADLINE, async || (world.sql.execute(put_off, &[]).await.unwrap() == 1).then_some(())).await;
     receiver.answer_all(Answer::status(200));
     let pending = world.json(&["delivery", "list", "--state", "pending"]);
     let delivery = pending[0]["delivery_id"].as_str().unwrap().to_owned();
@@ -71,7 +71,7 @@ async fn a_push_reaches_its_receiver_through_a_pooler_and_every_noun_works() {
 }
 
 #[tokio::test]
-async fn a_pooler_that_nobody_named_is_refused_with_words_that_help() {
+async fn undeclared_pooler_is_rejected_with_advice() {
     let Some((mut world, _pgbouncer)) = pooled_world().await else { return };
     let refused = |world: &World, arguments: &[&str]| {
         let output = world.command(&world.database_url, arguments).output().unwrap();
@@ -79,12 +79,12 @@ async fn a_pooler_that_nobody_named_is_refused_with_words_that_help() {
         String::from_utf8(output.stderr).unwrap()
     };
     let backup = world.data().join("backup");
-    let said = refused(&world, &["backup", backup.to_str().unwrap()]);
-    assert!(said.contains("--pooler none"), "{said}");
+    let message = refused(&world, &["backup", backup.to_str().unwrap()]);
+    assert!(message.contains("--pooler none"), "{message}");
     world.environment.clear();
     for command in [&["serve", "--listen", "127.0.0.1:0"][..], &["worker"], &["repo", "list"], &["receive", "list"]] {
-        let said = refused(&world, command);
-        assert!(said.contains("a pooler") && said.contains("--pooler transaction"), "{command:?}: {said}");
+        let message = refused(&world, command);
+        assert!(message.contains("a pooler") && message.contains("--pooler transaction"), "{command:?}: {message}");
     }
     world.run(&["--pooler", "transaction", "repo", "list"]);
     let config = world.data().join("pooler.toml");
@@ -98,24 +98,24 @@ async fn a_pooler_that_nobody_named_is_refused_with_words_that_help() {
 
 #[tokio::test]
 async fn workers_behind_a_pooler_outlive_a_restart_of_the_database() {
-    let (mut yard, cluster) = Yard::with_cluster().await;
+    let (mut fleet, cluster) = Fleet::with_cluster().await;
     let Some(pgbouncer) = Pgbouncer::start(&cluster, SERVER_SESSIONS).await else { return };
-    let direct = std::mem::replace(&mut yard.url, pgbouncer.url("surehook"));
-    yard.world.environment.push(("SUREHOOK_POOLER", "transaction".into()));
+    let direct = std::mem::replace(&mut fleet.url, pgbouncer.url("surehook"));
+    fleet.world.environment.push(("SUREHOOK_POOLER", "transaction".into()));
     let receiver = Receiver::start(|_| Answer::status(200).after(std::time::Duration::from_millis(30))).await;
-    yard.endpoint(&receiver.url("/"), std::time::Duration::from_secs(30)).await;
-    let _workers = [yard.worker(), yard.worker(), yard.worker()];
-    yard.alive(3).await;
-    yard.backlog(50, 20).await;
+    fleet.endpoint(&receiver.url("/"), std::time::Duration::from_secs(30)).await;
+    let _workers = [fleet.worker(), fleet.worker(), fleet.worker()];
+    fleet.alive(3).await;
+    fleet.backlog(50, 20).await;
     for seen in [200, 400] {
         receiver.wait_for(seen).await;
         cluster.restart().await;
     }
-    yard.sql = postgres::connect(&direct).await;
-    yard.drained().await;
-    yard.all_published(1000).await;
-    yard.nobody_was_declared_dead().await;
+    fleet.sql = postgres::connect(&direct).await;
+    fleet.drained().await;
+    fleet.assert_all_published(1000).await;
+    fleet.assert_no_takeover().await;
     let requests = receiver.requests();
-    in_order(&requests);
+    assert_in_order(&requests);
     assert_eq!(arrivals(&requests).len(), 1000);
 }

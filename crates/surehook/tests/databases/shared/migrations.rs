@@ -30,7 +30,7 @@ async fn delivers_without_ddl(world: &World, schema: &str) {
 }
 
 #[tokio::test]
-async fn a_start_with_nothing_due_needs_no_ddl_and_no_ownership() {
+async fn start_without_pending_migrations_needs_no_ddl_or_ownership() {
     let mut world = empty_world(None).await;
     world.run(&["token", "list"]);
     let role = create_role(&world, "operator", "GRANT pg_read_all_data, pg_write_all_data TO ROLE").await;

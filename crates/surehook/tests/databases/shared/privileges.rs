@@ -1,4 +1,4 @@
-//! What an application's role needs, and what it cannot do.
+//! The privileges that an application's role needs, and those that it lacks.
 
 use super::{assert_denied, connect_as, create_role, empty_world, execute, install_release, run, subscribe};
 use crate::databases::assert_mentions;

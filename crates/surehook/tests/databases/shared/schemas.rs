@@ -44,12 +44,12 @@ async fn installations_are_independent(pooler: Option<&Pgbouncer>) {
     plain.until("the alert", r#"SELECT count(*) FROM "Team-B".alerts WHERE kind = 'dead_letters'"#).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn two_installations_share_a_database() {
     installations_are_independent(None).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn two_installations_share_a_transaction_pooler() {
     let Some(pooler) = Pgbouncer::start(postgres::shared().await, 6).await else { return };
     installations_are_independent(Some(&pooler)).await;

@@ -7,7 +7,7 @@ async fn head(test: &Fixture, name: &str) -> String {
     test.world.git.at(test.directory(name)).ok(["symbolic-ref", "--short", "HEAD"]).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_first_pushed_branch_is_cloned_and_reported() {
     let test = Fixture::new().await;
     test.create("app");
@@ -19,8 +19,8 @@ async fn the_first_pushed_branch_is_cloned_and_reported() {
     assert_eq!(head(&test, "app").await, "master");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_choice_among_several_refs() {
+#[tokio::test]
+async fn default_branch_prefers_main_then_master_then_the_first_pushed() {
     let test = Fixture::new().await;
     for (name, pushes, expected) in [
         ("order", "main:zulu main:alpha", "zulu"),
@@ -42,7 +42,7 @@ async fn the_choice_among_several_refs() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_existing_repository_with_an_unborn_head_is_repaired() {
     let test = Fixture::new().await;
     test.create("app");
@@ -51,7 +51,7 @@ async fn an_existing_repository_with_an_unborn_head_is_repaired() {
     assert_eq!(head(&test, "app").await, "trunk");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_explicit_choice_is_validated_and_kept() {
     let test = Fixture::new().await;
     test.create("app");
@@ -66,7 +66,7 @@ async fn an_explicit_choice_is_validated_and_kept() {
     assert!(!test.work().run(["push", &test.url("app"), ":feature"]).await.status.success());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_head_of_an_imported_repository_changes_only_on_request() {
     let test = Fixture::new().await;
     let path = test.import().await;
@@ -76,7 +76,7 @@ async fn the_head_of_an_imported_repository_changes_only_on_request() {
     assert_eq!(test.world.git.at(path).ok(["symbolic-ref", "HEAD"]).await, "refs/heads/master");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn head_stays_on_a_branch_that_a_running_push_is_creating() {
     let test = Fixture::new().await;
     test.create("app");

@@ -4,16 +4,16 @@ use serde_json::json;
 use surehook_testkit::eventually;
 
 use super::support::{Fixture, assert_contains};
-use crate::world::SOON;
+use crate::world::DEADLINE;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn delete_drains_a_running_push() {
     let test = Fixture::new().await;
     test.create("app");
     test.assert_drains(&test.directory("app"), &test.url("app"), &["repo", "delete", "app"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn detach_drains_a_running_push_over_http_or_past_the_server() {
     for is_direct in [false, true] {
         let test = Fixture::new().await;
@@ -23,7 +23,7 @@ async fn detach_drains_a_running_push_over_http_or_past_the_server() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn force_skips_the_wait_and_warns() {
     let test = Fixture::new().await;
     test.create("app");
@@ -31,7 +31,7 @@ async fn force_skips_the_wait_and_warns() {
     assert_contains(&test.stderr(0, &["repo", "delete", "app", "--force"]), "may not have been recorded");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn undelete_restores_refs_identity_and_endpoints() {
     let mut test = Fixture::new().await;
     let id = test.create("team/app");
@@ -50,7 +50,7 @@ async fn undelete_restores_refs_identity_and_endpoints() {
     assert_eq!(test.world.json(&["repo", "trash"]), json!([]));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_reused_name_belongs_to_the_new_repository() {
     let test = Fixture::new().await;
     let old = test.create("app");
@@ -66,7 +66,7 @@ async fn a_reused_name_belongs_to_the_new_repository() {
     assert_eq!(test.webhook(1).await["after"], commit);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn files_are_erased_on_request_or_after_seven_days() {
     let test = Fixture::new().await;
     for name in ["kept", "expired", "purged"] {
@@ -78,14 +78,14 @@ async fn files_are_erased_on_request_or_after_seven_days() {
     let age = "UPDATE repositories SET purge_after = purge_after - interval '1 hour' * CASE name WHEN 'kept' THEN 166 ELSE 170 END";
     test.world.sql.batch_execute(age).await.unwrap();
     let entries = |name| std::fs::read_dir(test.world.data().join("repositories").join(name)).unwrap().count();
-    eventually(SOON, async || (entries(".trash") == 1 && entries(".gone") == 0).then_some(())).await;
+    eventually(DEADLINE, async || (entries(".trash") == 1 && entries(".gone") == 0).then_some(())).await;
     for name in ["expired", "purged"] {
         assert_contains(&test.stderr(1, &["repo", "undelete", name]), "no deleted repository");
     }
     assert_eq!(test.world.json(&["repo", "undelete", "kept"])["state"], "active");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_interrupted_delete_ends_in_the_trash() {
     let mut test = Fixture::new().await;
     let id = test.create("app");

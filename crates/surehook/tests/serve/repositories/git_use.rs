@@ -3,9 +3,9 @@
 use surehook_testkit::eventually;
 
 use super::support::{Fixture, assert_contains};
-use crate::world::{SOON, World, script};
+use crate::world::{DEADLINE, World, script};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn every_protocol_fetches_older_and_overwritten_commits() {
     let test = Fixture::new().await;
     test.import().await;
@@ -31,7 +31,7 @@ async fn every_protocol_fetches_older_and_overwritten_commits() {
     assert!(test.world.git.path().join("partial/file").exists());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn deleting_an_absent_ref_behaves_as_in_plain_git() {
     let test = Fixture::new().await;
     test.create("app");
@@ -53,7 +53,7 @@ async fn deleting_an_absent_ref_behaves_as_in_plain_git() {
     assert_eq!(test.world.json(&["repo", "show", "app"])["last_sequence"], 3);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn git_comes_from_the_path_or_from_a_setting() {
     for source in ["PATH", "SUREHOOK_GIT", "config"] {
         let mut world = World::new().await;
@@ -78,7 +78,7 @@ async fn git_comes_from_the_path_or_from_a_setting() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn services_survive_sighup() {
     for command in ["serve", "worker", "receive --secret=s3cret --exec=true"] {
         let world = World::new().await;
@@ -87,8 +87,7 @@ async fn services_survive_sighup() {
         let (status, _) = service.get("/healthz").await;
         service.signal("HUP");
         assert_eq!(service.get("/healthz").await.0, status, "{command}");
-        let log = || std::fs::read_to_string(world.data().join("log")).unwrap();
-        eventually(SOON, async || log().contains("ignoring SIGHUP").then_some(())).await;
+        eventually(DEADLINE, async || world.log().contains("ignoring SIGHUP").then_some(())).await;
         service.signal("TERM");
         assert_eq!(service.ended().await, Some(0));
     }

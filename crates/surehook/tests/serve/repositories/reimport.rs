@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::support::{Fixture, assert_contains};
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_reimported_repository_keeps_its_id_and_endpoints() {
     let test = Fixture::new().await;
     let path = test.import().await;
@@ -23,8 +23,8 @@ async fn a_reimported_repository_keeps_its_id_and_endpoints() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn announcing_again_gives_new_event_ids() {
+#[tokio::test]
+async fn sending_existing_refs_again_uses_new_event_ids() {
     let test = Fixture::new().await;
     let path = test.import().await;
     test.push(&path).await;
@@ -35,7 +35,7 @@ async fn announcing_again_gives_new_event_ids() {
     assert_ne!(first["event_id"], second["event_id"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_moved_repository_keeps_its_cursor_with_or_without_a_detach() {
     let test = Fixture::new().await;
     let mut path = test.import().await;
@@ -55,7 +55,7 @@ async fn a_moved_repository_keeps_its_cursor_with_or_without_a_detach() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_unrelated_repository_does_not_inherit_endpoints() {
     let test = Fixture::new().await;
     let path = test.import().await;
@@ -69,7 +69,7 @@ async fn an_unrelated_repository_does_not_inherit_endpoints() {
     assert_eq!(restored["repository_id"], test.webhook(1).await["repository"]["id"]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_failed_reimport_can_be_repeated() {
     let test = Fixture::new().await;
     let path = test.import().await;

@@ -4,9 +4,9 @@ use serde_json::json;
 use surehook_testkit::eventually;
 
 use super::support::{Fixture, assert_contains};
-use crate::world::SOON;
+use crate::world::DEADLINE;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn endpoints_and_grants_follow_a_rename() {
     let mut test = Fixture::new().await;
     let id = test.create("team/app");
@@ -29,7 +29,7 @@ async fn endpoints_and_grants_follow_a_rename() {
     assert_eq!(test.world.head(&test.server, path, Some(&test.token)).0, 403, "the grant left with the repository");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rename_drains_a_running_push_and_raises_no_alert() {
     let test = Fixture::new().await;
     test.create("app");
@@ -37,7 +37,7 @@ async fn rename_drains_a_running_push_and_raises_no_alert() {
     assert_eq!(test.world.count("SELECT count(*) FROM alerts WHERE kind = 'repository_unavailable'").await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_refused_rename_changes_nothing() {
     let test = Fixture::new().await;
     test.create("app");
@@ -50,7 +50,7 @@ async fn a_refused_rename_changes_nothing() {
     assert_eq!(test.webhook(1).await["after"], commit);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_imported_repository_is_renamed_in_place() {
     let test = Fixture::new().await;
     let path = test.import().await;
@@ -59,7 +59,7 @@ async fn an_imported_repository_is_renamed_in_place() {
     assert_contains(&test.webhook(1).await["repository"].to_string(), "team/new");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_relative_link_survives_a_rename() {
     let test = Fixture::new().await;
     test.create("app");
@@ -69,7 +69,7 @@ async fn a_relative_link_survives_a_rename() {
     assert!(test.directory("team/app").join("HEAD").is_file());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_move_killed_before_its_commit_is_rolled_back() {
     let test = Fixture::new().await;
     test.create("app");
@@ -82,11 +82,11 @@ async fn a_move_killed_before_its_commit_is_rolled_back() {
     for arguments in [["repo", "rename", "app", "new"], ["repo", "undelete", "deleted", "--name=new"]] {
         sql("SELECT pg_advisory_lock(7)").await;
         let mut command = test.spawn(&arguments);
-        eventually(SOON, async || test.directory("new").exists().then_some(())).await;
+        eventually(DEADLINE, async || test.directory("new").exists().then_some(())).await;
         command.kill().unwrap();
         command.wait().unwrap();
         sql("SELECT pg_advisory_unlock(7)").await;
-        eventually(SOON, async || (!test.directory("new").exists()).then_some(())).await;
+        eventually(DEADLINE, async || (!test.directory("new").exists()).then_some(())).await;
     }
     test.world.run(&["repo", "undelete", "deleted"]);
     test.world.until("recovery", "SELECT count(*) FROM repositories WHERE name = 'app' AND state = 'active'").await;

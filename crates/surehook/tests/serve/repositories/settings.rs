@@ -3,7 +3,7 @@
 use super::support::{Fixture, assert_contains};
 use crate::world::World;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn the_default_clone_url_works_and_overrides_can_be_reset() {
     let test = Fixture::new().await;
     let defaults = test.world.json(&["repo", "create", "team/app"]);
@@ -35,7 +35,7 @@ async fn the_default_clone_url_works_and_overrides_can_be_reset() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn commands_use_the_public_url_of_the_last_server() {
     let world = World::new().await;
     assert_eq!(world.json(&["repo", "create", "app"])["web_url"], "http://127.0.0.1:8080/app");
@@ -51,7 +51,7 @@ async fn commands_use_the_public_url_of_the_last_server() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_grant_that_matches_nothing_is_reported() {
     let test = Fixture::new().await;
     test.create("team/sub/app");
@@ -65,7 +65,7 @@ async fn a_grant_that_matches_nothing_is_reported() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn an_endpoint_that_matches_nothing_is_reported() {
     let test = Fixture::new().await;
     test.create("team/app");

@@ -8,7 +8,7 @@ use surehook_testkit::eventually;
 use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::Receiver;
 
-use crate::world::{Running, SOON, World, payloads, script};
+use crate::world::{DEADLINE, Running, World, payloads, script};
 
 pub(super) struct Fixture {
     pub(super) server: Running,
@@ -86,7 +86,7 @@ impl Fixture {
     pub(super) async fn assert_drains(&self, directory: &Path, url: &str, arguments: &[&str]) {
         let (pushing, paused) = self.pause_push(directory, url).await;
         let mut command = self.spawn(arguments);
-        let status = eventually(SOON, async || {
+        let status = eventually(DEADLINE, async || {
             let path = "/app.git/info/refs?service=git-receive-pack";
             Some(self.world.head(&self.server, path, Some(&self.token)).0).filter(|status| *status != 200)
         })
@@ -110,7 +110,7 @@ impl Fixture {
             &format!("#!/bin/sh\ntouch {paused:?}\nwhile [ -e {paused:?} ]; do sleep 0.05; done\n"),
         );
         let pushing = self.work().command(["push", url, "main"]).stderr(Stdio::piped()).spawn().unwrap();
-        eventually(SOON, async || paused.exists().then_some(())).await;
+        eventually(DEADLINE, async || paused.exists().then_some(())).await;
         (pushing, paused)
     }
 }

@@ -1,5 +1,4 @@
-//! What the tests of this folder share: a database with an endpoint and a backlog, `surehook worker` processes on it, and a
-//! book in which the database notes every crash that is charged.
+//! A fleet of `surehook worker` processes, with an endpoint, a backlog, and a table that logs every counted crash.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,26 +7,26 @@ use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::receiver::Request;
 
-use crate::world::{Running, SECRET, SOON, World};
+use crate::world::{DEADLINE, Running, SECRET, World};
 
-pub(crate) struct Yard {
+pub(crate) struct Fleet {
     pub(crate) world: World,
     pub(crate) url: String,
     pub(crate) sql: Client,
 }
 
-const CHARGES: &str = "
-    CREATE TABLE charges (lane_id bigint, crashes integer);
-    CREATE FUNCTION charge() RETURNS trigger LANGUAGE plpgsql AS
-        $$ BEGIN INSERT INTO charges VALUES (NEW.lane_id, NEW.crashes); RETURN NEW; END $$;
-    CREATE TRIGGER charge AFTER UPDATE ON outbox_lanes FOR EACH ROW WHEN (NEW.crashes > OLD.crashes) EXECUTE FUNCTION charge()";
+const CRASH_LOG: &str = "
+    CREATE TABLE counted_crashes (lane_id bigint, crashes integer);
+    CREATE FUNCTION count_crash() RETURNS trigger LANGUAGE plpgsql AS
+        $$ BEGIN INSERT INTO counted_crashes VALUES (NEW.lane_id, NEW.crashes); RETURN NEW; END $$;
+    CREATE TRIGGER count_crash AFTER UPDATE ON outbox_lanes FOR EACH ROW WHEN (NEW.crashes > OLD.crashes) EXECUTE FUNCTION count_crash()";
 
-impl Yard {
+impl Fleet {
     /// On the cluster that the tests of this process share.
     pub(crate) async fn new() -> Self {
         let world = World::new().await;
         let (url, sql) = (world.database_url.clone(), world.database.client().await);
-        sql.batch_execute(CHARGES).await.unwrap();
+        sql.batch_execute(CRASH_LOG).await.unwrap();
         Self { world, url, sql }
     }
 
@@ -41,11 +40,11 @@ impl Yard {
         // Any command makes the schema.
         world.run(&["endpoint", "list"]);
         let sql = postgres::connect(&url).await;
-        sql.batch_execute(CHARGES).await.unwrap();
+        sql.batch_execute(CRASH_LOG).await.unwrap();
         (Self { world, url, sql }, cluster)
     }
 
-    /// A worker that looks often, with settings that leave it room; `environment` is set for it beside the usual.
+    /// Starts a worker that polls often and has high concurrency limits.
     pub(crate) fn worker(&self) -> Running {
         self.worker_with(&[])
     }
@@ -101,9 +100,8 @@ impl Yard {
     /// Waits until a count is this.
     pub(crate) async fn until(&self, sql: &str, wanted: i64) {
         let met =
-            surehook_testkit::try_eventually(SOON, async || (self.count(sql).await == wanted).then_some(())).await;
-        let log = || std::fs::read_to_string(self.world.data().join("log")).unwrap_or_default();
-        assert!(met.is_some(), "{sql} did not become {wanted}:\n{}", log());
+            surehook_testkit::try_eventually(DEADLINE, async || (self.count(sql).await == wanted).then_some(())).await;
+        assert!(met.is_some(), "{sql} did not become {wanted}:\n{}", self.world.log());
     }
 
     pub(crate) async fn drained(&self) {
@@ -115,8 +113,8 @@ impl Yard {
         self.until("SELECT count(*) FROM outbox_workers WHERE heartbeat >= 2", workers).await;
     }
 
-    /// Every delivery has ended once, as published; nothing is dead, held or charged for more than it should be.
-    pub(crate) async fn all_published(&self, deliveries: i64) {
+    /// Every delivery was published once, and no dead letter or leased lane remains.
+    pub(crate) async fn assert_all_published(&self, deliveries: i64) {
         assert_eq!(self.count("SELECT count(*) FROM outbox_attempts WHERE ends = 'published'").await, deliveries);
         assert_eq!(
             self.count("SELECT count(DISTINCT delivery_id) FROM outbox_attempts WHERE ends IS NOT NULL").await,
@@ -130,12 +128,12 @@ impl Yard {
     }
 
     pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(self.world.data().join("log")).unwrap_or_default()
+        self.world.log()
     }
 
-    pub(crate) async fn nobody_was_declared_dead(&self) {
+    pub(crate) async fn assert_no_takeover(&self) {
         assert!(!self.log().contains("heartbeat stopped"), "{}", self.log());
-        assert_eq!(self.count("SELECT count(*) FROM charges").await, 0, "no crash is charged");
+        assert_eq!(self.count("SELECT count(*) FROM counted_crashes").await, 0, "no crash is counted");
     }
 }
 
@@ -149,7 +147,7 @@ pub(crate) fn arrivals(requests: &[Request]) -> HashMap<String, usize> {
 }
 
 /// Of each lane the first arrivals came in order, without a gap.
-pub(crate) fn in_order(requests: &[Request]) {
+pub(crate) fn assert_in_order(requests: &[Request]) {
     let mut last: HashMap<String, i32> = HashMap::new();
     for request in requests {
         let (lane, number) = request.text().split_once('/').unwrap();
@@ -159,8 +157,8 @@ pub(crate) fn in_order(requests: &[Request]) {
     }
 }
 
-/// Lets a fault last: its length is what the test is about.
-pub(crate) async fn lasts(duration: Duration) {
+/// Lets a fault last for the duration under test.
+pub(crate) async fn hold_fault(duration: Duration) {
     let until = std::time::Instant::now() + duration;
     eventually(duration * 2, async || (std::time::Instant::now() >= until).then_some(())).await;
 }

@@ -11,14 +11,14 @@ use super::support::feed;
 use crate::world::World;
 
 #[tokio::test]
-async fn payloads_agree_with_git_on_odd_histories() {
+async fn payloads_match_git_on_unusual_histories() {
     compare_with_git(1, "sha1").await;
     compare_with_git(2, "sha256").await;
 }
 
 #[tokio::test]
 #[ignore = "long: 30 more histories"]
-async fn payloads_agree_with_git_on_many_odd_histories() {
+async fn payloads_match_git_on_many_unusual_histories() {
     for seed in 3..33 {
         compare_with_git(seed, "sha1").await;
     }

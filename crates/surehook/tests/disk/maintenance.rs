@@ -1,4 +1,4 @@
-//! Upkeep of hosted repositories: it packs and throws away what is old, harms nothing when it is killed, and tells nothing.
+//! Maintenance of hosted repositories packs and prunes, survives kills, and produces no events.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,19 +10,19 @@ use surehook::git::lock::{self, Locked};
 use surehook_testkit::{eventually, try_eventually};
 use tokio_util::sync::CancellationToken;
 
-use super::locks::{descendants, kill};
-use crate::world::{Running, SOON, World, script};
+use super::{is_root, kill, make_old};
+use crate::world::{DEADLINE, Running, World, descendants, script};
 
-fn serve(world: &World, upkeep: &str) -> Running {
+fn serve(world: &World, settings: &str) -> Running {
     let config = world.data().join("upkeep.toml");
-    let text = format!("[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n{upkeep}\n");
+    let text = format!("[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n{settings}\n");
     std::fs::write(&config, text).unwrap();
     world.start_with(&world.database_url, &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()])
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
+fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         if entry.path().is_dir() { found.extend(files(&entry.path())) } else { found.push(entry.path()) }
     }
     found
@@ -40,11 +40,7 @@ fn temporary_files(bare: &Path) -> Vec<PathBuf> {
     files(&bare.join("objects/pack")).into_iter().filter(is_temporary).collect()
 }
 
-fn make_old(path: &Path) {
-    std::fs::File::open(path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-}
-
-/// Makes all objects that git has set apart old: their times stand between a head of 12 bytes and two checksums of 20.
+/// Backdates every object in a cruft pack. The times lie between a 12-byte header and two 20-byte checksums.
 fn age_objects(times: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
     std::fs::set_permissions(times, std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -55,18 +51,18 @@ fn age_objects(times: &Path) {
 }
 
 async fn until(what: &str, mut met: impl FnMut() -> bool) {
-    assert!(try_eventually(SOON, async || met().then_some(())).await.is_some(), "{what} did not come true");
+    assert!(try_eventually(DEADLINE, async || met().then_some(())).await.is_some(), "{what} did not come true");
 }
 
 /// Keeps maintenance from running meanwhile, because fsck reports a pack that a repack removes as damaged.
 async fn fsck(world: &World, bare: &Path) {
-    let held = lock::shared(bare, SOON).await.unwrap();
+    let held = lock::shared(bare, DEADLINE).await.unwrap();
     assert!(matches!(held, Locked::Held(_)));
     world.git.at(bare).ok(["fsck", "--full", "--strict"]).await;
 }
 
 #[tokio::test]
-async fn thresholds_make_it_pack_refs_and_objects() {
+async fn exceeding_thresholds_packs_refs_and_objects() {
     let world = World::new().await;
     // Depending on when it runs, a geometric repack leaves up to three packs of twelve.
     let server = serve(&world, "loose_refs_max = 3\npacks_max = 3");
@@ -81,10 +77,10 @@ async fn thresholds_make_it_pack_refs_and_objects() {
     until("few packs and loose refs", || packs(&bare) <= 3 && files(&bare.join("refs")).len() <= 3).await;
     fsck(&world, &bare).await;
     assert_eq!(world.git.ok(["ls-remote", &url]).await.lines().filter(|line| line.contains("refs/heads")).count(), 12);
-    // Pushes go on, a deletion from the packed refs among them, and upkeep has told nothing.
+    // Pushes still work, including the deletion of a packed ref, and maintenance has produced no events.
     work.ok(["push", "--quiet", "origin", ":b0", "HEAD:b1"]).await;
     world.until_push_events(14).await;
-    // A piece that gives way to a push may have done what was needed.
+    // A task that yielded to a push may still have finished its work.
     for task in ["pack_refs", "repack"] {
         let counts =
             ["done", "gave_way"].map(|ended| format!("surehook_upkeep_total{{ended=\"{ended}\",task=\"{task}\"}} "));
@@ -92,12 +88,12 @@ async fn thresholds_make_it_pack_refs_and_objects() {
             let mut found = text.lines().filter_map(|line| counts.iter().find_map(|count| line.strip_prefix(count)));
             found.any(|count| count != "0")
         };
-        eventually(SOON, async || is_counted(&server.get("/metrics").await.1).then_some(())).await;
+        eventually(DEADLINE, async || is_counted(&server.get("/metrics").await.1).then_some(())).await;
     }
 }
 
 #[tokio::test]
-async fn old_lines_of_logs_and_what_nothing_reaches_go() {
+async fn old_reflog_entries_and_unreachable_objects_are_pruned() {
     let world = World::new().await;
     let server = serve(&world, "");
     let url = world.repository(&server, "app");
@@ -111,7 +107,7 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
     work.ok(["reset", "--quiet", "--hard", &commits[0]]).await;
     let kept = work.commit("file", "kept").await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/b5"]).await;
-    // Long ago somebody moved main through all of them, forced it back to the first, went on, and deleted the rest.
+    // Old reflog entries: main moved through all commits, was forced back to the first, and advanced again.
     for commit in commits.iter().chain([&commits[0], &kept]) {
         let mut command = Command::new("git");
         command
@@ -126,18 +122,18 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
     world.until_push_events(6 + 7 + 6).await;
     let log = bare.join("logs/refs/heads/main");
     assert_eq!(std::fs::read_to_string(&log).unwrap().lines().count(), 7);
-    // Upkeep notes its first look there.
+    // Maintenance creates this file on its first check.
     until("the first look of upkeep", || bare.join("surehook-upkeep").exists()).await;
     for path in
         files(&bare.join("objects")).iter().chain([&log, &bare.join("logs/HEAD"), &bare.join("surehook-upkeep")])
     {
         make_old(path);
     }
-    let whole = async |times: usize| {
+    let until_full_repacks = async |times: usize| {
         let done = format!("surehook_upkeep_total{{ended=\"done\",task=\"repack_all\"}} {times}");
-        eventually(SOON, async || server.get("/metrics").await.1.contains(&done).then_some(())).await;
+        eventually(DEADLINE, async || server.get("/metrics").await.1.contains(&done).then_some(())).await;
     };
-    whole(1).await;
+    until_full_repacks(1).await;
     let bare_git = world.git.at(&bare);
     for commit in &commits {
         bare_git.ok(["cat-file", "-e", commit]).await;
@@ -149,7 +145,7 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
         age_objects(path);
     }
     make_old(&bare.join("surehook-upkeep"));
-    whole(2).await;
+    until_full_repacks(2).await;
     assert_eq!(std::fs::read_to_string(&log).unwrap().lines().count(), 1);
     for commit in [&commits[0], &kept] {
         bare_git.ok(["cat-file", "-e", commit]).await;
@@ -158,7 +154,7 @@ async fn old_lines_of_logs_and_what_nothing_reaches_go() {
         assert!(!bare_git.run(["cat-file", "-e", commit]).await.status.success(), "{commit} is still there");
     }
     fsck(&world, &bare).await;
-    // The shortened log is read on where it was left: nothing is told twice, nothing is lost.
+    // Capture continues in the shortened reflog without repeating or losing an update.
     let next = work.commit("file", "next").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     bare_git.ok(["update-ref", "refs/heads/main", &kept]).await;
@@ -193,7 +189,7 @@ async fn pause_maintenance(server: &Running, bare: &Path) {
 }
 
 #[tokio::test]
-async fn a_kill_amid_upkeep_harms_nothing() {
+async fn kill_during_maintenance_leaves_no_damage_or_temporary_files() {
     let world = World::new().await;
     let mut server = serve(&world, "packs_max = 1\nloose_refs_max = 1");
     let url = world.repository(&server, "app");
@@ -201,7 +197,7 @@ async fn a_kill_amid_upkeep_harms_nothing() {
     let bare = world.data().join("repositories/app.git");
     let work = world.checkout(&url).await;
     world.git.at(&bare).ok(["config", "receive.unpackLimit", "1"]).await;
-    let (mut random, mut told) = (String::new(), 0);
+    let (mut random, mut expected_events) = (String::new(), 0);
     for round in 0..6_i64 {
         for n in 0..2 {
             // Text that does not compress well, so that repacking takes a moment.
@@ -210,7 +206,7 @@ async fn a_kill_amid_upkeep_harms_nothing() {
             );
             work.commit("file", &random).await;
             work.ok(["push", "--quiet", "--force", "origin", "HEAD:main", &format!("HEAD:r{round}-{n}")]).await;
-            told += 2;
+            expected_events += 2;
         }
         if round % 2 == 1 {
             make_old(&bare.join("surehook-upkeep"));
@@ -228,14 +224,16 @@ async fn a_kill_amid_upkeep_harms_nothing() {
         }
         work.commit("other", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-        told += 1;
+        expected_events += 1;
         fsck(&world, &bare).await;
     }
     // Not every kill leaves a temporary file.
     std::fs::write(bare.join("objects/pack/.tmp-1-pack-killed.idx"), "").unwrap();
     // Without root, the process search may be inconclusive, and then only old files are removed.
-    for file in temporary_files(&bare).iter().flat_map(std::fs::File::open) {
-        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    if !is_root() {
+        for file in temporary_files(&bare).iter().flat_map(std::fs::File::open) {
+            file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
     }
     // Only a full repack is certain to leave so few.
     make_old(&bare.join("surehook-upkeep"));
@@ -243,26 +241,27 @@ async fn a_kill_amid_upkeep_harms_nothing() {
     let head = work.ok(["rev-parse", "HEAD"]).await;
     let clone = world.git.clone(&format!("file://{}", bare.display()), "clone").await;
     assert_eq!(clone.ok(["rev-parse", "HEAD"]).await, head);
-    eventually(SOON, async || (world.push_events().await == told).then_some(())).await;
+    world.until_push_events(expected_events).await;
     // A running repack has temporary files too. Leftovers are removed only when maintenance is due.
-    until("no temporary file remains", || {
+    let removed = try_eventually(DEADLINE, async || {
         make_old(&bare.join("surehook-upkeep"));
-        temporary_files(&bare).is_empty()
+        temporary_files(&bare).is_empty().then_some(())
     })
     .await;
+    assert!(removed.is_some(), "temporary files remain: {:?}", temporary_files(&bare));
 }
 
 #[tokio::test]
-async fn upkeep_ends_when_it_is_asked_to() {
-    let folder = tempfile::tempdir().unwrap();
-    let begun = folder.path().join("begun");
+async fn cancelled_maintenance_stops_its_git_process() {
+    let directory = tempfile::tempdir().unwrap();
+    let begun = directory.path().join("begun");
     let text = format!("#!/bin/sh\ntouch {}\nexec sleep 600\n", begun.display());
-    let program = script(folder.path(), "git", &text);
+    let program = script(directory.path(), "git", &text);
     let git = Git::new(GitSettings { program, ..GitSettings::default() });
-    let asked = CancellationToken::new();
-    let (ended, ()) = tokio::join!(git.keep_up(folder.path(), GitUpkeep::Repack, &asked), async {
-        eventually(SOON, async || begun.exists().then_some(())).await;
-        asked.cancel();
+    let cancel = CancellationToken::new();
+    let (ended, ()) = tokio::join!(git.keep_up(directory.path(), GitUpkeep::Repack, &cancel), async {
+        eventually(DEADLINE, async || begun.exists().then_some(())).await;
+        cancel.cancel();
     });
     assert!(!ended.unwrap(), "it gave way");
 }

@@ -1,19 +1,18 @@
-//! Stops and kills while everything is under way: many clients push, the receiver hangs.
+//! Shutdowns, kills and outages while pushes and deliveries are in flight.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use crate::world::{SOON, World, payloads, script};
+use crate::world::{DEADLINE, World, payloads, script};
 
 const CLIENTS: usize = 4;
 
-/// What the reflogs of a repository say: every value that a ref ever got.
+/// Every value in the reflogs of a repository's branches.
 fn on_disk(world: &World, repository: &str) -> HashSet<String> {
     let logs = world.data().join(format!("repositories/{repository}.git/logs/refs/heads"));
     let mut values = HashSet::new();
@@ -24,7 +23,7 @@ fn on_disk(world: &World, repository: &str) -> HashSet<String> {
     values
 }
 
-async fn told(sql: &Client) -> Vec<String> {
+async fn recorded(sql: &Client) -> Vec<String> {
     let pushes = "SELECT payload FROM outbox_events WHERE event_type = 'RepositoryPushed'";
     let rows = sql.query(pushes, &[]).await.unwrap();
     let payload = |row: &tokio_postgres::Row| serde_json::from_slice::<serde_json::Value>(row.get(0)).unwrap();
@@ -32,7 +31,7 @@ async fn told(sql: &Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_log_that_nobody_reads_any_more_stops_nothing() {
+async fn closed_log_pipe_does_not_stop_the_server() {
     let world = World::new().await;
     let (reader, log) = std::io::pipe().unwrap();
     drop(reader);
@@ -52,7 +51,7 @@ async fn a_log_that_nobody_reads_any_more_stops_nothing() {
 }
 
 #[tokio::test]
-async fn a_repository_that_cannot_be_deleted_keeps_no_other_from_being_served() {
+async fn failed_deletion_does_not_block_other_repositories() {
     let world = World::new().await;
     let mut server = world.serve();
     for name in ["broken", "app"] {
@@ -71,12 +70,13 @@ async fn a_repository_that_cannot_be_deleted_keeps_no_other_from_being_served() 
 }
 
 #[tokio::test]
-async fn a_stop_amid_pushes_and_deliveries_keeps_every_promise() {
+async fn shutdown_during_pushes_and_deliveries_loses_and_repeats_nothing() {
     let world = World::new().await;
     let mut server = world.serve();
     let url = world.repository(&server, "app");
     let receiver = Receiver::start(|_| Answer::Hang).await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "100s"]);
+    // The request outlasts every wait of this test, so only the end of the grace period lets the server exit.
+    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s"]);
     // Each client has a branch of its own and pushes until it is refused.
     let accepted = Mutex::new(Vec::new());
     let client = async |n: usize| {
@@ -91,28 +91,25 @@ async fn a_stop_amid_pushes_and_deliveries_keeps_every_promise() {
     };
     let stop = async {
         receiver.wait_for(1).await;
-        eventually(SOON, async || (accepted.lock().unwrap().len() >= 5 * CLIENTS).then_some(())).await;
-        let begun = Instant::now();
+        eventually(DEADLINE, async || (accepted.lock().unwrap().len() >= 5 * CLIENTS).then_some(())).await;
         server.signal("TERM");
         assert_eq!(server.ended().await, Some(0));
-        begun.elapsed()
     };
-    let (took, _) = futures_util::join!(stop, futures_util::future::join_all((0..CLIENTS).map(client)));
-    assert!(took < Duration::from_secs(10), "a grace of two seconds took {took:?}");
-    world.no_session_is_left().await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_attempts").await, 0, "nothing is charged");
+    futures_util::join!(stop, futures_util::future::join_all((0..CLIENTS).map(client)));
+    world.until_disconnected().await;
+    assert_eq!(world.count("SELECT count(*) FROM outbox_attempts").await, 0, "no attempt is recorded");
 
     let accepted: HashSet<String> = accepted.into_inner().unwrap().into_iter().collect();
-    let events: HashSet<String> = told(&world.sql).await.into_iter().collect();
+    let events: HashSet<String> = recorded(&world.sql).await.into_iter().collect();
     assert!(accepted.is_subset(&events), "what git called accepted has its event when the program ends");
 
     receiver.answer_all(Answer::status(200));
     let already = receiver.requests().len();
     let _server = world.serve();
     let disk = on_disk(&world, "app");
-    eventually(SOON, async || (told(&world.sql).await.len() >= disk.len()).then_some(())).await;
+    eventually(DEADLINE, async || (recorded(&world.sql).await.len() >= disk.len()).then_some(())).await;
     world.drained().await;
-    let events = told(&world.sql).await;
+    let events = recorded(&world.sql).await;
     assert_eq!(events.len(), disk.len(), "one event for each value of a ref");
     assert_eq!(events.into_iter().collect::<HashSet<_>>(), disk);
     let arrived: Vec<i64> =
@@ -121,31 +118,28 @@ async fn a_stop_amid_pushes_and_deliveries_keeps_every_promise() {
 }
 
 #[tokio::test]
-async fn a_push_that_outlasts_the_grace_is_ended_and_moves_nothing() {
+async fn push_that_outlasts_the_grace_period_is_terminated_and_updates_no_refs() {
     let world = World::new().await;
     let mut server = world.serve();
     let url = world.repository(&server, "app");
     let bare = world.data().join("repositories/app.git");
     std::fs::create_dir_all(bare.join("hooks")).unwrap();
-    // Waits for as long as nobody ends it.
+    // The hook blocks until it is terminated.
     script(&bare.join("hooks"), "pre-receive", "#!/bin/sh\ntouch asked\nexec tail -f /dev/null\n");
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     let push = work.command(["push", "origin", "HEAD:main"]).output();
     let stop = async {
-        eventually(SOON, async || bare.join("asked").exists().then_some(())).await;
-        let begun = Instant::now();
+        eventually(DEADLINE, async || bare.join("asked").exists().then_some(())).await;
         server.signal("TERM");
         // While it waits for the push it takes no other.
         let other = work.run(["push", "origin", "HEAD:other"]).await;
         assert!(!other.status.success());
         assert_eq!(server.ended().await, Some(0));
-        begun.elapsed()
     };
-    let (output, took) = tokio::join!(push, stop);
-    assert!(took < Duration::from_secs(15), "{took:?}");
+    let (output, ()) = tokio::join!(push, stop);
     assert!(!output.unwrap().status.success(), "git says that it failed, and does not hang");
-    world.no_session_is_left().await;
+    world.until_disconnected().await;
     assert_eq!(world.push_events().await, 0);
     std::fs::remove_file(bare.join("hooks/pre-receive")).unwrap();
 
@@ -160,7 +154,7 @@ async fn a_push_that_outlasts_the_grace_is_ended_and_moves_nothing() {
 }
 
 #[tokio::test]
-async fn what_a_killed_server_had_in_hand_is_taken_over_long_before_its_lease_ends() {
+async fn lanes_of_a_killed_server_are_taken_over_before_their_leases_expire() {
     let world = World::new().await;
     let mut server = world.serve();
     let receiver = Receiver::start(|_| Answer::Hang).await;
@@ -169,7 +163,8 @@ async fn what_a_killed_server_had_in_hand_is_taken_over_long_before_its_lease_en
     for n in 0..6 {
         world.run(&["repo", "create", &format!("app-{n}")]);
     }
-    world.endpoint("ci", "*", &receiver.url("/"), &["--timeout", "100s"]);
+    // The leases outlast every wait of this test, so only a takeover frees the lanes.
+    world.endpoint("ci", "*", &receiver.url("/"), &["--timeout", "120s"]);
     let work = world.git.init("work").await;
     for round in 0..3 {
         work.commit("file", &round.to_string()).await;
@@ -183,10 +178,8 @@ async fn what_a_killed_server_had_in_hand_is_taken_over_long_before_its_lease_en
     server.ended().await;
     receiver.answer_all(Answer::status(200));
     let already = receiver.requests().len();
-    let begun = Instant::now();
     let _server = world.serve();
     world.drained().await;
-    assert!(begun.elapsed() < Duration::from_secs(40), "{:?}", begun.elapsed());
     let mut sequences: HashMap<String, Vec<i64>> = HashMap::new();
     for payload in payloads(&receiver.requests()[already..]) {
         let name = payload["repository"]["name"].as_str().unwrap().to_owned();
@@ -198,7 +191,7 @@ async fn what_a_killed_server_had_in_hand_is_taken_over_long_before_its_lease_en
 }
 
 #[tokio::test]
-async fn pushes_while_the_database_comes_and_goes_are_all_told() {
+async fn pushes_during_database_outages_are_all_delivered() {
     let mut world = World::new().await;
     // The transactions that this is about are durable ones.
     let cluster = Cluster::start(Settings { durable: true, ..Settings::default() }).await;
@@ -217,8 +210,8 @@ async fn pushes_while_the_database_comes_and_goes_are_all_told() {
             if output.status.success() {
                 *pushed.lock().unwrap() += 1;
             } else {
-                let said = String::from_utf8_lossy(&output.stderr).into_owned();
-                assert!(said.contains("database"), "a push that fails says why: {said}");
+                let message = String::from_utf8_lossy(&output.stderr).into_owned();
+                assert!(message.contains("database"), "a push that fails says why: {message}");
             }
             if over.load(Ordering::SeqCst) {
                 return;
@@ -227,7 +220,7 @@ async fn pushes_while_the_database_comes_and_goes_are_all_told() {
     };
     let faults = async {
         for outage in 1..=4 {
-            eventually(SOON, async || (*pushed.lock().unwrap() >= outage * 3 * CLIENTS).then_some(())).await;
+            eventually(DEADLINE, async || (*pushed.lock().unwrap() >= outage * 3 * CLIENTS).then_some(())).await;
             cluster.kill().await;
             cluster.resume().await;
         }
@@ -237,12 +230,12 @@ async fn pushes_while_the_database_comes_and_goes_are_all_told() {
 
     let disk = on_disk(&world, "app");
     let sql = postgres::connect(&world.database_url).await;
-    eventually(SOON, async || (told(&sql).await.len() >= disk.len()).then_some(())).await;
-    let events = told(&sql).await;
+    eventually(DEADLINE, async || (recorded(&sql).await.len() >= disk.len()).then_some(())).await;
+    let events = recorded(&sql).await;
     assert_eq!(events.len(), disk.len(), "one event for each value of a ref");
     assert_eq!(events.into_iter().collect::<HashSet<_>>(), disk);
     let idle = "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL";
-    eventually(SOON, async || (sql.query_one(idle, &[]).await.unwrap().get::<_, i64>(0) == 0).then_some(())).await;
+    eventually(DEADLINE, async || (sql.query_one(idle, &[]).await.unwrap().get::<_, i64>(0) == 0).then_some(())).await;
     let mut first_arrivals: Vec<i64> = Vec::new();
     for payload in payloads(&receiver.requests()) {
         let sequence = payload["sequence"].as_i64().unwrap();

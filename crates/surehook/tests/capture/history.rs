@@ -28,7 +28,7 @@ const TEXTS: &[(&str, &[u8])] = &[
     ("EUC-JP", b"\xe2\x82\xac"),
     ("unknown", b"caf\xc3\xa9"),
 ];
-/// What follows the name.
+/// The text that follows the name.
 const ADDRESSES: &[&str] = &[" <a@x>", " <a@x>", "<a@x>", "  <>", " < a@x >", " <a@x> <b@x>", " <<a@x>>", " <a@x", ""];
 const ZONES: &[&str] = &["+0000", "-0000", "+0545", "-0330", "+1400", "+1", "+0090", "+2500", "+051800"];
 const DATES: &[&str] = &["", "0 +0000", "-5 +0000", "5", "5 0100", "007  +0100 x", "soon +0000", "300000000000 +0000"];

@@ -9,13 +9,13 @@ use surehook_testkit::ledger::{self, Tries};
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::{eventually, try_eventually};
 
-use crate::world::{Running, SECRET, SOON, World, script};
+use crate::world::{DEADLINE, Running, SECRET, World, script};
 
 /// The repository whose pushes arrive.
 pub(crate) const APP: &str = "app";
 /// The repository whose pushes die at first, and are replayed.
 pub(crate) const LATE: &str = "late";
-/// Steps of git that its hooks let us stop at, with the names that they have in the matrix.
+/// The git hooks at which a push can be paused, with their names in the matrix.
 const HOOKS: [(&str, &str); 4] = [
     ("pre-receive", "git.pack_stored"),
     ("reference-transaction prepared", "git.refs_locked"),
@@ -24,7 +24,7 @@ const HOOKS: [(&str, &str); 4] = [
 ];
 const WRONG_SECRET: &str = "not the secret";
 
-pub(crate) struct Ground {
+pub(crate) struct Deployment {
     pub(crate) world: World,
     pub(crate) cluster: Cluster,
     server: Option<Running>,
@@ -32,14 +32,14 @@ pub(crate) struct Ground {
     token: String,
     points: PathBuf,
     pushes: u32,
-    /// What pushes have asked to delete.
+    /// The refs that pushes have tried to delete.
     deletions: BTreeSet<(&'static str, String)>,
     tries: BTreeMap<&'static str, Tries>,
     /// How often a command may have been started for a second time.
     pub(crate) repeats_allowed: usize,
 }
 
-impl Ground {
+impl Deployment {
     pub(crate) async fn new() -> Self {
         let mut world = World::new().await;
         let cluster = Cluster::start(Settings::default()).await;
@@ -53,19 +53,19 @@ impl Ground {
         let tries = BTreeMap::from([(APP, Tries::default()), (LATE, Tries::default())]);
         let (server, receiver, token) = (None, None, String::new());
         let deletions = BTreeSet::new();
-        let mut ground =
+        let mut deployment =
             Self { world, cluster, server, receiver, token, points, pushes: 0, deletions, tries, repeats_allowed: 0 };
-        ground.start_missing();
+        deployment.start_missing();
         for repository in [APP, LATE] {
-            ground.world.run(&["repo", "create", repository]);
-            ground.install_hooks(repository);
+            deployment.world.run(&["repo", "create", repository]);
+            deployment.install_hooks(repository);
         }
-        ground.token = ground.world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned();
-        let url = ground.receiver_url();
-        let patient = ["--retry-max-delay", "200ms", "--max-attempts", "1000", "--max-unanswered", "1000"];
-        ground.world.endpoint(APP, APP, &url, &patient);
-        ground.world.endpoint(LATE, LATE, &url, &["--retry-max-delay", "200ms", "--max-unanswered", "1000"]);
-        ground
+        deployment.token = deployment.world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned();
+        let url = deployment.receiver_url();
+        let many_retries = ["--retry-max-delay", "200ms", "--max-attempts", "1000", "--max-unanswered", "1000"];
+        deployment.world.endpoint(APP, APP, &url, &many_retries);
+        deployment.world.endpoint(LATE, LATE, &url, &["--retry-max-delay", "200ms", "--max-unanswered", "1000"]);
+        deployment
     }
 
     fn receiver_url(&self) -> String {
@@ -76,7 +76,7 @@ impl Ground {
         self.world.data().join(format!("repositories/{repository}.git"))
     }
 
-    /// An update hook that refuses some refs, and hooks that stop where a test says so, as the points of the product do.
+    /// Installs an update hook that rejects some refs, and hooks that pause like the product's crash points.
     fn install_hooks(&self, repository: &str) {
         let hooks = self.bare(repository).join("hooks");
         std::fs::create_dir_all(&hooks).unwrap();
@@ -96,7 +96,7 @@ impl Ground {
         }
     }
 
-    /// Starts what is not running.
+    /// Starts the processes that are not running.
     pub(crate) fn start_missing(&mut self) {
         if self.server.is_none() {
             self.server = Some(self.world.serve());
@@ -121,17 +121,17 @@ impl Ground {
         std::fs::write(self.points.join(point), "").unwrap();
     }
 
-    /// Waits until a process stands at the point, and says which.
+    /// Waits until a process is paused at the point, and returns its id.
     pub(crate) async fn reached(&self, point: &str) -> u32 {
         let path = self.points.join(format!("{point}.reached"));
-        let look = async || std::fs::read_to_string(&path).ok()?.trim().parse().ok();
-        match try_eventually(SOON, look).await {
+        let read_pid = async || std::fs::read_to_string(&path).ok()?.trim().parse().ok();
+        match try_eventually(DEADLINE, read_pid).await {
             Some(process) => process,
-            None => panic!("nobody came to {point}:\n{}", self.log()),
+            None => panic!("nobody came to {point}:\n{}", self.world.log_tail()),
         }
     }
 
-    /// Lets whoever stands at the point go on.
+    /// Resumes the process that is paused at the point.
     pub(crate) fn release(&self, point: &str) {
         for name in [format!("{point}.reached"), point.to_owned()] {
             // The point may not be armed any more.
@@ -178,8 +178,8 @@ impl Ground {
         children.max().expect("a git child lives")
     }
 
-    /// Pushes something new: a step of main, a branch that is born, the end of the one before, and a branch that the update
-    /// hook refuses. Gives the running push and what it asks for.
+    /// Starts a push that updates main, creates a topic branch, deletes the previous one, and includes a ref that the
+    /// update hook rejects.
     pub(crate) async fn push(&mut self, work: &Checkout<'_>, repository: &'static str) -> Push {
         self.pushes += 1;
         let n = self.pushes;
@@ -190,8 +190,8 @@ impl Ground {
         let mut arguments: Vec<String> = ["push", "--porcelain", &option, &url].map(Into::into).to_vec();
         arguments.extend(names.iter().map(|name| format!("+HEAD:{name}")));
         let mut wanted: Vec<(String, String)> = names[..2].iter().map(|name| (name.clone(), commit.clone())).collect();
-        // Once per topic: the git of a dead server may still delete what its push asked for, and a client that finds the
-        // ref gone would ask for a deletion without a value, which is refused with all that the push holds.
+        // Delete each topic only once. A dead server's git may still delete it, and a deletion without an old value
+        // would reject the whole push.
         let refs = ledger::refs(&self.world.git.at(self.bare(repository))).await;
         let mut topics = refs.into_keys().filter(|name| name.contains("topic"));
         if let Some(old) = topics.find(|name| self.deletions.insert((repository, name.clone()))) {
@@ -205,7 +205,7 @@ impl Ground {
         Push { repository, wanted, running }
     }
 
-    /// Waits for the end of a push; says what git said.
+    /// Waits for a push to finish and returns git's output.
     pub(crate) async fn end(&mut self, push: Push) -> Output {
         let output = push.running.await.unwrap();
         self.tries.get_mut(push.repository).unwrap().note(&push.wanted, &output);
@@ -219,9 +219,9 @@ impl Ground {
         let output = self.end(push).await;
         let dead = "SELECT count(*) FROM outbox_dlq WHERE state = 'dead'";
         let idle = "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL";
-        let buried = async || (self.count(dead).await? > 0 && self.count(idle).await? == 0).then_some(());
-        let buried = try_eventually(SOON, buried).await;
-        assert!(buried.is_some(), "{}\n{}", String::from_utf8_lossy(&output.stderr), self.log());
+        let dead_lettered = async || (self.count(dead).await? > 0 && self.count(idle).await? == 0).then_some(());
+        let dead_lettered = try_eventually(DEADLINE, dead_lettered).await;
+        assert!(dead_lettered.is_some(), "{}\n{}", String::from_utf8_lossy(&output.stderr), self.world.log_tail());
         self.world.run(&["endpoint", "set", LATE, "--secret", SECRET, "--max-attempts", "1000"]);
     }
 
@@ -232,16 +232,18 @@ impl Ground {
     }
 
     /// No git of ours works in the repository any more.
-    async fn quiet(&self, repository: &str) {
+    async fn until_unlocked(&self, repository: &str) {
         let bare = self.bare(repository);
         let lock = std::fs::File::open(bare.join("surehook.lock")).unwrap();
-        eventually(SOON, async || rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).ok())
-            .await;
+        eventually(DEADLINE, async || {
+            rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).ok()
+        })
+        .await;
     }
 
-    pub(crate) async fn until_quiet(&self) {
+    pub(crate) async fn until_git_exits(&self) {
         for repository in [APP, LATE] {
-            self.quiet(repository).await;
+            self.until_unlocked(repository).await;
         }
     }
 
@@ -253,9 +255,9 @@ impl Ground {
         Some(self.sql().await?.query_one(sql, &[]).await.ok()?.get(0))
     }
 
-    /// How often each delivery came again after the receiver had believed it, by its `X-Webhook-Id`.
+    /// The number of duplicates that the receiver has logged, by `X-Webhook-Id`.
     pub(crate) fn repeats(&self) -> BTreeMap<String, usize> {
-        let log = std::fs::read_to_string(self.world.data().join("log")).unwrap_or_default();
+        let log = self.world.log();
         let mut repeats = BTreeMap::new();
         for line in log.lines().filter(|line| line.contains("duplicate delivery ignored")) {
             assert!(line.contains("same_body=true"), "{line}");
@@ -265,11 +267,11 @@ impl Ground {
         repeats
     }
 
-    /// Waits until everything that happened was told, arrived, and was built exactly once.
+    /// Waits until every ref update is captured, delivered and built exactly once.
     pub(crate) async fn settle(&self, what: &str) {
-        self.until_quiet().await;
+        self.until_git_exits().await;
         let mut reason = String::new();
-        let settled = try_eventually(SOON, async || match self.unsettled().await {
+        let settled = try_eventually(DEADLINE, async || match self.discrepancy().await {
             None => Some(()),
             Some(found) => {
                 reason = found;
@@ -277,21 +279,21 @@ impl Ground {
             }
         })
         .await;
-        assert!(settled.is_some(), "{what}: {reason}\n{}", self.log());
+        assert!(settled.is_some(), "{what}: {reason}\n{}", self.world.log_tail());
     }
 
-    /// What is not as it must be, if anything.
-    async fn unsettled(&self) -> Option<String> {
+    /// The first discrepancy between disk, outbox and receiver, if any.
+    async fn discrepancy(&self) -> Option<String> {
         let sql = postgres::connect(&self.world.database_url).await;
         let mut events = BTreeSet::new();
         for (repository, tries) in &self.tries {
             let bare = self.bare(repository);
             let refs = ledger::refs(&self.world.git.at(&bare)).await;
-            let told = ledger::told(&sql, repository).await;
-            if let Some(wrong) = ledger::disagreement(&bare, &refs, &told, tries) {
+            let recorded = ledger::told(&sql, repository).await;
+            if let Some(wrong) = ledger::disagreement(&bare, &refs, &recorded, tries) {
                 return Some(format!("{repository}: {wrong}"));
             }
-            events.extend(told.into_iter().map(|told| told.event_id));
+            events.extend(recorded.into_iter().map(|recorded| recorded.event_id));
         }
         let inbox = postgres::connect(&self.cluster.url("receiver")).await;
         let built = values(&inbox, "SELECT event_id FROM inbox_builds").await;
@@ -338,15 +340,9 @@ impl Ground {
         }
         None
     }
-
-    pub(crate) fn log(&self) -> String {
-        let log = std::fs::read_to_string(self.world.data().join("log")).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(60)..].join("\n")
-    }
 }
 
-/// What a query of one column finds.
+/// The values of a one-column query.
 async fn values(sql: &Client, query: &str) -> BTreeSet<String> {
     sql.query(query, &[]).await.unwrap().iter().map(|row| row.get(0)).collect()
 }
@@ -357,7 +353,7 @@ const OPTION_LOST: &str = "
      WHERE told ->> 'ref' LIKE 'refs/heads/topic-%' AND (told ->> 'created')::boolean
        AND 'refs/heads/' || (told -> 'push_options' ->> 0) IS DISTINCT FROM told ->> 'ref'";
 
-/// A push under way.
+/// A running push.
 pub(crate) struct Push {
     repository: &'static str,
     wanted: Vec<(String, String)>,

@@ -1,6 +1,6 @@
 //! A world with a database, a storage, and git clients.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,13 +12,13 @@ use surehook::store::pushes;
 use surehook::store::repositories::{self, NewRepository, Origin, Repository};
 use surehook_outbox::store::Database;
 use surehook_testkit::git::{Checkout, Sandbox};
-use surehook_testkit::postgres::{Client, TestDatabase, database};
+use surehook_testkit::postgres::{Client, TestDatabase};
 use uuid::Uuid;
 
 pub(crate) struct World {
     pub(crate) database: Database,
     pub(crate) client: Client,
-    pub(crate) announcer: Arc<Announcer>,
+    pub(crate) capturer: Arc<Announcer>,
     pub(crate) wakes: Arc<AtomicUsize>,
     pub(crate) git: Sandbox,
     pub(crate) storage: tempfile::TempDir,
@@ -47,19 +47,14 @@ impl Event {
     }
 
     /// ref, before and after.
-    pub(crate) fn step(&self) -> (String, String, String) {
+    pub(crate) fn update(&self) -> (String, String, String) {
         (self.text("ref").into(), self.text("before").into(), self.text("after").into())
     }
 }
 
 impl World {
     pub(crate) async fn new() -> Self {
-        let test_database = database("announce", async |url| {
-            let database = Database::connect(url, "prepare", 1).unwrap();
-            surehook::store::prepare(&database).await.unwrap();
-            database.close().await;
-        })
-        .await;
+        let test_database = crate::world::migrated_database().await;
         let database = Database::connect(test_database.url(), "test", 8).unwrap();
         let storage = tempfile::tempdir().unwrap();
         let storage_id = read_or_create_id(storage.path()).unwrap();
@@ -68,7 +63,7 @@ impl World {
             .unwrap();
         let wakes = Arc::new(AtomicUsize::new(0));
         let mut world = Self {
-            announcer: Arc::new(Announcer::new(database.clone(), storage.path(), Arc::new(|| ()), Limits::default())),
+            capturer: Arc::new(Announcer::new(database.clone(), storage.path(), Arc::new(|| ()), Limits::default())),
             client: test_database.client().await,
             database,
             wakes,
@@ -77,11 +72,11 @@ impl World {
             storage_id,
             _test_database: test_database,
         };
-        world.announcer = Arc::new(world.another_announcer());
+        world.capturer = Arc::new(world.another_capturer());
         world
     }
 
-    pub(crate) fn another_announcer(&self) -> Announcer {
+    pub(crate) fn another_capturer(&self) -> Announcer {
         let wakes = Arc::clone(&self.wakes);
         let wake = Arc::new(move || {
             wakes.fetch_add(1, Ordering::SeqCst);
@@ -94,8 +89,8 @@ impl World {
     }
 
     pub(crate) async fn repository_of(&self, name: &str, object_format: &str) -> Repo {
-        let (id, folder) = (Uuid::new_v4(), format!("{name}.git"));
-        let path = self.storage.path().join(&folder);
+        let (id, directory) = (Uuid::new_v4(), format!("{name}.git"));
+        let path = self.storage.path().join(&directory);
         let format = format!("--object-format={object_format}");
         self.git.ok(["init", "--quiet", "--bare", &format, "--", path.to_str().unwrap()]).await;
         let bare = self.git.at(&path);
@@ -107,7 +102,7 @@ impl World {
             repository_id: id,
             name,
             storage_id: self.storage_id,
-            path: folder.as_bytes(),
+            path: directory.as_bytes(),
             origin: Origin::Hosted,
             object_format,
         };
@@ -116,16 +111,16 @@ impl World {
         Repo { id, path }
     }
 
-    pub(crate) async fn announce(&self, repo: &Repo) -> Announced {
-        self.announcer.announce(repo.id).await.unwrap()
+    pub(crate) async fn capture(&self, repo: &Repo) -> Announced {
+        self.capturer.announce(repo.id).await.unwrap()
     }
 
     /// Notes a push by ada, as the server does before git has it.
-    pub(crate) async fn note(&self, repo: &Repo, updates: &[(&str, &str)], option: &str) {
+    pub(crate) async fn record_push(&self, repo: &Repo, updates: &[(&str, &str)], option: &str) {
         let update = |(name, id): &(&str, &str)| (name.as_bytes().to_vec(), id.parse().unwrap());
         let (updates, push_options) = (updates.iter().map(update).collect(), vec![option.into()]);
         let push = NotedPush { push_id: Uuid::new_v4(), pusher: Some("ada".into()), push_options, updates };
-        pushes::note(&self.database, repo.id, &push).await.unwrap();
+        pushes::record_push(&self.database, repo.id, &push).await.unwrap();
     }
 
     pub(crate) async fn row(&self, repo: &Repo) -> Repository {
@@ -152,15 +147,15 @@ impl World {
         events
     }
 
-    pub(crate) async fn steps(&self, repo: &Repo) -> Vec<(String, String, String)> {
-        self.events(repo).await.iter().map(Event::step).collect()
+    pub(crate) async fn updates(&self, repo: &Repo) -> Vec<(String, String, String)> {
+        self.events(repo).await.iter().map(Event::update).collect()
     }
 
     pub(crate) async fn execute(&self, sql: &str) {
         self.client.batch_execute(sql).await.unwrap();
     }
 
-    /// A clone with one commit, pushed to main; gives the commit too.
+    /// Returns a clone and its only commit, which is pushed to main.
     pub(crate) async fn seeded(&self, repo: &Repo) -> (Checkout<'_>, String) {
         let work = self.clone_of(repo, "work").await;
         let commit = work.commit("file", "one").await;
@@ -180,19 +175,17 @@ impl World {
 
 pub(crate) const ZEROS: &str = "0000000000000000000000000000000000000000";
 
-pub(crate) fn step(name: &str, before: &str, after: &str) -> (String, String, String) {
+pub(crate) fn update(name: &str, before: &str, after: &str) -> (String, String, String) {
     (name.into(), before.into(), after.into())
 }
 
 pub(crate) fn write_hook(repo: &Repo, name: &str, script: &str) {
-    use std::os::unix::fs::PermissionsExt;
-    let path = repo.path.join("hooks").join(name);
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let hooks = repo.path.join("hooks");
+    std::fs::create_dir_all(&hooks).unwrap();
+    crate::world::script(&hooks, name, &format!("#!/bin/sh\n{script}\n"));
 }
 
-/// Feeds git's standard input and gives its output.
+/// Runs git with this input and returns its output.
 pub(crate) async fn feed(checkout: &Checkout<'_>, arguments: &[&str], input: &[u8]) -> String {
     use tokio::io::AsyncWriteExt;
     let mut command = checkout.command(arguments);
@@ -207,8 +200,4 @@ pub(crate) async fn feed(checkout: &Checkout<'_>, arguments: &[&str], input: &[u
     let output = child.wait_with_output().await.unwrap();
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
-}
-
-pub(crate) fn exists(path: &Path) -> bool {
-    path.try_exists().unwrap()
 }

@@ -1,4 +1,4 @@
-//! What payloads say of odd commits, large pushes, tags and rewritten branches.
+//! Payloads for unusual commits, large pushes, tags and rewritten branches.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use surehook::capture::folder;
 use surehook::payload::{facts, objects::Objects, range::range};
 
-use super::support::{Event, World, ZEROS, feed, step};
+use super::support::{Event, World, ZEROS, feed, update};
 
 /// A linear history for fast-import: `count` commits on main, each with its own file content.
 fn history(count: usize) -> String {
@@ -26,12 +26,12 @@ fn history(count: usize) -> String {
 }
 
 #[tokio::test]
-async fn two_new_commits_on_a_long_history_are_those_two() {
+async fn new_branch_on_a_long_history_lists_only_its_new_commits() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let bare = world.bare(&repo);
     feed(&bare, &["fast-import", "--quiet"], history(50_000).as_bytes()).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let first = &world.events(&repo).await[0];
     assert_eq!((first.body["total_commits"].as_u64(), first.commits().len()), (Some(50_000), 100));
     assert_eq!(first.body["commits_truncated"], true);
@@ -49,7 +49,7 @@ async fn two_new_commits_on_a_long_history_are_those_two() {
     let two = make(&one, "two").await;
     bare.ok(["update-ref", "refs/heads/topic", &two]).await;
     bare.ok(["update-ref", "refs/heads/same", &tip]).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let events = world.events(&repo).await;
     let find = |name: &str| events.iter().find(|event| event.text("ref") == name).unwrap();
     assert_eq!(find("refs/heads/topic").commits(), [&one, &two]);
@@ -63,8 +63,8 @@ async fn two_new_commits_on_a_long_history_are_those_two() {
     let repository = folder::open(&repo.path, repo.id).unwrap();
     let [tip, two] = [tip, two].map(|id| gix::ObjectId::from_hex(id.as_bytes()).unwrap());
     let read = |known: &BTreeSet<_>| {
-        let step = facts::Step { name: b"refs/heads/topic", before: two.kind().null(), after: two, known };
-        facts::read(&mut Objects::new(&repository), step, &facts::Limits { visits_max: 1000, ..Default::default() })
+        let update = facts::Step { name: b"refs/heads/topic", before: two.kind().null(), after: two, known };
+        facts::read(&mut Objects::new(&repository), update, &facts::Limits { visits_max: 1000, ..Default::default() })
     };
     let branched = read(&BTreeSet::from([tip]));
     assert_eq!((branched.total_commits, branched.incomplete), (2, vec![]));
@@ -72,12 +72,12 @@ async fn two_new_commits_on_a_long_history_are_those_two() {
 }
 
 #[tokio::test]
-async fn lists_are_cut_at_the_cap_with_the_true_total() {
+async fn commit_lists_are_truncated_and_keep_the_full_count() {
     for count in [99, 100, 101, 5000] {
         let world = World::new().await;
         let repo = world.repository("app").await;
         feed(&world.bare(&repo), &["fast-import", "--quiet"], history(count).as_bytes()).await;
-        world.announce(&repo).await;
+        world.capture(&repo).await;
         let event = &world.events(&repo).await[0];
         let expected = world.bare(&repo).ok(["rev-list", "--reverse", "main"]).await;
         let expected: Vec<&str> = expected.lines().skip(count.saturating_sub(100)).collect();
@@ -89,7 +89,7 @@ async fn lists_are_cut_at_the_cap_with_the_true_total() {
 }
 
 #[tokio::test]
-async fn forced_means_that_before_is_no_ancestor() {
+async fn update_is_forced_when_before_is_not_an_ancestor() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, a) = world.seeded(&repo).await;
@@ -99,19 +99,19 @@ async fn forced_means_that_before_is_no_ancestor() {
     let d = work.commit("file", "d").await;
     work.ok(["checkout", "--quiet", "--orphan", "unrelated"]).await;
     let e = work.commit("file", "e").await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     for commit in [&c, &b, &d, &e] {
         work.ok(["push", "--quiet", "--force", "origin", &format!("{commit}:refs/heads/main")]).await;
     }
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let events = world.events(&repo).await;
-    let told: Vec<_> = events[1..].iter().map(|event| (event.body["forced"] == true, event.commits())).collect();
-    assert_eq!(told, [(false, vec![b.as_str(), c.as_str()]), (true, vec![]), (true, vec![&d]), (true, vec![&e])]);
-    // What was there before is pruned: the event is told without it.
+    let recorded: Vec<_> = events[1..].iter().map(|event| (event.body["forced"] == true, event.commits())).collect();
+    assert_eq!(recorded, [(false, vec![b.as_str(), c.as_str()]), (true, vec![]), (true, vec![&d]), (true, vec![&e])]);
+    // The old commit is pruned, so the event is incomplete.
     let bare = world.bare(&repo);
     bare.ok(["update-ref", "refs/heads/main", &a]).await;
     std::fs::remove_file(repo.path.join("objects").join(&e[..2]).join(&e[2..])).unwrap();
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let last = world.events(&repo).await.pop().unwrap();
     assert_eq!(last.text("after"), a);
     assert_eq!(last.body["forced"], true);
@@ -119,7 +119,7 @@ async fn forced_means_that_before_is_no_ancestor() {
 }
 
 #[tokio::test]
-async fn tags_of_every_kind() {
+async fn tags_have_a_head_commit_only_when_they_point_to_a_commit() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, a) = world.seeded(&repo).await;
@@ -129,7 +129,7 @@ async fn tags_of_every_kind() {
     work.ok(["tag", "-a", "-m", "x", "tree", "HEAD^{tree}"]).await;
     work.ok(["tag", "blob", "HEAD:file"]).await;
     work.ok(["push", "--quiet", "origin", "--tags"]).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let events = world.events(&repo).await;
     for (tag, head) in [("light", true), ("annotated", true), ("nested", true), ("tree", false), ("blob", false)] {
         let event = events.iter().find(|event| event.text("ref") == format!("refs/tags/{tag}")).unwrap();
@@ -142,7 +142,7 @@ async fn tags_of_every_kind() {
     let b = work.commit("file", "two").await;
     work.ok(["tag", "-f", "light"]).await;
     work.ok(["push", "--quiet", "--force", "origin", "light", ":annotated", ":blob"]).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let events = world.events(&repo).await;
     let moved = events[events.len() - 3..].iter().find(|event| event.text("ref") == "refs/tags/light").unwrap();
     assert_eq!((moved.text("before"), moved.text("after")), (a.as_str(), b.as_str()));
@@ -160,41 +160,44 @@ async fn pushed_commit(world: &World, name: &str, raw: &[u8]) -> serde_json::Val
     let work = world.clone_of(&repo, "empty").await;
     work.ok(["fetch", "--quiet", "origin"]).await;
     bare.ok(["update-ref", "refs/heads/main", &commit]).await;
-    assert_eq!(world.announce(&repo).await.events, 1);
+    assert_eq!(world.capture(&repo).await.events, 1);
     let event = world.events(&repo).await.pop().unwrap();
-    assert_eq!(event.step(), step("refs/heads/main", ZEROS, &commit));
-    let told = event.body["commits"][0].clone();
-    assert_eq!(told["id"], commit);
-    assert_eq!(told["added"], serde_json::json!(["f\u{fffd}"]));
-    told
+    assert_eq!(event.update(), update("refs/heads/main", ZEROS, &commit));
+    let recorded = event.body["commits"][0].clone();
+    assert_eq!(recorded["id"], commit);
+    assert_eq!(recorded["added"], serde_json::json!(["f\u{fffd}"]));
+    recorded
 }
 
 #[tokio::test]
-async fn any_bytes_become_valid_text() {
+async fn invalid_bytes_in_commits_become_valid_utf8() {
     let world = World::new().await;
     let signed = |author: &[u8], more: &[u8], message: &[u8]| {
         let who =
             [b"author ".as_slice(), author, b" <a@x> 1700000000 +0100\ncommitter C <c@x> 1700000000 -0330\n"].concat();
         [&who, more, b"\n", message].concat()
     };
-    let told = pushed_commit(&world, "nul", &signed(b"A", b"", b"a\0b\xed\xa0\x80\n")).await;
-    assert_eq!(told["message"], "a\0b\u{fffd}\u{fffd}\u{fffd}\n");
-    assert_eq!(told["timestamp"], "2023-11-14T18:43:20-03:30");
-    let told = pushed_commit(&world, "latin", &signed(b"\xe9ric", b"encoding ISO-8859-1\n", b"caf\xe9")).await;
-    assert_eq!((told["author"]["name"].as_str(), told["message"].as_str()), (Some("éric"), Some("café")));
-    let told = pushed_commit(&world, "broken", &signed(b"\xe9ric", b"", b"\xff\xfe")).await;
+    let recorded = pushed_commit(&world, "nul", &signed(b"A", b"", b"a\0b\xed\xa0\x80\n")).await;
+    assert_eq!(recorded["message"], "a\0b\u{fffd}\u{fffd}\u{fffd}\n");
+    assert_eq!(recorded["timestamp"], "2023-11-14T18:43:20-03:30");
+    let recorded = pushed_commit(&world, "latin", &signed(b"\xe9ric", b"encoding ISO-8859-1\n", b"caf\xe9")).await;
+    assert_eq!((recorded["author"]["name"].as_str(), recorded["message"].as_str()), (Some("éric"), Some("café")));
+    let recorded = pushed_commit(&world, "broken", &signed(b"\xe9ric", b"", b"\xff\xfe")).await;
     assert_eq!(
-        (told["author"]["name"].as_str(), told["message"].as_str()),
+        (recorded["author"]["name"].as_str(), recorded["message"].as_str()),
         (Some("\u{fffd}ric"), Some("\u{fffd}\u{fffd}"))
     );
-    let told = pushed_commit(&world, "empty", &signed(b"", b"", b"")).await;
-    assert_eq!(told["author"], serde_json::json!({"name": "", "email": "a@x"}));
-    let told = pushed_commit(&world, "huge", &signed(b"A", b"", &vec![b'm'; 5_000_000])).await;
-    assert_eq!((told["message_truncated"].as_bool(), told["message"].as_str().unwrap().len()), (Some(true), 65536));
+    let recorded = pushed_commit(&world, "empty", &signed(b"", b"", b"")).await;
+    assert_eq!(recorded["author"], serde_json::json!({"name": "", "email": "a@x"}));
+    let recorded = pushed_commit(&world, "huge", &signed(b"A", b"", &vec![b'm'; 5_000_000])).await;
+    assert_eq!(
+        (recorded["message_truncated"].as_bool(), recorded["message"].as_str().unwrap().len()),
+        (Some(true), 65536)
+    );
 }
 
 #[tokio::test]
-async fn file_lists_of_every_kind_of_change() {
+async fn file_lists_cover_renames_mode_changes_submodules_and_merges() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let stream = "\
@@ -207,7 +210,7 @@ commit refs/heads/main\nmark :14\ncommitter A <a@x> 5 +0000\ndata 1\nm\nfrom :11
     feed(&world.bare(&repo), &["fast-import", "--quiet"], stream.as_bytes()).await;
     world.bare(&repo).ok(["update-ref", "-d", "refs/heads/side"]).await;
     world.bare(&repo).ok(["update-ref", "-d", "refs/heads/more"]).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let event = &world.events(&repo).await[0];
     let lists = |index: usize| {
         let commit = &event.body["commits"][index];
@@ -225,7 +228,7 @@ commit refs/heads/main\nmark :14\ncommitter A <a@x> 5 +0000\ndata 1\nm\nfrom :11
 }
 
 #[tokio::test]
-async fn huge_pushes_are_shortened_and_never_dropped() {
+async fn huge_pushes_are_truncated_to_the_payload_limit() {
     let world = World::new().await;
     let mut many_files = String::from(
         "blob\nmark :1\ndata 1\nx\ncommit refs/heads/main\nmark :2\ncommitter A <a@x> 1 +0000\ndata 1\na\n",
@@ -246,7 +249,7 @@ async fn huge_pushes_are_shortened_and_never_dropped() {
     for (name, stream) in [("files", many_files), ("messages", long_messages)] {
         let repo = world.repository(name).await;
         feed(&world.bare(&repo), &["fast-import", "--quiet"], stream.as_bytes()).await;
-        assert_eq!(world.announce(&repo).await.events, 1);
+        assert_eq!(world.capture(&repo).await.events, 1);
         let event: Event = world.events(&repo).await.pop().unwrap();
         assert!(event.bytes <= 1024 * 1024, "{} bytes", event.bytes);
         let head = &event.body["head_commit"];
@@ -257,17 +260,17 @@ async fn huge_pushes_are_shortened_and_never_dropped() {
 }
 
 #[tokio::test]
-async fn what_is_corrupt_is_left_out_and_named() {
+async fn corrupt_objects_are_omitted_and_listed_as_incomplete() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, a) = world.seeded(&repo).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let b = work.commit("sub/file", "two").await;
     let tree = work.ok(["rev-parse", "HEAD:sub"]).await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
     let object = |id: &str| repo.path.join("objects").join(&id[..2]).join(&id[2..]);
     std::fs::remove_file(object(&tree)).unwrap();
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let event = world.events(&repo).await.pop().unwrap();
     assert_eq!((event.commits(), event.text("before")), (vec![b.as_str()], a.as_str()));
     assert_eq!(event.body["incomplete"], serde_json::json!([format!("files of commit {b}: tree {tree} is missing")]));
@@ -276,7 +279,7 @@ async fn what_is_corrupt_is_left_out_and_named() {
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
     std::fs::remove_file(object(&c)).unwrap();
     std::fs::write(object(&c), "rubbish").unwrap();
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let event = world.events(&repo).await.pop().unwrap();
     assert_eq!((event.text("after"), event.body["head_commit"].is_null()), (c.as_str(), true));
     assert!(event.body["incomplete"][0].as_str().unwrap().contains("cannot be read"), "{}", event.body);
@@ -306,7 +309,7 @@ fn graphs() -> impl Strategy<Value = Graph> {
 }
 
 #[tokio::test]
-async fn ranges_are_those_of_git_on_any_history() {
+async fn commit_ranges_match_git_on_random_histories() {
     use proptest::strategy::ValueTree;
     let world = World::new().await;
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -345,9 +348,10 @@ async fn ranges_are_those_of_git_on_any_history() {
         assert_eq!(found.total, expected.len() as u64);
         // A new branch is compared with the other refs by a walk of its own.
         let known: BTreeSet<_> = hidden.iter().copied().collect();
-        let step =
+        let update =
             facts::Step { name: b"refs/heads/new", before: id(tip).kind().null(), after: id(tip), known: &known };
-        let created = facts::read(&mut objects, step, &facts::Limits { commits_max: 1000, ..facts::Limits::default() });
+        let created =
+            facts::read(&mut objects, update, &facts::Limits { commits_max: 1000, ..facts::Limits::default() });
         assert_eq!(created.commits.iter().rev().map(|commit| commit.id).collect::<Vec<_>>(), found.newest, "{graph:?}");
         for (at, commit) in listed.iter().enumerate() {
             let number = ids.iter().position(|id| id == commit).unwrap();
@@ -374,7 +378,7 @@ async fn the_default_branch_keeps_its_commits_when_a_push_spans_transactions() {
         std::fs::copy(logs.join("main"), logs.join(format!("a{number:04}"))).unwrap();
     }
     std::fs::write(repo.path.join("packed-refs"), packed).unwrap();
-    assert_eq!(world.announce(&repo).await.events, 1_002);
+    assert_eq!(world.capture(&repo).await.events, 1_002);
     let events = world.events(&repo).await;
     let with_commits = events.iter().filter(|event| event.commits() == [&commit]);
     assert_eq!(with_commits.map(|event| event.text("ref")).collect::<Vec<_>>(), ["refs/heads/main"]);

@@ -1,4 +1,4 @@
-//! What goes wrong on the way delays an event or sets one ref aside; it loses, doubles and invents nothing.
+//! Faults delay an event or set one ref aside, but never lose, repeat or invent an event.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,14 +7,14 @@ use surehook::capture::announce::{AnnounceError, Announced, Announcer};
 use surehook::payload::native::event_id;
 use surehook::store::repositories::RepositoryState;
 
-use super::support::{World, ZEROS, step};
+use super::support::{World, ZEROS, update};
 
 fn must_be_send<T: Send>(value: T) -> T {
     value
 }
 
 #[tokio::test]
-async fn what_was_rolled_back_is_told_later_with_the_same_id() {
+async fn rolled_back_capture_is_repeated_with_the_same_event_id() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (_, a) = world.seeded(&repo).await;
@@ -25,64 +25,64 @@ async fn what_was_rolled_back_is_told_later_with_the_same_id() {
              FOR EACH ROW EXECUTE FUNCTION refuse()",
         )
         .await;
-    let error = must_be_send(world.announcer.announce(repo.id)).await.unwrap_err();
+    let error = must_be_send(world.capturer.announce(repo.id)).await.unwrap_err();
     assert!(matches!(error, AnnounceError::Database(_)), "{error}");
     assert_eq!(world.events(&repo).await.len(), 0);
     assert_eq!(world.row(&repo).await.last_sequence, 0);
     world.execute("DROP TRIGGER refuse ON repositories").await;
-    assert_eq!(world.announce(&repo).await.events, 1);
+    assert_eq!(world.capture(&repo).await.events, 1);
     let after = gix::ObjectId::from_hex(a.as_bytes()).unwrap();
     let expected = event_id(repo.id, b"refs/heads/main", 1, after.kind().null(), after);
     assert_eq!(world.events(&repo).await[0].id, expected);
 }
 
 #[tokio::test]
-async fn an_announce_that_is_given_up_anywhere_is_made_up_for() {
+async fn cancelled_captures_lose_no_ref_update() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, _) = world.seeded(&repo).await;
     for round in 0..12_u64 {
         work.commit("file", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
-        let announce = world.announcer.announce(repo.id);
-        let _ = tokio::time::timeout(Duration::from_millis(round * 2), announce).await;
+        let capture = world.capturer.announce(repo.id);
+        let _ = tokio::time::timeout(Duration::from_millis(round * 2), capture).await;
     }
-    world.announce(&repo).await;
-    let steps = world.steps(&repo).await;
-    assert_eq!(steps.len(), 13);
-    assert!(steps.windows(2).all(|pair| pair[0].2 == pair[1].1), "{steps:?}");
+    world.capture(&repo).await;
+    let updates = world.updates(&repo).await;
+    assert_eq!(updates.len(), 13);
+    assert!(updates.windows(2).all(|pair| pair[0].2 == pair[1].1), "{updates:?}");
 }
 
 #[tokio::test]
-async fn two_nodes_that_announce_the_same_repository_tell_each_step_once() {
+async fn concurrent_captures_record_each_ref_update_once() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, _) = world.seeded(&repo).await;
-    let other = world.another_announcer();
-    let mut told = 0;
+    let other = world.another_capturer();
+    let mut recorded = 0;
     for round in 0..15 {
         work.commit("file", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main", &format!("HEAD:refs/heads/b{round}")]).await;
-        let announce = async |announcer: &Announcer| announcer.announce(repo.id).await.unwrap();
+        let capture = async |capturer: &Announcer| capturer.announce(repo.id).await.unwrap();
         let (a, b, c): (Announced, Announced, Announced) =
-            tokio::join!(announce(&world.announcer), announce(&other), announce(&other));
+            tokio::join!(capture(&world.capturer), capture(&other), capture(&other));
         // Calls that shared a run have the same outcome.
-        told += a.events + b.events.max(c.events);
+        recorded += a.events + b.events.max(c.events);
     }
-    let steps = world.steps(&repo).await;
-    assert_eq!(steps.len(), 31);
-    assert!(told >= 31, "{told}");
-    let main: Vec<_> = steps.iter().filter(|step| step.0 == "refs/heads/main").collect();
+    let updates = world.updates(&repo).await;
+    assert_eq!(updates.len(), 31);
+    assert!(recorded >= 31, "{recorded}");
+    let main: Vec<_> = updates.iter().filter(|update| update.0 == "refs/heads/main").collect();
     assert!(main.windows(2).all(|pair| pair[0].2 == pair[1].1));
     assert_eq!(world.row(&repo).await.last_sequence, 31);
 }
 
 #[tokio::test]
-async fn a_restored_database_tells_again_with_the_same_ids_in_a_new_epoch() {
+async fn restored_database_recaptures_with_the_same_ids_in_a_new_epoch() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, a) = world.seeded(&repo).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     world
         .execute("CREATE TABLE refs_then AS TABLE repository_refs; CREATE TABLE repositories_then AS TABLE repositories; CREATE TABLE events_then AS TABLE outbox_events")
         .await;
@@ -90,7 +90,7 @@ async fn a_restored_database_tells_again_with_the_same_ids_in_a_new_epoch() {
     for text in ["two", "three"] {
         let next = work.commit("file", text).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
-        world.announce(&repo).await;
+        world.capture(&repo).await;
         last = next;
     }
     let before = world.events(&repo).await;
@@ -102,7 +102,7 @@ async fn a_restored_database_tells_again_with_the_same_ids_in_a_new_epoch() {
              UPDATE repositories AS r SET last_sequence = t.last_sequence FROM repositories_then AS t",
         )
         .await;
-    assert_eq!(world.announce(&repo).await.events, 2);
+    assert_eq!(world.capture(&repo).await.events, 2);
     let after = world.events(&repo).await;
     assert_eq!(
         after.iter().map(|event| event.id).collect::<Vec<_>>(),
@@ -114,13 +114,13 @@ async fn a_restored_database_tells_again_with_the_same_ids_in_a_new_epoch() {
     // The new epoch lasts: the mark beside the refs belongs to it now.
     work.commit("file", "four").await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let newest = world.events(&repo).await;
     assert_eq!(newest[3].text("sequence_epoch"), newest[2].text("sequence_epoch"));
 }
 
 #[tokio::test]
-async fn a_ref_that_the_database_refuses_is_set_aside_and_the_others_go_on() {
+async fn ref_rejected_by_the_database_does_not_block_other_refs() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, a) = world.seeded(&repo).await;
@@ -132,17 +132,17 @@ async fn a_ref_that_the_database_refuses_is_set_aside_and_the_others_go_on() {
              CREATE TRIGGER refuse BEFORE INSERT OR UPDATE ON repository_refs FOR EACH ROW EXECUTE FUNCTION refuse()",
         )
         .await;
-    let announced = world.announce(&repo).await;
-    assert_eq!((announced.events, announced.set_aside), (2, 1));
+    let captured = world.capture(&repo).await;
+    assert_eq!((captured.events, captured.set_aside), (2, 1));
     let reason = "SELECT set_aside FROM repository_refs WHERE set_aside IS NOT NULL";
     assert!(world.client.query_one(reason, &[]).await.unwrap().get::<_, String>(0).contains("not this one"));
     work.commit("file", "two").await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/good"]).await;
-    let announced = world.announce(&repo).await;
-    assert_eq!((announced.events, announced.set_aside), (1, 1));
+    let captured = world.capture(&repo).await;
+    assert_eq!((captured.events, captured.set_aside), (1, 1));
     world.execute("DROP TRIGGER refuse ON repository_refs").await;
-    assert_eq!(world.announce(&repo).await.events, 1);
-    assert_eq!(world.steps(&repo).await[3], step("refs/heads/bad", ZEROS, &a));
+    assert_eq!(world.capture(&repo).await.events, 1);
+    assert_eq!(world.updates(&repo).await[3], update("refs/heads/bad", ZEROS, &a));
     assert!(world.client.query_opt(reason, &[]).await.unwrap().is_none());
 }
 
@@ -150,7 +150,7 @@ fn twenty_branches() -> Vec<String> {
     (0..20).map(|number| format!("refs/heads/b{number}")).collect()
 }
 
-/// What git is told to push this source to all of them; nothing deletes them.
+/// Arguments that push `source` to all these refs. An empty source deletes them.
 fn push_of(names: &[String], source: &str) -> Vec<String> {
     let refs = names.iter().map(|name| format!("{source}:{name}"));
     ["push", "--quiet", "origin"].map(String::from).into_iter().chain(refs).collect()
@@ -164,9 +164,9 @@ async fn a_mass_disappearance_is_held_until_it_is_confirmed() {
     let names = twenty_branches();
     let push = |source: &str| push_of(&names, source);
     work.ok(push("HEAD")).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     work.ok(push("")).await;
-    let held = world.announcer.announce(repo.id).await.unwrap_err();
+    let held = world.capturer.announce(repo.id).await.unwrap_err();
     assert!(matches!(held, AnnounceError::Held(_)), "{held}");
     let row = world.row(&repo).await;
     assert_eq!(
@@ -176,28 +176,28 @@ async fn a_mass_disappearance_is_held_until_it_is_confirmed() {
     assert_eq!(world.events(&repo).await.len(), 21);
     // They come back: nothing has happened.
     work.ok(push("HEAD")).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     assert_eq!(world.row(&repo).await.state, RepositoryState::Active);
     work.ok(push("")).await;
-    world.announcer.announce(repo.id).await.unwrap_err();
-    assert_eq!(world.announcer.confirm_held(repo.id).await.unwrap().events, 20);
+    world.capturer.announce(repo.id).await.unwrap_err();
+    assert_eq!(world.capturer.confirm_held(repo.id).await.unwrap().events, 20);
     assert_eq!(world.row(&repo).await.state, RepositoryState::Active);
 }
 
-/// The server that took the push was killed before it could tell of it.
+/// The server that accepted the push was killed before it could capture it.
 #[tokio::test]
-async fn a_mass_deletion_that_a_push_asked_for_is_told_by_whoever_comes() {
+async fn mass_deletion_by_a_recorded_push_needs_no_confirmation() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, commit) = world.seeded(&repo).await;
     let names = twenty_branches();
     let push = |source: &str| push_of(&names, source);
     work.ok(push("HEAD")).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     let updates: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), ZEROS)).collect();
-    world.note(&repo, &updates, "note=cleanup").await;
+    world.record_push(&repo, &updates, "note=cleanup").await;
     work.ok(push("")).await;
-    assert_eq!(world.another_announcer().announce(repo.id).await.unwrap().events, 20);
+    assert_eq!(world.another_capturer().announce(repo.id).await.unwrap().events, 20);
     for event in &world.events(&repo).await[21..] {
         assert_eq!((event.text("before"), event.text("after")), (commit.as_str(), ZEROS));
         assert_eq!(
@@ -208,67 +208,67 @@ async fn a_mass_deletion_that_a_push_asked_for_is_told_by_whoever_comes() {
 }
 
 #[tokio::test]
-async fn a_folder_in_doubt_makes_no_events() {
+async fn missing_or_replaced_directory_produces_no_events() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, _) = world.seeded(&repo).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     work.commit("file", "two").await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
-    let away = repo.path.with_extension("away");
-    let refuses = async |what: &str| {
-        let error = world.announcer.announce(repo.id).await.unwrap_err();
+    let moved = repo.path.with_extension("away");
+    let assert_unavailable = async |what: &str| {
+        let error = world.capturer.announce(repo.id).await.unwrap_err();
         assert!(matches!(error, AnnounceError::Unavailable(_)), "{what}: {error}");
         let row = world.row(&repo).await;
         assert_eq!(row.state, RepositoryState::Unavailable, "{what}");
         assert!(row.state_reason.is_some());
         assert_eq!(world.events(&repo).await.len(), 1, "{what}");
     };
-    std::fs::rename(&repo.path, &away).unwrap();
-    refuses("missing").await;
+    std::fs::rename(&repo.path, &moved).unwrap();
+    assert_unavailable("missing").await;
     std::fs::create_dir(&repo.path).unwrap();
-    refuses("empty").await;
+    assert_unavailable("empty").await;
     std::fs::remove_dir(&repo.path).unwrap();
     world.git.ok(["init", "--quiet", "--bare", "--", repo.path.to_str().unwrap()]).await;
-    refuses("another without an id").await;
+    assert_unavailable("another without an id").await;
     world.bare(&repo).ok(["config", "surehook.repositoryId", &uuid::Uuid::new_v4().to_string()]).await;
-    refuses("another with an id").await;
+    assert_unavailable("another with an id").await;
     std::fs::remove_dir_all(&repo.path).unwrap();
-    std::fs::rename(&away, &repo.path).unwrap();
-    assert_eq!(world.announce(&repo).await.events, 1);
+    std::fs::rename(&moved, &repo.path).unwrap();
+    assert_eq!(world.capture(&repo).await.events, 1);
     assert_eq!(world.row(&repo).await.state, RepositoryState::Active);
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_unknown_and_the_rest_is_told() {
+async fn unreadable_ref_is_reported_and_other_refs_are_captured() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, _) = world.seeded(&repo).await;
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/torn"]).await;
-    world.announce(&repo).await;
+    world.capture(&repo).await;
     std::fs::write(repo.path.join("refs/heads/torn"), "").unwrap();
     world.bare(&repo).ok(["update-ref", "refs/heads/side", "refs/heads/main"]).await;
-    let announced = world.announce(&repo).await;
-    assert_eq!((announced.events, announced.unknown.len()), (1, 1));
+    let captured = world.capture(&repo).await;
+    assert_eq!((captured.events, captured.unknown.len()), (1, 1));
     assert_eq!(world.events(&repo).await.len(), 3);
 }
 
 #[tokio::test]
-async fn somebody_elses_lock_delays_and_does_not_break() {
+async fn capture_waits_for_a_locked_repository_row() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     world.seeded(&repo).await;
     world.execute("BEGIN").await;
     world.client.execute("SELECT FROM repositories WHERE repository_id = $1 FOR UPDATE", &[&repo.id]).await.unwrap();
-    let announce = world.announcer.announce(repo.id);
-    tokio::pin!(announce);
-    assert!(tokio::time::timeout(Duration::from_millis(300), announce.as_mut()).await.is_err());
+    let capture = world.capturer.announce(repo.id);
+    tokio::pin!(capture);
+    assert!(tokio::time::timeout(Duration::from_millis(300), capture.as_mut()).await.is_err());
     world.execute("COMMIT").await;
-    assert_eq!(announce.await.unwrap().events, 1);
+    assert_eq!(capture.await.unwrap().events, 1);
 }
 
 #[tokio::test]
-async fn pushes_while_announces_run_all_the_time_are_all_told() {
+async fn pushes_during_continuous_captures_are_each_recorded_once() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let (work, _) = world.seeded(&repo).await;
@@ -285,12 +285,12 @@ async fn pushes_while_announces_run_all_the_time_are_all_told() {
     loop {
         tokio::select! {
             () = &mut pushing => break,
-            outcome = world.announcer.announce(repo.id) => { outcome.unwrap(); }
+            outcome = world.capturer.announce(repo.id) => { outcome.unwrap(); }
         }
     }
-    world.announce(&repo).await;
-    let steps = world.steps(&repo).await;
-    assert_eq!(steps.len(), 26);
-    assert!(steps.windows(2).all(|pair| pair[0].2 == pair[1].1));
-    assert_eq!(steps.iter().map(|step| &step.2).collect::<BTreeSet<_>>().len(), 26);
+    world.capture(&repo).await;
+    let updates = world.updates(&repo).await;
+    assert_eq!(updates.len(), 26);
+    assert!(updates.windows(2).all(|pair| pair[0].2 == pair[1].1));
+    assert_eq!(updates.iter().map(|update| &update.2).collect::<BTreeSet<_>>().len(), 26);
 }
