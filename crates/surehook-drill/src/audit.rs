@@ -2,33 +2,34 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::records::{Arrival, Records, Repository, Status, Step, Told, ZEROS};
+use crate::records::{Arrival, RecordedEvent, Records, Repository, Status, Step, ZEROS};
 use crate::verdict::{Kind, Verdict};
 
 /// Finds all inconsistencies between the records.
 pub fn audit(records: &Records) -> Verdict {
-    let mut verdict = Verdict { events: records.told.len(), replayed: records.replayed.len(), ..Verdict::default() };
-    let mut told: BTreeMap<&str, Vec<&Told>> = BTreeMap::new();
-    for event in &records.told {
-        told.entry(&event.repository).or_default().push(event);
+    let mut verdict =
+        Verdict { events: records.recorded.len(), replayed: records.replayed.len(), ..Verdict::default() };
+    let mut recorded: BTreeMap<&str, Vec<&RecordedEvent>> = BTreeMap::new();
+    for event in &records.recorded {
+        recorded.entry(&event.repository).or_default().push(event);
     }
     for (name, repository) in &records.repositories {
-        told_is_what_happened(name, repository, told.get(name.as_str()).map_or(&[], Vec::as_slice), &mut verdict);
+        events_match_pushes(name, repository, recorded.get(name.as_str()).map_or(&[], Vec::as_slice), &mut verdict);
     }
-    for (name, events) in told.iter().filter(|(name, _)| !records.repositories.contains_key(**name)) {
+    for (name, events) in recorded.iter().filter(|(name, _)| !records.repositories.contains_key(**name)) {
         verdict.find(Kind::Invented, events.len(), || format!("events for the unknown repository {name}"));
     }
-    arrived_is_what_was_told(records, &mut verdict);
+    arrivals_match_events(records, &mut verdict);
     order_of_arrival(records, &mut verdict);
-    built_is_what_arrived(records, &mut verdict);
+    builds_match_arrivals(records, &mut verdict);
     verdict
 }
 
 /// Clients and disk against events.
-fn told_is_what_happened(repository: &str, happened: &Repository, told: &[&Told], verdict: &mut Verdict) {
+fn events_match_pushes(repository: &str, happened: &Repository, recorded: &[&RecordedEvent], verdict: &mut Verdict) {
     let lost_before = verdict.lost;
-    let mut chains: BTreeMap<&str, Vec<&Told>> = BTreeMap::new();
-    let mut ordered = told.to_vec();
+    let mut chains: BTreeMap<&str, Vec<&RecordedEvent>> = BTreeMap::new();
+    let mut ordered = recorded.to_vec();
     ordered.sort_by_key(|event| event.sequence);
     for event in ordered {
         chains.entry(&event.name).or_default().push(event);
@@ -63,7 +64,7 @@ fn told_is_what_happened(repository: &str, happened: &Repository, told: &[&Told]
         }
     }
     // Sequence gaps reveal lost events even for deleted refs.
-    let gaps = gaps(told).saturating_sub(verdict.lost - lost_before);
+    let gaps = gaps(recorded).saturating_sub(verdict.lost - lost_before);
     verdict.find(Kind::Lost, gaps, || format!("{repository}: sequence numbers are missing"));
 }
 
@@ -88,7 +89,10 @@ fn sure_steps(happened: &Repository) -> BTreeMap<(&str, &str), usize> {
     heard
 }
 
-fn missing_values<'a>(happened: Option<&BTreeMap<&'a str, usize>>, chain: &[&Told]) -> BTreeMap<&'a str, usize> {
+fn missing_values<'a>(
+    happened: Option<&BTreeMap<&'a str, usize>>,
+    chain: &[&RecordedEvent],
+) -> BTreeMap<&'a str, usize> {
     let mut missing = happened.cloned().unwrap_or_default();
     for event in chain {
         if let Some(count) = missing.get_mut(event.after.as_str()) {
@@ -100,7 +104,7 @@ fn missing_values<'a>(happened: Option<&BTreeMap<&'a str, usize>>, chain: &[&Tol
 }
 
 /// Whether the update was never requested, or always rejected.
-fn never_happened(happened: &Repository, event: &Told) -> bool {
+fn never_happened(happened: &Repository, event: &RecordedEvent) -> bool {
     let step: Step = (event.name.clone(), event.after.clone());
     let Some(asked) = happened.attempted.get(&step) else { return true };
     let is_logged = happened.paths.get(&event.name).is_some_and(|path| path.contains(&event.after));
@@ -108,7 +112,7 @@ fn never_happened(happened: &Repository, event: &Told) -> bool {
 }
 
 /// How often an event does not begin where the one before it ended.
-fn breaks(chain: &[&Told]) -> usize {
+fn breaks(chain: &[&RecordedEvent]) -> usize {
     let mut value = ZEROS;
     let mut breaks = 0;
     for event in chain {
@@ -123,18 +127,18 @@ fn on_disk<'a>(happened: &'a Repository, name: &str) -> &'a str {
 }
 
 /// Returns 1 if the ref's latest events differ from its reflog, and otherwise 0.
-fn surplus(happened: &Repository, name: &str, chain: &[&Told]) -> usize {
+fn surplus(happened: &Repository, name: &str, chain: &[&RecordedEvent]) -> usize {
     let Some(path) = happened.paths.get(name) else { return 0 };
-    let mut told = vec![ZEROS];
-    told.extend(chain.iter().map(|event| event.after.as_str()));
-    let agrees = path.len() <= told.len() && told[told.len() - path.len()..].iter().eq(path.iter());
+    let mut recorded = vec![ZEROS];
+    recorded.extend(chain.iter().map(|event| event.after.as_str()));
+    let agrees = path.len() <= recorded.len() && recorded[recorded.len() - path.len()..].iter().eq(path.iter());
     usize::from(!agrees)
 }
 
 /// Numbers below the highest that no event has, over all epochs.
-fn gaps(told: &[&Told]) -> usize {
+fn gaps(recorded: &[&RecordedEvent]) -> usize {
     let mut numbers: HashMap<&str, HashSet<i64>> = HashMap::new();
-    for event in told {
+    for event in recorded {
         numbers.entry(&event.epoch).or_default().insert(event.sequence);
     }
     let missing = |numbers: &HashSet<i64>| {
@@ -146,8 +150,9 @@ fn gaps(told: &[&Told]) -> usize {
 }
 
 /// Events against deliveries and arrivals.
-fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
-    let told: HashMap<&str, &Told> = records.told.iter().map(|event| (event.event_id.as_str(), event)).collect();
+fn arrivals_match_events(records: &Records, verdict: &mut Verdict) {
+    let recorded: HashMap<&str, &RecordedEvent> =
+        records.recorded.iter().map(|event| (event.event_id.as_str(), event)).collect();
     let mut arrivals: HashMap<&str, Vec<&Arrival>> = HashMap::new();
     for arrival in &records.arrivals {
         arrivals.entry(&arrival.event_id).or_default().push(arrival);
@@ -155,7 +160,7 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
     let sent: HashMap<&str, Status> =
         records.deliveries.iter().map(|delivery| (delivery.event_id.as_str(), delivery.status)).collect();
     let known: HashSet<&str> = records.deliveries.iter().map(|delivery| delivery.delivery_id.as_str()).collect();
-    for event in &records.told {
+    for event in &records.recorded {
         let name = || format!("event {} of {} ({})", event.sequence, event.repository, event.event_id);
         let status = sent.get(event.event_id.as_str());
         if let Some(came) = arrivals.get(event.event_id.as_str()) {
@@ -175,7 +180,7 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
         }
     }
     for arrival in &records.arrivals {
-        let unknown = !told.contains_key(arrival.event_id.as_str())
+        let unknown = !recorded.contains_key(arrival.event_id.as_str())
             || !records.deliveries.is_empty() && !known.contains(arrival.webhook_id.as_str());
         verdict.find(Kind::Invented, usize::from(unknown), || {
             format!("{} arrived without a matching delivery", arrival.webhook_id)
@@ -185,11 +190,12 @@ fn arrived_is_what_was_told(records: &Records, verdict: &mut Verdict) {
 
 /// First arrivals of a repository against the numbers of its events.
 fn order_of_arrival(records: &Records, verdict: &mut Verdict) {
-    let told: HashMap<&str, &Told> = records.told.iter().map(|event| (event.event_id.as_str(), event)).collect();
+    let recorded: HashMap<&str, &RecordedEvent> =
+        records.recorded.iter().map(|event| (event.event_id.as_str(), event)).collect();
     let mut newest: HashMap<(&str, &str), i64> = HashMap::new();
     let mut seen = HashSet::new();
     for arrival in &records.arrivals {
-        let Some(event) = told.get(arrival.event_id.as_str()) else { continue };
+        let Some(event) = recorded.get(arrival.event_id.as_str()) else { continue };
         if records.replayed.contains(&event.event_id) || !seen.insert(event.event_id.as_str()) {
             continue;
         }
@@ -203,7 +209,7 @@ fn order_of_arrival(records: &Records, verdict: &mut Verdict) {
 }
 
 /// Arrivals against the results of builds.
-fn built_is_what_arrived(records: &Records, verdict: &mut Verdict) {
+fn builds_match_arrivals(records: &Records, verdict: &mut Verdict) {
     let mut builds: HashMap<&str, usize> = HashMap::new();
     for built in &records.builds {
         *builds.entry(&built.webhook_id).or_default() += 1;

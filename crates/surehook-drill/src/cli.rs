@@ -12,14 +12,14 @@ use surehook_drill::against::{Against, hook, textbook};
 use surehook_drill::forge::Format;
 use surehook_drill::plan::Plan;
 use surehook_drill::report::{html, table};
-use surehook_drill::run::{Choice, Outcome, run};
+use surehook_drill::run::{Outcome, RunOptions, run};
 use surehook_drill::scenario::Scenario;
 use surehook_testkit::dice::fresh_seed;
 
 /// The audit failed, or the drill could not run.
 const FAILED: u8 = 1;
 /// The run was inconclusive.
-const VOID: u8 = 3;
+const INCONCLUSIVE: u8 = 3;
 
 /// Push with real git clients while injecting faults, then check that every push was built exactly once.
 #[derive(Debug, Parser)]
@@ -162,7 +162,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
     let surehook = find_surehook(cli.surehook.as_deref())?;
     let mut outcomes: Vec<Outcome> = Vec::new();
     for scenario in scenarios {
-        let choice = Choice {
+        let choice = RunOptions {
             scenario,
             seed,
             duration: cli.duration,
@@ -196,7 +196,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<ExitCode> {
     let void = outcomes.iter().any(|outcome| outcome.void.is_some());
     Ok(match (wrong, void) {
         (true, _) => ExitCode::from(FAILED),
-        (false, true) => ExitCode::from(VOID),
+        (false, true) => ExitCode::from(INCONCLUSIVE),
         (false, false) => ExitCode::SUCCESS,
     })
 }
@@ -224,9 +224,9 @@ fn find_surehook(named: Option<&Path>) -> anyhow::Result<PathBuf> {
         return Ok(std::path::absolute(named)?);
     }
     let itself = std::env::current_exe().context("cannot find the path of this program")?;
-    let beside = itself.parent().map(|folder| folder.join("surehook"));
+    let beside = itself.parent().map(|directory| directory.join("surehook"));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).map(|folder| folder.join("surehook"));
+    let on_path = std::env::split_paths(&path).map(|directory| directory.join("surehook"));
     let found = beside.into_iter().chain(on_path).find(|file| file.is_file());
     found.context("cannot find surehook next to this program or on PATH; build it with: cargo build --package surehook")
 }

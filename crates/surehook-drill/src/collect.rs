@@ -10,15 +10,15 @@ use surehook_testkit::postgres::try_connect;
 use crate::against::{Against, textbook};
 use crate::audit::audit;
 use crate::forge;
-use crate::records::{Built, Records, Repository, Told, ZEROS};
+use crate::records::{Built, RecordedEvent, Records, Repository, ZEROS};
 use crate::stack::Stack;
 use crate::store::{self, Attempts};
 use crate::verdict::Verdict;
 
 /// The interval between audits.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Records that are unchanged for this long are final.
-const STILL: Duration = Duration::from_secs(20);
+const FINAL_AFTER: Duration = Duration::from_secs(20);
 
 /// The final result of a run.
 #[derive(Clone, Debug)]
@@ -50,16 +50,16 @@ pub async fn settle(
         if now != seen {
             (seen, last_change) = (now, Instant::now());
         }
-        for (place, tries) in stack.places.iter().zip(tries) {
-            let diary = stack.folder().join(format!("diary-{}.txt", place.name));
+        for (remote, tries) in stack.remotes.iter().zip(tries) {
+            let diary = stack.directory().join(format!("diary-{}.txt", remote.name));
             // Only for debugging; the verdict does not depend on it.
             let _ = std::fs::write(diary, tries.diary.join("\n"));
         }
-        let still = last_change.elapsed() > STILL && verdict.pending == 0;
+        let still = last_change.elapsed() > FINAL_AFTER && verdict.pending == 0;
         if verdict.is_clean() && verdict.dead == 0 || still || begun.elapsed() > within {
             return Ok(Settled { verdict, attempts });
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 
@@ -90,25 +90,25 @@ async fn replay_suspects(stack: &Stack) -> anyhow::Result<HashSet<String>> {
 
 async fn collect(stack: &Stack, tries: &[Tries], replayed: &HashSet<String>) -> anyhow::Result<(Records, Attempts)> {
     let mut records = Records { replayed: replayed.clone(), ..Records::default() };
-    for (place, tries) in stack.places.iter().zip(tries) {
-        records.repositories.insert(place.name.clone(), repository(stack, &place.path, tries).await);
+    for (remote, tries) in stack.remotes.iter().zip(tries) {
+        records.repositories.insert(remote.name.clone(), repository(stack, &remote.path, tries).await);
     }
     let receiver = try_connect(&stack.receiver_url()).await?;
     let arrivals = store::arrivals(&receiver).await?;
     receiver.close().await;
     let sender = try_connect(&stack.sender_url()).await?;
     let attempts;
-    (records.told, records.deliveries, attempts) = match stack.against {
+    (records.recorded, records.deliveries, attempts) = match stack.against {
         Against::Surehook => {
-            (store::told(&sender).await?, store::deliveries(&sender).await?, store::attempts(&sender).await?)
+            (store::events(&sender).await?, store::deliveries(&sender).await?, store::attempts(&sender).await?)
         }
         // The naive sender records nothing, so its events are the arrivals.
-        Against::Naive => (arrivals.iter().map(|(_, told)| told.clone()).collect(), Vec::new(), requests(stack)),
+        Against::Naive => (arrivals.iter().map(|(_, event)| event.clone()).collect(), Vec::new(), requests(stack)),
         Against::Textbook => textbook::books(&sender).await?,
     };
     sender.close().await;
     if stack.against != Against::Surehook {
-        renumber(&mut records.told);
+        renumber(&mut records.recorded);
     }
     records.arrivals = arrivals.into_iter().map(|(arrival, _)| arrival).collect();
     records.builds = builds(&stack.results);
@@ -123,9 +123,9 @@ fn requests(stack: &Stack) -> Attempts {
 }
 
 /// Converts global sequence numbers to numbers per repository.
-fn renumber(told: &mut [Told]) {
+fn renumber(recorded: &mut [RecordedEvent]) {
     let mut newest: HashMap<String, i64> = HashMap::new();
-    for event in told {
+    for event in recorded {
         let number = newest.entry(event.repository.clone()).or_default();
         *number += 1;
         event.sequence = *number;

@@ -15,14 +15,15 @@ use crate::pacing::Pacer;
 use crate::plan::{Fault, Plan};
 use crate::stack::Stack;
 use crate::stack::process::{Seen, descendants, processes, send};
+use crate::timeline::Injection::{self, Injected, Skipped};
 use crate::timeline::{Happened, Timeline};
 
 /// The limit for a graceful shutdown, with allowance for a busy machine.
 const SOFT_STOP_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_FOR_END_EVERY: Duration = Duration::from_millis(100);
+const POLL_FOR_END_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs a plan until its last fault has ended. Remaining faults are skipped if the load ends first.
-pub async fn carry_out(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timeline) -> anyhow::Result<()> {
+pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timeline) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut dice = Dice::new(plan.seed ^ 0x5eed);
     let pacer = &Pacer::default();
@@ -35,9 +36,9 @@ pub async fn carry_out(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timel
             }
             let from_ms = timeline.now_ms();
             let note = if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
-                bring_about(step.fault, stack, load, &mut dice).await?
+                inject(step.fault, stack, load, &mut dice).await?
             } else {
-                "skipped: waiting for a push to succeed".to_owned()
+                Skipped("waiting for a push to succeed")
             };
             let until_ms = timeline.now_ms();
             timeline.note(Happened { from_ms, until_ms, fault: step.fault, note });
@@ -53,7 +54,7 @@ async fn until(due: Instant, load: &Load) -> bool {
         if load.is_over() {
             return false;
         }
-        sleep_until(due.min(Instant::now() + LOOK_FOR_END_EVERY)).await;
+        sleep_until(due.min(Instant::now() + POLL_FOR_END_EVERY)).await;
     }
     !load.is_over()
 }
@@ -62,8 +63,7 @@ async fn last(for_ms: u64, load: &Load) {
     until(Instant::now() + Duration::from_millis(for_ms), load).await;
 }
 
-async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) -> anyhow::Result<String> {
-    let mut note = String::new();
+async fn inject(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) -> anyhow::Result<Injection> {
     match fault {
         Fault::ReceiverAway { for_ms } => {
             stack.proxy.enable(false).await?;
@@ -71,9 +71,9 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
             stack.proxy.enable(true).await?;
         }
         Fault::Timeouts { percent, for_ms } => {
-            silence(stack, percent).await?;
+            start_timeouts(stack, percent).await?;
             last(for_ms, load).await;
-            speak(stack).await?;
+            stop_timeouts(stack).await?;
         }
         Fault::Resets { percent, for_ms } => {
             toxic_for(stack, "reset_peer", percent, json!({"timeout": 0}), for_ms, load).await?;
@@ -86,15 +86,15 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
             last(for_ms, load).await;
             stack.fail_gates(false);
         }
-        Fault::KillGit => note = kill_git(stack, dice),
-        Fault::KillServer { tree } => note = kill_host(stack, tree).await?,
-        Fault::RestartServer => note = restart_server(stack).await?,
+        Fault::KillGit => return Ok(kill_git(stack, dice)),
+        Fault::KillServer { tree } => return kill_host(stack, tree).await,
+        Fault::RestartServer => return restart_server(stack).await,
         Fault::KillWorker => match stack.take_worker().await {
             Some(worker) => {
                 worker.kill().await;
                 stack.start_worker().await?;
             }
-            None => "skipped: no worker is running".clone_into(&mut note),
+            None => return Ok(Skipped("no worker is running")),
         },
         Fault::FreezeWorker { for_ms } => match stack.take_worker().await {
             Some(worker) => {
@@ -103,7 +103,7 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
                 worker.signal(Signal::CONT);
                 stack.return_worker(worker).await;
             }
-            None => "skipped: no worker is running".clone_into(&mut note),
+            None => return Ok(Skipped("no worker is running")),
         },
         Fault::KillReceiver => match stack.take_receiver().await {
             Some(receiver) => {
@@ -111,7 +111,7 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
                 receiver.kill().await;
                 stack.start_receiver().await?;
             }
-            None => "skipped: the receiver is restarting".clone_into(&mut note),
+            None => return Ok(Skipped("the receiver is restarting")),
         },
         Fault::KillPostgres => {
             stack.sender.kill().await;
@@ -139,14 +139,14 @@ async fn bring_about(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) 
                 volume.empty()?;
                 stack.sender.resume().await;
             }
-            None => "skipped: cannot mount a tmpfs".clone_into(&mut note),
+            None => return Ok(Skipped("cannot mount a tmpfs")),
         },
     }
-    Ok(note)
+    Ok(Injected(String::new()))
 }
 
 /// Makes `percent` of requests time out. Half lose the request, and half the response.
-pub async fn silence(stack: &Stack, percent: u64) -> anyhow::Result<()> {
+pub async fn start_timeouts(stack: &Stack, percent: u64) -> anyhow::Result<()> {
     #[expect(clippy::cast_precision_loss, reason = "it is at most 100")]
     let share = percent as f64;
     stack.proxy.add("timeout", "upstream", share / 2.0, json!({"timeout": 0})).await?;
@@ -154,8 +154,8 @@ pub async fn silence(stack: &Stack, percent: u64) -> anyhow::Result<()> {
     stack.proxy.add("timeout", "downstream", rest, json!({"timeout": 0})).await
 }
 
-/// Ends what [`silence`] began.
-pub async fn speak(stack: &Stack) -> anyhow::Result<()> {
+/// Ends what [`start_timeouts`] began.
+pub async fn stop_timeouts(stack: &Stack) -> anyhow::Result<()> {
     stack.proxy.remove("timeout", "upstream").await?;
     stack.proxy.remove("timeout", "downstream").await
 }
@@ -175,21 +175,21 @@ async fn toxic_for(
 }
 
 /// Kills one of the processes that a push consists of, on either side.
-fn kill_git(stack: &Stack, dice: &mut Dice) -> String {
+fn kill_git(stack: &Stack, dice: &mut Dice) -> Injection {
     let victims: Vec<Seen> = processes().into_iter().filter(|seen| is_push(stack, seen)).collect();
     if victims.is_empty() {
-        return "skipped: no git process is running".into();
+        return Skipped("no git process is running");
     }
     let victim = dice.pick(&victims);
     send(victim.id, Signal::KILL);
-    victim.name.clone()
+    Injected(victim.name.clone())
 }
 
 /// Whether a process is part of a push to a repository of this run.
 fn is_push(stack: &Stack, seen: &Seen) -> bool {
     let is_git = seen.name == "git" || seen.name.starts_with("git-");
-    let folder = stack.folder();
-    let of_host = seen.folder.starts_with(folder) || seen.line.contains(&*folder.to_string_lossy());
+    let directory = stack.directory();
+    let of_host = seen.directory.starts_with(directory) || seen.line.contains(&*directory.to_string_lossy());
     // Excludes client processes that only create commits.
     let of_client = seen.line.contains("push") && seen.line.contains(stack.mark_of_clients())
         || seen.name.starts_with("git-remote") && seen.line.contains(stack.mark_of_clients());
@@ -197,28 +197,28 @@ fn is_push(stack: &Stack, seen: &Seen) -> bool {
     is_git && (of_host || of_client) && !seen.line.contains("cat-file")
 }
 
-async fn restart_server(stack: &Stack) -> anyhow::Result<String> {
-    let Some(server) = stack.take_server().await else { return Ok("skipped: the server is restarting".into()) };
+async fn restart_server(stack: &Stack) -> anyhow::Result<Injection> {
+    let Some(server) = stack.take_server().await else { return Ok(Skipped("the server is restarting")) };
     let ended = server.stop(SOFT_STOP_WITHIN).await;
     stack.start_server().await?;
-    Ok(if ended { String::new() } else { "shutdown timed out; killed".into() })
+    Ok(Injected(if ended { String::new() } else { "shutdown timed out; killed".into() }))
 }
 
 /// Kills the server; where there is none, the host's side of all pushes.
-async fn kill_host(stack: &Stack, tree: bool) -> anyhow::Result<String> {
+async fn kill_host(stack: &Stack, tree: bool) -> anyhow::Result<Injection> {
     if stack.against != Against::Surehook {
         let mut victims: Vec<Seen> = processes();
-        let is_hook = |seen: &Seen| seen.line.contains("post-receive") && seen.folder.starts_with(stack.folder());
+        let is_hook = |seen: &Seen| seen.line.contains("post-receive") && seen.directory.starts_with(stack.directory());
         victims.retain(|seen| is_push(stack, seen) || is_hook(seen));
         victims.iter().for_each(|victim| send(victim.id, Signal::KILL));
-        return Ok(format!("{} processes", victims.len()));
+        return Ok(Injected(format!("{} processes", victims.len())));
     }
-    let Some(server) = stack.take_server().await else { return Ok("skipped: the server is starting".into()) };
+    let Some(server) = stack.take_server().await else { return Ok(Skipped("the server is starting")) };
     let below = server.id().filter(|_| tree).map(descendants).unwrap_or_default();
     server.kill().await;
     below.iter().for_each(|id| send(*id, Signal::KILL));
     // Gives clients a chance to see the server down.
-    sleep(LOOK_FOR_END_EVERY).await;
+    sleep(POLL_FOR_END_EVERY).await;
     stack.start_server().await?;
-    Ok(if tree { format!("with {} git processes", below.len()) } else { String::new() })
+    Ok(Injected(if tree { format!("with {} git processes", below.len()) } else { String::new() }))
 }

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::records::{Delivery, Records, Status, Told, ZEROS};
+use crate::records::{Delivery, RecordedEvent, Records, Status, ZEROS};
 use crate::verdict::{Kind, Verdict};
 
 /// The endpoint's name.
@@ -35,7 +35,7 @@ impl Format {
         }
     }
 
-    fn receives(self, event: &Told) -> bool {
+    fn receives(self, event: &RecordedEvent) -> bool {
         match event.name.strip_prefix("refs/heads/") {
             // Gitea sends no push event for a deleted branch.
             Some(branch) => !(branch.ends_with("/1") || self == Self::Gitea && event.after == ZEROS),
@@ -54,8 +54,8 @@ pub fn audit(
     verdict: &mut Verdict,
 ) {
     let mut awaited: HashMap<_, _> =
-        records.told.iter().filter(|event| format.receives(event)).map(|event| (&event.event_id, event)).collect();
-    verdict.forge_filtered = records.told.len() - awaited.len();
+        records.recorded.iter().filter(|event| format.receives(event)).map(|event| (&event.event_id, event)).collect();
+    verdict.forge_filtered = records.recorded.len() - awaited.len();
     let event_ids: HashMap<_, _> = deliveries.iter().map(|sent| (&sent.delivery_id, &sent.event_id)).collect();
     let (mut bodies, mut newest) = (HashMap::new(), HashMap::new());
     for (id, body) in requests {
@@ -82,12 +82,12 @@ pub fn audit(
         awaited.remove(&delivery.event_id);
         verdict.find(kind, 1, || format!("forge delivery {}", delivery.delivery_id));
     }
-    for event in records.told.iter().filter(|event| awaited.contains_key(&event.event_id)) {
+    for event in records.recorded.iter().filter(|event| awaited.contains_key(&event.event_id)) {
         verdict.find(Kind::Lost, 1, || format!("{} ({}) did not reach the forge endpoint", event.event_id, event.name));
     }
 }
 
-fn describes(body: &[u8], event: &Told) -> bool {
+fn describes(body: &[u8], event: &RecordedEvent) -> bool {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     body["repository"]["name"] == event.repository
         && body["ref"] == event.name

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 /// A response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     /// Its status.
     pub status: u16,
     /// Its body.
@@ -23,7 +23,7 @@ pub async fn exchange(
     headers: &[(&str, String)],
     body: &[u8],
     within: Duration,
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<HttpResponse> {
     let mut request = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
     for (name, value) in headers {
         request.push_str(&format!("{name}: {value}\r\n"));
@@ -33,15 +33,15 @@ pub async fn exchange(
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
         stream.write_all(body).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        std::io::Result::Ok(answer)
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        std::io::Result::Ok(response)
     };
-    let answer = tokio::time::timeout(within, exchange).await;
-    let answer = answer.with_context(|| format!("no response from {address} within {within:?}"))?;
-    let answer = answer.with_context(|| format!("{address} cannot be reached"))?;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n").with_context(|| format!("{address} does not speak HTTP"))?;
+    let response = tokio::time::timeout(within, exchange).await;
+    let response = response.with_context(|| format!("no response from {address} within {within:?}"))?;
+    let response = response.with_context(|| format!("{address} cannot be reached"))?;
+    let response = String::from_utf8_lossy(&response).into_owned();
+    let (head, body) = response.split_once("\r\n\r\n").with_context(|| format!("{address} does not speak HTTP"))?;
     let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).context("the response has no status")?;
-    Ok(Answer { status, body: body.to_owned() })
+    Ok(HttpResponse { status, body: body.to_owned() })
 }

@@ -1,7 +1,7 @@
 //! Generates pushes with concurrent git clients.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,11 +13,11 @@ use surehook_testkit::try_eventually;
 use tokio::sync::RwLockReadGuard;
 
 use crate::scenario::Shape;
-use crate::stack::{Place, Stack};
+use crate::stack::{Remote, Stack};
 use crate::store;
 
 /// How long a deletion in an imported repository waits for capture.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
+const CAPTURED_WITHIN: Duration = Duration::from_secs(10);
 
 /// The clients' progress and stop conditions.
 #[derive(Debug, Default)]
@@ -41,22 +41,22 @@ impl Load {
 }
 
 /// One repository and its clients.
-struct There<'a> {
+struct RepositoryClients<'a> {
     stack: &'a Stack,
-    place: &'a Place,
+    remote: &'a Remote,
     load: &'a Load,
     habits: Vec<Habit>,
     follows: bool,
     deletes_shared: bool,
 }
 
-impl Host for There<'_> {
+impl Host for RepositoryClients<'_> {
     fn is_over(&self) -> bool {
         self.load.is_over()
     }
 
     fn target(&self, number: usize) -> Target {
-        self.stack.target(self.place, number)
+        self.stack.target(self.remote, number)
     }
 
     fn habits(&self) -> &[Habit] {
@@ -87,31 +87,31 @@ impl Host for There<'_> {
 
     /// Waits for capture, because deleting a ref in an imported repository loses its uncaptured updates.
     async fn may_delete(&self, branch: &str) -> bool {
-        let bare = self.stack.git.at(&self.place.path);
+        let bare = self.stack.git.at(&self.remote.path);
         let log = bare.path().join("logs").join(branch);
         let Ok(sender) = try_connect(&self.stack.sender_url()).await else { return false };
-        let told = try_eventually(TOLD_WITHIN, async || {
+        let captured = try_eventually(CAPTURED_WITHIN, async || {
             let output = bare.run(["rev-parse", "--verify", "--quiet", branch]).await;
             let value = String::from_utf8_lossy(&output.stdout).trim().to_owned();
             let bytes = std::fs::metadata(&log).map_or(0, |log| log.len().cast_signed());
-            (self.is_over() || store::is_told(&sender, branch, &value, bytes).await).then_some(())
+            (self.is_over() || store::has_event(&sender, branch, &value, bytes).await).then_some(())
         })
         .await;
-        told.is_some() && !self.is_over()
+        captured.is_some() && !self.is_over()
     }
 }
 
 /// Runs clients until the load ends, and returns their results by repository.
 pub async fn many(stack: &Stack, load: &Load, shape: &Shape, mut dice: Dice) -> Vec<Tries> {
-    let follows = |place: &Place| stack.against == crate::against::Against::Surehook && !place.is_hosted;
-    let theirs: Vec<There<'_>> = stack
-        .places
+    let follows = |remote: &Remote| stack.against == crate::against::Against::Surehook && !remote.is_hosted;
+    let theirs: Vec<RepositoryClients<'_>> = stack
+        .remotes
         .iter()
-        .map(|place| {
-            let follows = follows(place);
+        .map(|remote| {
+            let follows = follows(remote);
             let without = [Habit::DeleteAndMakeAgain, Habit::RefusedAtomic, Habit::Refused];
             let habits = shape.habits.iter().copied().filter(|habit| !follows || !without.contains(habit)).collect();
-            There { stack, place, load, habits, follows, deletes_shared: shape.deletes_shared }
+            RepositoryClients { stack, remote, load, habits, follows, deletes_shared: shape.deletes_shared }
         })
         .collect();
     let tries: Vec<Mutex<Tries>> = theirs.iter().map(|_| Mutex::default()).collect();
@@ -126,7 +126,7 @@ pub async fn many(stack: &Stack, load: &Load, shape: &Shape, mut dice: Dice) -> 
     }
     join_all(clients).await;
     drop(theirs);
-    tries.into_iter().map(|tries| tries.into_inner().unwrap_or_else(PoisonError::into_inner)).collect()
+    tries.into_iter().map(|tries| tries.into_inner().expect("no client panicked")).collect()
 }
 
 /// One push each, all at the same moment: one into each repository, or into as many branches where there is only one.
@@ -137,18 +137,18 @@ pub async fn once(stack: &Stack, load: &Load, pushes: usize, begin: impl FnOnce(
     let mut wanted = Vec::new();
     for number in 1..=pushes {
         let commit = work.ok(["commit-tree", &tree, "-m", &format!("push {number}")]).await;
-        let at = (number - 1) % stack.places.len();
-        let branch = if stack.places.len() == 1 { format!("branch-{number}") } else { "main".to_owned() };
+        let at = (number - 1) % stack.remotes.len();
+        let branch = if stack.remotes.len() == 1 { format!("branch-{number}") } else { "main".to_owned() };
         wanted.push((at, format!("refs/heads/{branch}"), commit));
     }
-    let tries: Vec<Mutex<Tries>> = stack.places.iter().map(|_| Mutex::default()).collect();
+    let tries: Vec<Mutex<Tries>> = stack.remotes.iter().map(|_| Mutex::default()).collect();
     begin();
     let clients = wanted.into_iter().enumerate().map(|(number, (at, name, commit))| {
-        let (work, place, tries) = (work.clone(), &stack.places[at], &tries[at]);
+        let (work, remote, tries) = (work.clone(), &stack.remotes[at], &tries[at]);
         async move {
-            let target = stack.target(place, number);
+            let target = stack.target(remote, number);
             let change = [(name.clone(), commit.clone())];
-            tries.lock().unwrap_or_else(PoisonError::into_inner).attempt(&change);
+            tries.lock().expect("no client panicked").attempt(&change);
             load.pushes.fetch_add(1, Ordering::SeqCst);
             let mut arguments: Vec<String> = Vec::new();
             for setting in target.settings {
@@ -156,10 +156,10 @@ pub async fn once(stack: &Stack, load: &Load, pushes: usize, begin: impl FnOnce(
             }
             arguments.extend(["push".to_owned(), "--porcelain".into(), target.url, format!("{commit}:{name}")]);
             let output = work.run(&arguments).await;
-            tries.lock().unwrap_or_else(PoisonError::into_inner).note(&change, &output);
+            tries.lock().expect("no client panicked").note(&change, &output);
             load.succeeded.fetch_add(usize::from(output.status.success()), Ordering::SeqCst);
         }
     });
     join_all(clients).await;
-    tries.into_iter().map(|tries| tries.into_inner().unwrap_or_else(PoisonError::into_inner)).collect()
+    tries.into_iter().map(|tries| tries.into_inner().expect("no client panicked")).collect()
 }

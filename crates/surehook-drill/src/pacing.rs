@@ -3,7 +3,7 @@
 //! A plan has fixed times. On a slow machine the next restart is due before the server has started and accepted a
 //! push, so the run would have nothing to audit.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use crate::plan::Fault;
 
@@ -26,7 +26,7 @@ impl Pacer {
         if !matches!(fault, Fault::KillServer { .. } | Fault::RestartServer) {
             return true;
         }
-        let mut streak = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut streak = self.0.lock();
         if pushes_succeeded > streak.pushes_succeeded {
             *streak = Streak { pushes_succeeded, stops: 0 };
         }
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_stops_of_the_server_wait_for_a_push() {
+    fn only_server_stops_wait_for_a_successful_push() {
         let pacer = Pacer::default();
         for pushes_succeeded in [0, 1, 9] {
             for stop in [Fault::RestartServer, Fault::KillServer { tree: true }, Fault::RestartServer] {

@@ -163,7 +163,7 @@ fn between(dice: &mut Dice, (least, most): (u64, u64)) -> u64 {
 fn tracks(scenario: Scenario) -> Vec<Track> {
     const NETWORK: &[Kind] = &[Kind::Away, Kind::Timeouts, Kind::Resets, Kind::Slow, Kind::FrontDoor];
     const HOST: &[Kind] = &[Kind::Server, Kind::Server, Kind::Restart, Kind::Worker, Kind::Freeze];
-    const BOOKS: &[Kind] =
+    const DATABASE_FAULTS: &[Kind] =
         &[Kind::Postgres, Kind::Sessions, Kind::Standstill, Kind::Stop, Kind::Receiver, Kind::ReceiverPostgres];
     let track = |kinds, least_ms, most_ms| Track { kinds, pause_ms: (least_ms, most_ms) };
     match scenario {
@@ -185,7 +185,7 @@ fn tracks(scenario: Scenario) -> Vec<Track> {
             track(NETWORK, 1_000, 8_000),
             track(&[Kind::Git], 300, 4_000),
             track(HOST, 3_000, 15_000),
-            track(BOOKS, 5_000, 25_000),
+            track(DATABASE_FAULTS, 5_000, 25_000),
         ],
     }
 }
@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_one_plan_and_another_seed_another() {
+    fn same_seed_gives_the_same_plan_and_another_seed_differs() {
         for scenario in Scenario::ALL {
             let plan = Plan::new(scenario, 7, 60_000);
             assert_eq!(plan, Plan::new(scenario, 7, 60_000));

@@ -11,7 +11,7 @@ pub struct Records {
     /// Clients and disk, by the name of the repository.
     pub repositories: BTreeMap<String, Repository>,
     /// Events, in the sender's order.
-    pub told: Vec<Told>,
+    pub recorded: Vec<RecordedEvent>,
     /// The sender's deliveries.
     pub deliveries: Vec<Delivery>,
     /// Accepted webhooks, in order of arrival.
@@ -42,7 +42,7 @@ pub struct Repository {
 
 /// An event.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct RecordedEvent {
     /// Its id.
     pub event_id: String,
     /// The name of the repository.

@@ -11,16 +11,16 @@ use surehook_testkit::dice::Dice;
 
 use crate::against::Against;
 use crate::collect::settle;
-use crate::faults::{carry_out, silence, speak};
+use crate::faults::{execute_plan, start_timeouts, stop_timeouts};
 use crate::forge::Format;
 use crate::http::exchange;
 use crate::load::{Load, many, once};
 use crate::plan::{Fault, Plan};
 use crate::scenario::Scenario;
 use crate::stack::gate::Passed;
-use crate::stack::{Stack, Wanted};
+use crate::stack::{Stack, StackOptions};
 use crate::store::Attempts;
-use crate::timeline::{Happened, Sample, Timeline};
+use crate::timeline::{Happened, Injection, Sample, Timeline};
 use crate::verdict::Verdict;
 
 /// An acceptance run with a lower failure rate is inconclusive.
@@ -31,7 +31,7 @@ const GET_WITHIN: Duration = Duration::from_secs(10);
 
 /// The options of a run.
 #[derive(Clone, Debug)]
-pub struct Choice {
+pub struct RunOptions {
     /// The scenario.
     pub scenario: Scenario,
     /// The seed of the plan.
@@ -101,13 +101,13 @@ impl Outcome {
 }
 
 /// Runs a plan to its end.
-pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
+pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
     let shape = choice.scenario.shape();
     let duration = choice.duration.unwrap_or(Duration::from_secs(shape.duration_s));
     let plan = Plan::new(choice.scenario, choice.seed, u64::try_from(duration.as_millis())?);
     let bar = bar(choice, duration);
     let mut dice = Dice::new(choice.seed);
-    let wanted = Wanted {
+    let wanted = StackOptions {
         against: choice.against,
         surehook: choice.surehook.clone(),
         scenario: choice.scenario,
@@ -126,7 +126,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
     };
     let working = async {
         let tries = if shape.clients_each == 0 {
-            silence(&stack, 50).await?;
+            start_timeouts(&stack, 50).await?;
             once(&stack, &load, choice.pushes.unwrap_or(shape.pushes), || timeline.begin()).await
         } else {
             timeline.begin();
@@ -147,7 +147,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
                     tries = &mut pushing => tries,
                 }
             };
-            let (tries, faults) = tokio::join!(pushing, carry_out(&plan, &stack, &load, &timeline));
+            let (tries, faults) = tokio::join!(pushing, execute_plan(&plan, &stack, &load, &timeline));
             faults.context("cannot inject or recover from a fault")?;
             tries
         };
@@ -157,9 +157,14 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
         })
         .await?;
         if choice.scenario.is_acceptance() {
-            speak(&stack).await?;
+            stop_timeouts(&stack).await?;
             let fault = Fault::Timeouts { percent: 50, for_ms: plan.duration_ms };
-            timeline.note(Happened { from_ms: 0, until_ms: timeline.now_ms(), fault, note: String::new() });
+            timeline.note(Happened {
+                from_ms: 0,
+                until_ms: timeline.now_ms(),
+                fault,
+                note: Injection::Injected(String::new()),
+            });
         }
         anyhow::Ok(settled)
     };
@@ -171,11 +176,11 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
         Ok(settled) => settled,
         Err(error) => {
             let left = stack.close(true).await;
-            let left = left.map(|folder| folder.display().to_string()).unwrap_or_default();
+            let left = left.map(|directory| directory.display().to_string()).unwrap_or_default();
             return Err(error.context(format!("the run was aborted; its logs are in {left}")));
         }
     };
-    let (happened, samples) = timeline.told();
+    let (happened, samples) = timeline.snapshot();
     let mut outcome = Outcome {
         against: choice.against,
         forge: choice.forge,
@@ -201,7 +206,7 @@ pub async fn run(choice: &Choice) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
-fn bar(choice: &Choice, duration: Duration) -> ProgressBar {
+fn bar(choice: &RunOptions, duration: Duration) -> ProgressBar {
     if !choice.progress {
         return ProgressBar::hidden();
     }
@@ -270,7 +275,7 @@ async fn wrong(outcome: &Outcome, stack: &Stack) -> Vec<String> {
     }
     if stack.against == Against::Surehook {
         let gauge = exchange(&stack.server_address(), "GET", "/metrics", &[], b"", GET_WITHIN).await;
-        let gauge = gauge.map(|answer| answer.body);
+        let gauge = gauge.map(|response| response.body);
         if !gauge.is_ok_and(|body| body.lines().any(|line| line == "outbox_pending_count 0")) {
             wrong.push("outbox_pending_count is not 0, or cannot be read".into());
         }

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use surehook_testkit::ledger;
 use surehook_testkit::postgres::Client;
 
-use crate::records::{Arrival, Delivery, Status, Told};
+use crate::records::{Arrival, Delivery, RecordedEvent, Status};
 
 /// Requests as the sender has recorded them.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize)]
@@ -30,7 +30,7 @@ impl Attempts {
 
 /// The sender's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct SenderStatus {
     /// Events.
     pub events: i64,
     /// Deliveries that have not ended.
@@ -44,20 +44,21 @@ pub async fn create_database(admin: &Client, name: &str) -> anyhow::Result<()> {
 }
 
 /// The events, by repository and number.
-pub async fn told(sender: &Client) -> anyhow::Result<Vec<Told>> {
+pub async fn events(sender: &Client) -> anyhow::Result<Vec<RecordedEvent>> {
     let sql = "SELECT payload, aggregate_name, encode(sha256(payload), 'hex') FROM outbox_events
                 WHERE event_type NOT LIKE 'surehook.%'";
     let rows = sender.query(sql, &[]).await.context("the events cannot be read")?;
-    let mut told: Vec<Told> = rows.iter().map(|row| from_payload(row.get(0), row.get(1), row.get(2), 0)).collect();
-    told.sort_by(|a, b| (&a.repository, a.sequence).cmp(&(&b.repository, b.sequence)));
-    Ok(told)
+    let mut recorded: Vec<RecordedEvent> =
+        rows.iter().map(|row| from_payload(row.get(0), row.get(1), row.get(2), 0)).collect();
+    recorded.sort_by(|a, b| (&a.repository, a.sequence).cmp(&(&b.repository, b.sequence)));
+    Ok(recorded)
 }
 
 /// An event by its payload; `sequence` counts where the payload has no number.
-pub fn from_payload(payload: &[u8], repository: String, body_hash: String, sequence: i64) -> Told {
+pub fn from_payload(payload: &[u8], repository: String, body_hash: String, sequence: i64) -> RecordedEvent {
     let ledger::Told { event_id, name, before, after, sequence: own, epoch } = ledger::Told::parse(payload);
     let sequence = if sequence == 0 { own } else { sequence };
-    Told { event_id, repository, name, before, after, sequence, epoch, body_hash }
+    RecordedEvent { event_id, repository, name, before, after, sequence, epoch, body_hash }
 }
 
 /// The deliveries to the native endpoint.
@@ -99,30 +100,30 @@ pub async fn dead(sender: &Client) -> anyhow::Result<(HashSet<String>, usize)> {
 }
 
 /// Counts surehook's events and pending deliveries.
-pub async fn standing(sender: &Client) -> Result<Standing, tokio_postgres::Error> {
+pub async fn sender_status(sender: &Client) -> Result<SenderStatus, tokio_postgres::Error> {
     let sql = "SELECT (SELECT count(*) FROM outbox_events WHERE event_type NOT LIKE 'surehook.%'),
                       (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL)";
     let row = sender.query_one(sql, &[]).await?;
-    Ok(Standing { events: row.get(0), pending: row.get(1) })
+    Ok(SenderStatus { events: row.get(0), pending: row.get(1) })
 }
 
 /// Whether a ref's whole reflog is captured, up to this value.
-pub async fn is_told(sender: &Client, name: &str, value: &str, log_bytes: i64) -> bool {
+pub async fn has_event(sender: &Client, name: &str, value: &str, log_bytes: i64) -> bool {
     let sql = "SELECT FROM repository_refs WHERE ref = $1 AND value = decode($2, 'hex') AND log_offset = $3";
     let rows = sender.query(sql, &[&name.as_bytes(), &value, &log_bytes]).await;
     rows.is_ok_and(|rows| !rows.is_empty())
 }
 
 /// The webhooks that the receiver accepted.
-pub async fn arrivals(receiver: &Client) -> anyhow::Result<Vec<(Arrival, Told)>> {
+pub async fn arrivals(receiver: &Client) -> anyhow::Result<Vec<(Arrival, RecordedEvent)>> {
     let sql = "SELECT webhook_id, coalesce(event_id, ''), coalesce(repository, ''), encode(body_hash, 'hex'),
                       state = 'finished', payload, build_id FROM inbox_builds ORDER BY build_id";
     let rows = receiver.query(sql, &[]).await.context("the receiver's table cannot be read")?;
     let arrival = |row: &tokio_postgres::Row| {
         let (repository, body_hash): (String, String) = (row.get(2), row.get(3));
-        let told = from_payload(row.get(5), repository.clone(), body_hash.clone(), row.get(6));
+        let event = from_payload(row.get(5), repository.clone(), body_hash.clone(), row.get(6));
         let (webhook_id, event_id) = (row.get(0), row.get(1));
-        (Arrival { webhook_id, event_id, repository, body_hash, is_finished: row.get(4) }, told)
+        (Arrival { webhook_id, event_id, repository, body_hash, is_finished: row.get(4) }, event)
     };
     Ok(rows.iter().map(arrival).collect())
 }

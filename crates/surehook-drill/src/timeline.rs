@@ -1,8 +1,8 @@
 //! Records the faults of a run and samples its progress.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use surehook_testkit::postgres::{Client, try_connect};
 
@@ -12,9 +12,9 @@ use crate::plan::Fault;
 use crate::stack::Stack;
 use crate::store;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 /// A database that takes longer counts as unavailable.
-const LOOK_WITHIN: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An injected fault.
 #[derive(Clone, Debug, Serialize)]
@@ -26,14 +26,38 @@ pub struct Happened {
     /// The fault.
     #[serde(flatten)]
     pub fault: Fault,
-    /// The affected process, or the reason that there was none.
-    pub note: String,
+    /// Whether it was injected, with details.
+    pub note: Injection,
+}
+
+/// The result of injecting a fault. It is serialized as its display text.
+#[derive(Clone, Debug)]
+pub enum Injection {
+    /// The fault was injected. The text, which may be empty, names the affected processes.
+    Injected(String),
+    /// The fault was not injected, for this reason.
+    Skipped(&'static str),
+}
+
+impl std::fmt::Display for Injection {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Injected(details) => formatter.write_str(details),
+            Self::Skipped(reason) => write!(formatter, "skipped: {reason}"),
+        }
+    }
+}
+
+impl Serialize for Injection {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
 }
 
 impl Happened {
     /// Whether the fault was planned but not injected.
     pub(crate) fn is_skipped(&self) -> bool {
-        self.note.starts_with("skipped:")
+        matches!(self.note, Injection::Skipped(_))
     }
 }
 
@@ -68,62 +92,58 @@ impl Default for Timeline {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Timeline {
     /// Time counts from now on.
     pub fn begin(&self) {
-        *locked(&self.begun) = Instant::now();
+        *self.begun.lock() = Instant::now();
     }
 
     /// Time since the beginning.
     pub fn now_ms(&self) -> u64 {
-        u64::try_from(locked(&self.begun).elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.begun.lock().elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Writes a fault down.
     pub fn note(&self, happened: Happened) {
-        locked(&self.happened).push(happened);
+        self.happened.lock().push(happened);
     }
 
     /// The latest sample.
     pub fn newest(&self) -> Sample {
-        locked(&self.samples).last().copied().unwrap_or_default()
+        self.samples.lock().last().copied().unwrap_or_default()
     }
 
     /// Returns the faults and samples in time order.
-    pub fn told(&self) -> (Vec<Happened>, Vec<Sample>) {
-        let mut happened = locked(&self.happened).clone();
+    pub fn snapshot(&self) -> (Vec<Happened>, Vec<Sample>) {
+        let mut happened = self.happened.lock().clone();
         happened.sort_by_key(|happened| happened.from_ms);
-        (happened, locked(&self.samples).clone())
+        (happened, self.samples.lock().clone())
     }
 
     /// Takes samples until it is cancelled.
     pub async fn watch(&self, stack: &Stack, load: &Load, looked: impl Fn(&Sample)) -> ! {
         let (mut sender, mut receiver) = (None, None);
-        let mut tick = tokio::time::interval(LOOK_EVERY);
+        let mut tick = tokio::time::interval(POLL_EVERY);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             tick.tick().await;
             let mut sample =
                 Sample { pushes: load.pushes.load(std::sync::atomic::Ordering::SeqCst), ..Sample::default() };
             let (sender_url, receiver_url) = (stack.sender_url(), stack.receiver_url());
-            let (standing, builds) = tokio::join!(
+            let (sender_status, builds) = tokio::join!(
                 look(&mut sender, &sender_url, async |client| match stack.against {
-                    Against::Surehook => store::standing(client).await,
-                    Against::Naive => Ok(store::Standing::default()),
-                    Against::Textbook => crate::against::textbook::standing(client).await,
+                    Against::Surehook => store::sender_status(client).await,
+                    Against::Naive => Ok(store::SenderStatus::default()),
+                    Against::Textbook => crate::against::textbook::sender_status(client).await,
                 }),
                 look(&mut receiver, &receiver_url, async |client| store::builds(client).await)
             );
             sample.at_ms = self.now_ms();
-            sample.events = standing.map(|standing| standing.events);
-            sample.pending = standing.map(|standing| standing.pending);
+            sample.events = sender_status.map(|sender_status| sender_status.events);
+            sample.pending = sender_status.map(|sender_status| sender_status.pending);
             sample.built = builds.map(|(built, _)| built);
             sample.to_build = builds.map(|(_, open)| open);
-            locked(&self.samples).push(sample);
+            self.samples.lock().push(sample);
             looked(&sample);
         }
     }
@@ -139,9 +159,9 @@ async fn look<T>(
             Some(connected) => connected,
             None => try_connect(url).await.ok()?,
         };
-        let answer = ask(&connected).await.ok()?;
+        let response = ask(&connected).await.ok()?;
         *client = Some(connected);
-        Some(answer)
+        Some(response)
     };
-    tokio::time::timeout(LOOK_WITHIN, looking).await.ok().flatten()
+    tokio::time::timeout(POLL_TIMEOUT, looking).await.ok().flatten()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use surehook_drill::audit::audit;
-use surehook_drill::records::{Arrival, Built, Delivery, Records, Repository, Status, Told, ZEROS};
+use surehook_drill::records::{Arrival, Built, Delivery, RecordedEvent, Records, Repository, Status, ZEROS};
 use surehook_drill::verdict::Verdict;
 use surehook_testkit::dice::Dice;
 
@@ -17,11 +17,11 @@ fn honest(seed: u64) -> Records {
     let mut next = 0;
     for name in REPOSITORIES {
         let mut repository = Repository::default();
-        let mut standing: BTreeMap<&str, String> = BTreeMap::new();
+        let mut sender_status: BTreeMap<&str, String> = BTreeMap::new();
         let steps = 20 + dice.below(20);
         for sequence in 1..=i64::try_from(steps).expect("a small number") {
             let ref_name = *dice.pick(&REFS);
-            let before = standing.get(ref_name).cloned().unwrap_or_else(|| ZEROS.into());
+            let before = sender_status.get(ref_name).cloned().unwrap_or_else(|| ZEROS.into());
             next += 1;
             let is_deletion = before != ZEROS && dice.one_in(5);
             let after = if is_deletion { ZEROS.to_owned() } else { format!("{next:040x}") };
@@ -39,10 +39,10 @@ fn honest(seed: u64) -> Records {
                     repository.refs.insert(ref_name.into(), value.into());
                 }
             }
-            standing.insert(ref_name, after.clone());
+            sender_status.insert(ref_name, after.clone());
             let (event_id, webhook_id) = (format!("event-{next}"), format!("webhook-{next}"));
             let (repository, body_hash) = (name.to_owned(), format!("hash-{next}"));
-            records.told.push(Told {
+            records.recorded.push(RecordedEvent {
                 event_id: event_id.clone(),
                 repository: repository.clone(),
                 name: ref_name.into(),
@@ -84,7 +84,7 @@ fn any(dice: &mut Dice, count: usize) -> usize {
 }
 
 #[test]
-fn honest_records_pass() {
+fn consistent_records_pass() {
     each(
         |_, _| (),
         |verdict| {
@@ -95,11 +95,11 @@ fn honest_records_pass() {
 }
 
 #[test]
-fn an_event_that_was_never_told_is_lost() {
+fn missing_event_counts_as_lost() {
     each(
         |records, dice| {
-            let at = any(dice, records.told.len());
-            let id = records.told.remove(at).event_id;
+            let at = any(dice, records.recorded.len());
+            let id = records.recorded.remove(at).event_id;
             records.deliveries.retain(|delivery| delivery.event_id != id);
             let gone = records.arrivals.iter().position(|arrival| arrival.event_id == id).expect("it arrived");
             let webhook_id = records.arrivals.remove(gone).webhook_id;
@@ -111,7 +111,7 @@ fn an_event_that_was_never_told_is_lost() {
 }
 
 #[test]
-fn a_delivery_that_is_called_published_and_did_not_arrive_is_lost() {
+fn published_delivery_without_arrival_counts_as_lost() {
     each(
         |records, dice| {
             let at = any(dice, records.arrivals.len());
@@ -123,23 +123,23 @@ fn a_delivery_that_is_called_published_and_did_not_arrive_is_lost() {
 }
 
 #[test]
-fn an_event_of_a_push_that_was_refused_is_invented() {
+fn event_for_a_rejected_push_counts_as_invented() {
     each(
         |records, dice| {
             let name = *dice.pick(&REPOSITORIES);
-            let mut event = records.told.iter().rfind(|event| event.repository == name).expect("an event").clone();
+            let mut event = records.recorded.iter().rfind(|event| event.repository == name).expect("an event").clone();
             event.event_id = "invented".into();
             event.name = REFS[0].into();
             event.after = "f".repeat(40);
             event.sequence += 1;
-            records.told.push(event);
+            records.recorded.push(event);
         },
         |verdict| assert!(verdict.invented > 0, "{verdict:?}"),
     );
 }
 
 #[test]
-fn an_arrival_that_nobody_sent_is_invented() {
+fn arrival_without_delivery_counts_as_invented() {
     each(
         |records, dice| {
             let mut arrival = records.arrivals[any(dice, records.arrivals.len())].clone();
@@ -153,7 +153,7 @@ fn an_arrival_that_nobody_sent_is_invented() {
 }
 
 #[test]
-fn two_arrivals_swapped_are_out_of_order() {
+fn swapped_arrivals_count_as_out_of_order() {
     each(
         |records, dice| {
             // The last arrival of a repository is never the first of it.
@@ -165,7 +165,7 @@ fn two_arrivals_swapped_are_out_of_order() {
 }
 
 #[test]
-fn a_second_result_of_one_id_is_a_build_too_many() {
+fn second_result_for_one_id_counts_as_built_twice() {
     each(
         |records, dice| {
             let built = records.builds[any(dice, records.builds.len())].clone();
@@ -194,7 +194,7 @@ fn an_event_under_a_second_id_is_built_twice() {
 }
 
 #[test]
-fn what_stays_on_its_way_is_pending_and_what_was_given_up_is_dead() {
+fn pending_and_dead_deliveries_do_not_count_as_lost() {
     let stays = |status| {
         move |records: &mut Records, dice: &mut Dice| {
             let at = any(dice, records.arrivals.len());
@@ -209,7 +209,7 @@ fn what_stays_on_its_way_is_pending_and_what_was_given_up_is_dead() {
 }
 
 #[test]
-fn a_build_that_never_ends_is_pending_and_one_without_a_result_is_lost() {
+fn unfinished_build_is_pending_and_missing_result_is_lost() {
     each(
         |records, dice| {
             let at = any(dice, records.arrivals.len());
@@ -237,7 +237,7 @@ fn a_changed_body_is_found() {
 }
 
 #[test]
-fn a_build_whose_commit_was_not_there_is_found() {
+fn build_without_its_commit_is_detected() {
     each(
         |records, dice| {
             let at = any(dice, records.builds.len());

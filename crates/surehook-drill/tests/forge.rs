@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_drill::forge::{Format, audit};
-use surehook_drill::records::{Delivery, Records, Status, Told, ZEROS};
+use surehook_drill::records::{Delivery, RecordedEvent, Records, Status, ZEROS};
 use surehook_drill::verdict::Verdict;
 
 /// Events 0 and 1 pass the filter; 2 and 3 do not.
@@ -10,7 +10,7 @@ const REFS: [&str; 4] = ["refs/heads/shared", "refs/tags/client-1-0", "refs/head
 
 /// Audits requests given as (event whose delivery id was sent, event that the body describes).
 fn findings(requests: &[(usize, usize)], status: Status) -> Vec<(&'static str, usize)> {
-    let event = |(sequence, name): (i64, &str)| Told {
+    let event = |(sequence, name): (i64, &str)| RecordedEvent {
         event_id: name.into(),
         repository: "app".into(),
         name: name.into(),
@@ -24,7 +24,7 @@ fn findings(requests: &[(usize, usize)], status: Status) -> Vec<(&'static str, u
         let body = json!({"repository": {"name": "app"}, "ref": REFS[body], "before": ZEROS, "after": "abc"});
         (REFS[id].to_owned(), body.to_string().into())
     };
-    let records = Records { told: (1..).zip(REFS).map(event).collect(), ..Records::default() };
+    let records = Records { recorded: (1..).zip(REFS).map(event).collect(), ..Records::default() };
     let deliveries = REFS.map(|name| Delivery { delivery_id: name.into(), event_id: name.into(), status });
     let mut verdict = Verdict::default();
     audit(Format::Github, &records, &deliveries, &requests.iter().map(request).collect::<Vec<_>>(), &mut verdict);

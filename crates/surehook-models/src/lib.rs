@@ -1,9 +1,9 @@
 //! Models of surehook's protocols, checked exhaustively within small bounds. Not part of the product.
 //!
-//! [`announce`] models capture, and [`delivery`] the workers. Each step is named after the function that it mirrors,
+//! [`capture`] models capture, and [`delivery`] the workers. Each step is named after the function that it mirrors,
 //! and pure product code is called directly. Each safeguard is a field of `Guards`, and disabling it must produce a
 //! counterexample.
 
-pub mod announce;
+pub mod capture;
+pub mod checker;
 pub mod delivery;
-pub mod story;

@@ -1,7 +1,7 @@
 //! Checks the delivery model, and that removing any one guard breaks a property.
 //! Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
-use surehook_models::delivery::truth::{
+use surehook_models::delivery::properties::{
     CHANGED_MIND, DISCARDED, FINISHED, IN_HAND, INNOCENT, NO_LOSS, ONE, ORDER, RECOVERS, REPEAT, TAKEOVER,
 };
 use surehook_models::delivery::{Bounds, Delivery, Guards};
@@ -26,24 +26,24 @@ fn breaks(run: &str, property: &'static str, bounds: Bounds, without: impl Fn(&m
 const ALL: [&str; 4] = [TAKEOVER, DISCARDED, REPEAT, FINISHED];
 
 #[test]
-fn it_holds_when_nothing_fails() {
+fn properties_hold_without_faults() {
     holds("calm", Bounds::CALM, 68_000, &ALL);
 }
 
 #[test]
-fn it_holds_when_a_lane_is_claimed_three_times() {
+fn properties_hold_when_a_lane_is_claimed_three_times() {
     holds("three claims", with(|b| (b.deliveries, b.claims, b.kills) = (1, 3, 1)), 110_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_something_is_put_in_meanwhile() {
+fn properties_hold_with_a_concurrent_enqueue() {
     holds("later", with(|b| (b.deliveries, b.later) = (1, 1)), 100_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_producers_hand_over() {
+fn properties_hold_with_handover() {
     let handed = |change: fn(&mut Bounds)| {
         with(|b| {
             (b.deliveries, b.later) = (0, 2);
@@ -52,65 +52,65 @@ fn it_holds_when_producers_hand_over() {
     };
     holds("handed over, kill", handed(|b| (b.later, b.kills) = (1, 1)), 10_000, &[TAKEOVER, FINISHED]);
     holds("handed over, stop", handed(|b| (b.later, b.stops, b.lease) = (1, 1, 5)), 10_000, &[TAKEOVER, FINISHED]);
-    holds("handed over, lost answer", handed(|b| (b.later, b.lost_answers) = (1, 1)), 10_000, &[FINISHED]);
+    holds("handed over, lost answer", handed(|b| (b.later, b.lost_responses) = (1, 1)), 10_000, &[FINISHED]);
 }
 
 #[test]
-fn it_holds_when_a_worker_is_killed() {
+fn properties_hold_when_a_worker_is_killed() {
     holds("kill", with(|b| b.kills = 1), 100_000, &ALL);
 }
 
 #[test]
-fn it_holds_when_a_worker_is_stopped() {
+fn properties_hold_when_a_worker_is_suspended() {
     holds("stop", with(|b| (b.deliveries, b.stops) = (1, 1)), 290_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_a_worker_is_stopped_within_its_lease() {
+fn properties_hold_when_a_worker_is_suspended_within_its_lease() {
     holds("stop, long lease", with(|b| (b.deliveries, b.stops, b.lease) = (1, 1, 7)), 410_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_one_worker_is_stopped_and_one_killed() {
+fn properties_hold_when_one_worker_is_suspended_and_one_killed() {
     holds("stop and kill", with(|b| (b.deliveries, b.stops, b.kills) = (1, 1, 1)), 380_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_the_database_is_away() {
+fn properties_hold_during_a_database_outage() {
     holds("outage", with(|b| b.outages = 1), 720_000, &ALL);
 }
 
 #[test]
-fn it_holds_when_the_database_is_away_and_a_worker_is_killed() {
+fn properties_hold_with_a_database_outage_and_a_killed_worker() {
     holds("outage and kill", with(|b| (b.deliveries, b.outages, b.kills) = (1, 1, 1)), 230_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_an_answer_of_the_database_is_lost() {
-    holds("lost answer", with(|b| b.lost_answers = 1), 330_000, &ALL);
+fn properties_hold_when_a_database_response_is_lost() {
+    holds("lost answer", with(|b| b.lost_responses = 1), 330_000, &ALL);
     // What was claimed unheard is given back, which counts as a claim.
-    holds("lost answer, three claims", with(|b| (b.deliveries, b.lost_answers, b.claims) = (1, 1, 3)), 370_000, &ALL);
+    holds("lost answer, three claims", with(|b| (b.deliveries, b.lost_responses, b.claims) = (1, 1, 3)), 370_000, &ALL);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_the_database_is_away_and_an_answer_is_lost() {
-    holds("outage and lost answer", with(|b| (b.deliveries, b.outages, b.lost_answers) = (1, 1, 1)), 740_000, &ALL);
+fn properties_hold_with_a_database_outage_and_a_lost_response() {
+    holds("outage and lost answer", with(|b| (b.deliveries, b.outages, b.lost_responses) = (1, 1, 1)), 740_000, &ALL);
 }
 
 #[test]
-fn it_holds_when_the_receiver_fails() {
+fn properties_hold_when_the_receiver_fails() {
     let reached = [ALL.as_slice(), &[CHANGED_MIND]].concat();
-    holds("bad answer", with(|b| b.bad_answers = 1), 270_000, &reached);
+    holds("bad answer", with(|b| b.bad_responses = 1), 270_000, &reached);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_with_two_lanes() {
+fn properties_hold_with_two_lanes() {
     holds("two lanes", with(|b| (b.lanes, b.deliveries, b.kills) = (2, 1, 1)), 1_000_000, &ALL);
 }
 
@@ -120,98 +120,98 @@ fn without_the_epoch_a_stale_record_frees_a_lane() {
 }
 
 #[test]
-fn without_the_counter_the_living_are_declared_dead() {
+fn without_the_heartbeat_counter_live_workers_are_declared_dead() {
     breaks("no counter", INNOCENT, Bounds::CALM, |g| g.counter = false);
     breaks("no counter", ONE, Bounds::CALM, |g| g.counter = false);
 }
 
 #[test]
-fn without_a_second_look_at_the_counter_one_that_came_back_loses_what_it_claimed() {
+fn without_rechecking_the_counter_a_resumed_worker_loses_its_claim() {
     breaks("no second look", ONE, with(|b| (b.deliveries, b.stops) = (1, 1)), |g| g.still_stands = false);
 }
 
 #[test]
-fn without_heed_of_its_own_lateness_an_outage_kills() {
+fn without_the_late_heartbeat_check_an_outage_makes_live_workers_look_crashed() {
     breaks("never late", INNOCENT, with(|b| (b.deliveries, b.outages) = (1, 1)), |g| g.late = false);
 }
 
 #[test]
-fn without_the_fence_one_that_was_stopped_goes_on() {
+fn without_the_fence_a_suspended_worker_keeps_sending() {
     breaks("no fence", ONE, with(|b| (b.deliveries, b.stops, b.lease) = (1, 1, 7)), |g| g.fence = false);
 }
 
 #[test]
-fn without_lives_one_that_beats_again_goes_on() {
+fn without_generations_a_worker_declared_dead_keeps_sending() {
     breaks("no lives", ONE, with(|b| (b.deliveries, b.stops, b.lease) = (1, 1, 7)), |g| g.life = false);
 }
 
 #[test]
-fn without_a_look_at_the_lease_two_send() {
+fn without_the_lease_check_two_workers_send() {
     breaks("no lease", ONE, Bounds::CALM, |g| g.lease = false);
 }
 
 #[test]
-fn without_turns_the_order_is_lost() {
+fn without_sequential_sends_the_order_is_lost() {
     breaks("no turns", ORDER, Bounds::CALM, |g| g.in_turn = false);
 }
 
 #[test]
-fn if_a_producer_claims_a_lane_that_another_has_in_hand_two_send() {
+fn producer_claiming_an_owned_lane_makes_two_workers_send() {
     breaks("not idle", ONE, with(|b| (b.deliveries, b.later) = (1, 1)), |g| g.idle = false);
 }
 
 #[test]
-fn if_silence_is_success_something_is_lost() {
-    breaks("silence", NO_LOSS, with(|b| b.bad_answers = 1), |g| g.silence = false);
+fn counting_a_timeout_as_success_loses_deliveries() {
+    breaks("silence", NO_LOSS, with(|b| b.bad_responses = 1), |g| g.silence = false);
 }
 
 #[test]
-fn without_doubt_a_lane_lies_about() {
-    breaks("no doubt", IN_HAND, with(|b| b.lost_answers = 1), |g| g.doubt = false);
+fn without_the_orphan_scan_a_lost_claim_strands_its_lane() {
+    breaks("no doubt", IN_HAND, with(|b| b.lost_responses = 1), |g| g.orphan_scan = false);
 }
 
 #[test]
-fn if_what_is_held_is_read_before_the_rows_what_was_handed_over_meanwhile_is_taken_away() {
+fn orphan_scan_that_reads_rows_last_releases_a_handed_over_lane() {
     breaks("rows last", ONE, two_lanes_handed_over(), |g| g.rows_first = false);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_two_lanes_are_handed_to_one_worker() {
+fn properties_hold_when_two_lanes_are_handed_to_one_worker() {
     holds("handed over to one worker", two_lanes_handed_over(), 100_000, &[FINISHED]);
 }
 
 fn two_lanes_handed_over() -> Bounds {
     with(|b| {
         (b.workers, b.lanes, b.claims) = (1, 2, 3);
-        (b.deliveries, b.later, b.lost_answers) = (0, 2, 1);
+        (b.deliveries, b.later, b.lost_responses) = (0, 2, 1);
     })
 }
 
 #[test]
-fn if_what_bears_a_name_is_left_alone_a_lane_is_stuck() {
+fn never_reclaiming_owned_lanes_stalls_a_lane() {
     breaks("orphans", RECOVERS, with(|b| b.kills = 1), |g| g.orphans = false);
 }
 
 #[test]
-fn if_the_later_report_counts_an_older_claim_drives_out_what_a_newer_has_said() {
+fn preferring_the_later_report_overwrites_the_newer_claim() {
     breaks("later report", IN_HAND, Bounds::CALM, |g| g.newer_report = false);
-    breaks("later report", NO_LOSS, with(|b| b.bad_answers = 1), |g| g.newer_report = false);
+    breaks("later report", NO_LOSS, with(|b| b.bad_responses = 1), |g| g.newer_report = false);
 }
 
 /// A worker that is declared dead after its first beat, and whose next answer is lost, takes the second count of its new row for
 /// one more beat of the old.
 #[test]
 fn without_the_start_time_the_counter_can_hide_a_death() {
-    breaks("deaths by the counter alone", ONE, stop_and_lost_answer(), |g| g.start_time = false);
+    breaks("deaths by the counter alone", ONE, stop_and_lost_response(), |g| g.start_time = false);
 }
 
 #[test]
 #[ignore = "long: more than 300,000 states"]
-fn it_holds_when_a_worker_is_stopped_and_an_answer_is_lost() {
-    holds("stop and lost answer", stop_and_lost_answer(), 1_500_000, &[TAKEOVER, FINISHED]);
+fn properties_hold_with_a_suspended_worker_and_a_lost_response() {
+    holds("stop and lost answer", stop_and_lost_response(), 1_500_000, &[TAKEOVER, FINISHED]);
 }
 
-fn stop_and_lost_answer() -> Bounds {
-    with(|b| (b.deliveries, b.stops, b.lost_answers, b.lease) = (1, 1, 1, 5))
+fn stop_and_lost_response() -> Bounds {
+    with(|b| (b.deliveries, b.stops, b.lost_responses, b.lease) = (1, 1, 1, 5))
 }

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use surehook_models::announce::Action;
-use surehook_models::delivery::{Answer, Step, staging};
+use surehook_models::capture::Action;
+use surehook_models::delivery::{Response, Step, staging};
 
 /// What follows the name of a step in its debug text is left away; the rest is written like the name of a function.
 fn function_name(step: &impl std::fmt::Debug) -> String {
@@ -19,7 +19,7 @@ fn function_name(step: &impl std::fmt::Debug) -> String {
     function
 }
 
-fn assert_is_there(function: &str, file: &str) {
+fn assert_function_exists(function: &str, file: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
     let text = std::fs::read_to_string(&path).unwrap_or_default();
     let begins = [format!("fn {function}("), format!("fn {function}<")];
@@ -27,7 +27,7 @@ fn assert_is_there(function: &str, file: &str) {
 }
 
 #[test]
-fn the_steps_of_announce_are_functions() {
+fn capture_model_steps_name_product_functions() {
     let steps = [
         (Action::ReadRefs(0), "surehook/src/store/announce.rs"),
         (Action::ReadLog(0), "surehook/src/capture/snapshot.rs"),
@@ -39,10 +39,10 @@ fn the_steps_of_announce_are_functions() {
         (Action::Trim, "surehook/src/capture/trim.rs"),
     ];
     for (step, file) in steps {
-        assert_is_there(&function_name(&step), file);
+        assert_function_exists(&function_name(&step), file);
     }
     for name in ["prepare_push", "note_push", "refs_at_risk", "pushed"] {
-        assert_is_there(name, "surehook/src/server/backend.rs");
+        assert_function_exists(name, "surehook/src/server/backend.rs");
     }
     for (name, file) in [
         ("settle", "surehook/src/capture/snapshot.rs"),
@@ -54,27 +54,27 @@ fn the_steps_of_announce_are_functions() {
         ("advance_refs", "surehook/src/store/announce.rs"),
         ("move_places", "surehook/src/store/announce.rs"),
     ] {
-        assert_is_there(name, file);
+        assert_function_exists(name, file);
     }
 }
 
 #[test]
-fn the_steps_of_delivery_are_functions() {
+fn delivery_model_steps_name_product_functions() {
     let steps = [
         (Step::Watch(0, true), "surehook-outbox/src/worker/heartbeat.rs"),
         (Step::DeclareDead(0), "surehook-outbox/src/store/workers.rs"),
         (Step::ClaimRound(0), "surehook-outbox/src/worker/claims.rs"),
         (Step::Claim(0, true), "surehook-outbox/src/store/claim.rs"),
-        (Step::Named(0), "surehook-outbox/src/store/workers.rs"),
+        (Step::OwnedLanes(0), "surehook-outbox/src/store/workers.rs"),
         (Step::GiveBack(0), "surehook-outbox/src/store/workers.rs"),
         (Step::Open(0), "surehook-outbox/src/worker/handover.rs"),
         (Step::EnqueueAndClaim(0, 0, true), "surehook-outbox/src/store/enqueue.rs"),
-        (Step::IsClearToSend(0, 0), "surehook-outbox/src/worker/lane/mod.rs"),
-        (Step::Send(0, 0, Answer::Ok), "surehook-outbox/src/worker/lane/mod.rs"),
+        (Step::MaySend(0, 0), "surehook-outbox/src/worker/lane/mod.rs"),
+        (Step::Send(0, 0, Response::Ok), "surehook-outbox/src/worker/lane/mod.rs"),
         (Step::Record(0, 0, true), "surehook-outbox/src/store/record.rs"),
     ];
     for (step, file) in steps {
-        assert_is_there(&function_name(&step), file);
+        assert_function_exists(&function_name(&step), file);
     }
     for (name, file) in [
         ("record_heartbeat", "surehook-outbox/src/worker/fence.rs"),
@@ -85,12 +85,12 @@ fn the_steps_of_delivery_are_functions() {
         ("update_claim", "surehook-outbox/src/worker/recorder.rs"),
         ("release_unheld", "surehook-outbox/src/worker/orphans.rs"),
     ] {
-        assert_is_there(name, file);
+        assert_function_exists(name, file);
     }
 }
 
 #[test]
-fn the_steps_of_staging_are_functions() {
+fn staging_model_steps_name_product_functions() {
     for (step, file) in [
         (staging::Step::Publish, "../client/event.rs"),
         (staging::Step::FanOut(0), "staged/mod.rs"),
@@ -99,6 +99,6 @@ fn the_steps_of_staging_are_functions() {
         (staging::Step::Wait, "staged/connection.rs"),
         (staging::Step::Advance, "staged/floor.rs"),
     ] {
-        assert_is_there(&function_name(&step), &format!("surehook-outbox/src/store/{file}"));
+        assert_function_exists(&function_name(&step), &format!("surehook-outbox/src/store/{file}"));
     }
 }

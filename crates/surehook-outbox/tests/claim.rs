@@ -1,9 +1,9 @@
-//! Claims take exactly what they may; dead workers are taken over; a stop loses and charges nothing.
+//! Claims, takeover from crashed workers, and graceful stops.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
-use crate::common::{Outbox, SOON, is_pooled, settings};
+use crate::common::{DEADLINE, Outbox, is_pooled, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::model::retry::{Head, Outcome};
 use surehook_outbox::store::claim::{self, ClaimedLane, Quota, Reading};
@@ -29,7 +29,7 @@ impl Outbox {
 }
 
 /// What a worker says when everything of the lane up to `done_seq` has arrived.
-fn say_of(lane: &ClaimedLane, epoch: i64, done_seq: i64, release: Option<Release>) -> Batch {
+fn result_batch(lane: &ClaimedLane, epoch: i64, done_seq: i64, release: Option<Release>) -> Batch {
     let state = LaneState {
         lane_id: lane.lane_id,
         epoch,
@@ -114,7 +114,7 @@ async fn hot_statements_use_their_indexes() {
 
 /// Somebody changes the lane when the claim has begun and has not come to it.
 #[tokio::test]
-async fn what_changes_while_it_is_claimed_is_to_be_claimed_again() {
+async fn lane_changed_during_a_claim_is_taken_by_the_next_claim() {
     let outbox = Outbox::new().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.fill(1).await;
@@ -153,12 +153,12 @@ async fn what_changes_while_it_is_claimed_is_to_be_claimed_again() {
 
 /// Somebody changes the lane all the time: what is said of it is written whole, or not at all.
 #[tokio::test]
-async fn what_changes_while_it_is_recorded_is_to_be_said_again() {
+async fn lane_changed_during_recording_gets_each_attempt_once() {
     const DELIVERIES: i64 = 300;
     let outbox = Outbox::new().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     for _ in 0..DELIVERIES {
-        outbox.tell_quietly("a", b"{}").await;
+        outbox.record_without_wake("a", b"{}").await;
     }
     let (worker, mut session) = (Uuid::new_v4(), outbox.database.session().await.unwrap());
     let lane =
@@ -168,7 +168,7 @@ async fn what_changes_while_it_is_recorded_is_to_be_said_again() {
             outbox.sql.batch_execute("UPDATE outbox_lanes SET updated_at = clock_timestamp()").await.unwrap();
         }
     };
-    let say = async {
+    let report = async {
         for seq in 1..=DELIVERIES {
             let attempt = Attempt {
                 lane_id: lane.lane_id,
@@ -183,8 +183,8 @@ async fn what_changes_while_it_is_recorded_is_to_be_said_again() {
                 started_at: jiff::Timestamp::now(),
                 duration: Duration::ZERO,
             };
-            let batch = Batch { attempts: vec![attempt], ..say_of(&lane, lane.epoch, seq, None) };
-            surehook_testkit::eventually(SOON, async || {
+            let batch = Batch { attempts: vec![attempt], ..result_batch(&lane, lane.epoch, seq, None) };
+            surehook_testkit::eventually(DEADLINE, async || {
                 let recorded = record(&mut session, worker, &batch).await.unwrap();
                 assert!(recorded.lost.is_empty() && recorded.ended.is_empty(), "{recorded:?}");
                 (recorded.done.len() == 1).then_some(())
@@ -194,7 +194,7 @@ async fn what_changes_while_it_is_recorded_is_to_be_said_again() {
     };
     tokio::select! {
         () = change => {}
-        () = say => {}
+        () = report => {}
     }
     let sql = "SELECT count(*) = 300 AND count(DISTINCT seq) = 300 FROM outbox_attempts";
     outbox.until(sql).await;
@@ -202,7 +202,7 @@ async fn what_changes_while_it_is_recorded_is_to_be_said_again() {
 }
 
 #[tokio::test]
-async fn what_a_worker_says_under_an_old_claim_is_discarded() {
+async fn result_under_a_stale_claim_is_discarded() {
     let outbox = Outbox::new().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.fill(1).await;
@@ -210,15 +210,15 @@ async fn what_a_worker_says_under_an_old_claim_is_discarded() {
     let worker = Uuid::new_v4();
     let lane =
         claim::claim(&session, worker, &[outbox.quota(endpoint, 1).await], READING).await.unwrap().lanes.remove(0);
-    let say = |epoch| say_of(&lane, epoch, 1, Some(Release::Now));
+    let report = |epoch| result_batch(&lane, epoch, 1, Some(Release::Now));
     for (who, epoch) in [(worker, lane.epoch - 1), (worker, lane.epoch + 1), (Uuid::new_v4(), lane.epoch)] {
-        let recorded = record(&mut session, who, &say(epoch)).await.unwrap();
+        let recorded = record(&mut session, who, &report(epoch)).await.unwrap();
         assert_eq!((recorded.done.len(), recorded.lost.len()), (0, 1));
     }
     assert_eq!(outbox.pending().await, 1);
-    let done = record(&mut session, worker, &say(lane.epoch)).await.unwrap().done;
+    let done = record(&mut session, worker, &report(lane.epoch)).await.unwrap().done;
     assert_eq!(done.iter().map(|written| written.lane_id).collect::<Vec<_>>(), [lane.lane_id]);
-    let again = record(&mut session, worker, &say(lane.epoch)).await.unwrap();
+    let again = record(&mut session, worker, &report(lane.epoch)).await.unwrap();
     assert_eq!(
         (again.done.len(), again.ended, again.lost),
         (0, vec![lane.lane_id], vec![]),
@@ -228,7 +228,7 @@ async fn what_a_worker_says_under_an_old_claim_is_discarded() {
 }
 
 #[tokio::test]
-async fn the_lanes_of_a_worker_that_vanished_are_taken_over() {
+async fn lanes_of_a_crashed_worker_are_taken_over() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     let endpoint = outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
@@ -248,12 +248,12 @@ async fn the_lanes_of_a_worker_that_vanished_are_taken_over() {
 }
 
 #[tokio::test]
-async fn three_vanished_workers_bury_a_head_and_spare_its_neighbours() {
+async fn three_worker_crashes_dead_letter_only_the_head() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     let endpoint = outbox.endpoint("ci", &receiver.url("/"), "").await;
     for body in ["poison", "innocent", "harmless"] {
-        outbox.tell_quietly("a", body.as_bytes()).await;
+        outbox.record_without_wake("a", body.as_bytes()).await;
     }
     let session = outbox.database.session().await.unwrap();
     for crash in 0..3 {
@@ -292,7 +292,7 @@ async fn three_vanished_workers_bury_a_head_and_spare_its_neighbours() {
 }
 
 #[tokio::test]
-async fn a_stop_in_the_middle_loses_nothing_and_charges_nothing() {
+async fn graceful_stop_releases_lanes_without_counting_attempts() {
     for _ in 0..5 {
         let outbox = Outbox::new().await;
         let receiver = Receiver::start(|r| match r.path.as_str() {
@@ -316,7 +316,7 @@ async fn a_stop_in_the_middle_loses_nothing_and_charges_nothing() {
         assert_eq!(count("SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL OR attempts > 0").await, 0);
         assert_eq!(count("SELECT count(*) FROM outbox_lanes WHERE ready_at <= now()").await, 10, "and due at once");
         outbox.database.close().await;
-        surehook_testkit::eventually(SOON, async || {
+        surehook_testkit::eventually(DEADLINE, async || {
             // A pooler keeps its sessions, but no transaction is open in them.
             let kept = if is_pooled() { "idle" } else { "none" };
             let ours = format!("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'outbox-test' AND state <> '{kept}'");
@@ -327,7 +327,7 @@ async fn a_stop_in_the_middle_loses_nothing_and_charges_nothing() {
 }
 
 #[tokio::test]
-async fn work_goes_on_after_the_database_was_away() {
+async fn delivery_resumes_after_connections_are_terminated() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -342,7 +342,7 @@ async fn work_goes_on_after_the_database_was_away() {
         let cut = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
                     WHERE datname = current_database() AND application_name = 'outbox-test'";
         outbox.count(cut).await;
-        surehook_testkit::eventually(SOON, async || {
+        surehook_testkit::eventually(DEADLINE, async || {
             outbox.database.session().await.ok()?.batch_execute("SELECT 1").await.ok()
         })
         .await;

@@ -11,7 +11,7 @@ use surehook_webhook::secret::Secret;
 use surehook_webhook::signature::x_signature;
 use uuid::Uuid;
 
-use crate::common::SOON;
+use crate::common::DEADLINE;
 
 /// The outbox is in a schema that is not on the producers' search path.
 async fn migrated() -> (TestDatabase, Outbox) {
@@ -27,7 +27,7 @@ fn event(number: i32) -> Event {
 }
 
 async fn delivered(outbox: &Outbox, receiver: &Receiver) -> Vec<String> {
-    eventually(SOON, async || (outbox.pending().await.unwrap() == 0).then_some(())).await;
+    eventually(DEADLINE, async || (outbox.pending().await.unwrap() == 0).then_some(())).await;
     receiver.requests().iter().map(|request| request.text().to_owned()).collect()
 }
 
@@ -91,7 +91,7 @@ async fn committed_events_arrive_signed_and_in_order() {
     assert_eq!(worker.problems(), [""; 0]);
 
     outbox.close().await;
-    eventually(SOON, async || worker.problems().into_iter().find(|problem| problem.contains("database"))).await;
+    eventually(DEADLINE, async || worker.problems().into_iter().find(|problem| problem.contains("database"))).await;
     worker.stop().await;
 }
 
@@ -148,7 +148,7 @@ async fn the_worker_applies_retention_and_deregisters_when_dropped() {
     let (database, outbox) = migrated().await;
     let sql = database.client().await;
     let until = async |query: &str| {
-        eventually(SOON, async || sql.query_one(query, &[]).await.unwrap().get::<_, bool>(0).then_some(())).await;
+        eventually(DEADLINE, async || sql.query_one(query, &[]).await.unwrap().get::<_, bool>(0).then_some(())).await;
     };
     let keys = "INSERT INTO events.outbox_idempotency_keys (idempotency_key, event_id, created_at)
                 SELECT days, gen_random_uuid(), now() - days * interval '1 day' FROM unnest(ARRAY[1, 20]) AS days";

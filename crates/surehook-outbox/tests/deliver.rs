@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{Outbox, SECRET, SOON, settings};
+use crate::common::{DEADLINE, Outbox, SECRET, settings};
 use surehook_outbox::{KeptWorker, Loops, WorkerSettings};
 use surehook_testkit::receiver::{Answer, Receiver};
 use surehook_webhook::secret::Secret;
@@ -18,7 +18,7 @@ async fn a_delivery_is_one_signed_post_of_the_exact_bytes() {
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/hook?x=1"), r#"headers = '{"X-Team": "blue"}'"#).await;
     let body = "{\"b\":1.0,\"a\":\"é😀/\\u0000\",\"b\":2}";
-    let event_id = outbox.tell("repo-1", body).await;
+    let event_id = outbox.record_event("repo-1", body).await;
     let worker = outbox.worker();
     outbox.drained().await;
     worker.stop().await;
@@ -59,7 +59,7 @@ async fn a_delivery_is_one_signed_post_of_the_exact_bytes() {
 }
 
 #[tokio::test]
-async fn order_holds_although_first_tries_fail() {
+async fn order_is_kept_when_first_attempts_fail() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start({
         let mut seen = HashSet::new();
@@ -73,7 +73,7 @@ async fn order_holds_although_first_tries_fail() {
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     let worker = outbox.worker();
     for n in 0..200 {
-        outbox.tell(["a", "b", "c"][n % 3], &format!("{{\"n\":{n}}}")).await;
+        outbox.record_event(["a", "b", "c"][n % 3], &format!("{{\"n\":{n}}}")).await;
     }
     outbox.drained().await;
     worker.stop().await;
@@ -91,7 +91,7 @@ async fn order_holds_although_first_tries_fail() {
 }
 
 #[tokio::test]
-async fn several_workers_share_the_work_and_never_a_row() {
+async fn several_workers_send_each_delivery_once_and_in_order() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     for name in ["one", "two"] {
@@ -100,7 +100,7 @@ async fn several_workers_share_the_work_and_never_a_row() {
     let workers: Vec<_> =
         (0..3).map(|_| outbox.worker_with(WorkerSettings { deliveries_per_read: 3, ..settings() })).collect();
     for n in 0..300 {
-        outbox.tell(&format!("key-{}", n % 40), &n.to_string()).await;
+        outbox.record_event(&format!("key-{}", n % 40), &n.to_string()).await;
     }
     outbox.drained().await;
     for worker in &workers {
@@ -119,7 +119,7 @@ async fn several_workers_share_the_work_and_never_a_row() {
 }
 
 #[tokio::test]
-async fn polling_alone_delivers_and_a_late_commit_is_not_passed_over() {
+async fn polling_finds_an_event_that_commits_late() {
     for recorded in ["now", "an hour ago"] {
         let outbox = Outbox::new().await;
         let receiver = Receiver::accepting().await;
@@ -138,7 +138,7 @@ async fn polling_alone_delivers_and_a_late_commit_is_not_passed_over() {
             let long_ago = "UPDATE outbox_lanes SET ready_at = ready_at - interval '1 hour'";
             open.execute(long_ago, &[]).await.unwrap();
         }
-        outbox.tell_quietly("quick", b"second recorded").await;
+        outbox.record_without_wake("quick", b"second recorded").await;
         receiver.wait_for(1).await;
         open.commit().await.unwrap();
         let requests = receiver.wait_for(2).await;
@@ -152,12 +152,12 @@ async fn polling_alone_delivers_and_a_late_commit_is_not_passed_over() {
 }
 
 #[tokio::test]
-async fn an_open_enqueue_on_one_lane_holds_up_no_other() {
+async fn uncommitted_enqueue_does_not_block_other_lanes() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     for key in ["a", "b", "c"] {
-        outbox.tell_quietly(key, key.as_bytes()).await;
+        outbox.record_without_wake(key, key.as_bytes()).await;
     }
     let mut other = outbox.database.session().await.unwrap();
     let open = other.transaction().await.unwrap();
@@ -178,7 +178,7 @@ async fn connections_are_reused_and_the_cap_per_endpoint_holds() {
     let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(20))).await;
     outbox.endpoint("ci", &receiver.url("/"), "in_flight_max = 3").await;
     for n in 0..60 {
-        outbox.tell_quietly(&format!("key-{}", n % 20), b"{}").await;
+        outbox.record_without_wake(&format!("key-{}", n % 20), b"{}").await;
     }
     let worker = outbox.worker();
     outbox.drained().await;
@@ -193,7 +193,7 @@ async fn a_rotation_signs_with_both_secrets() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "secret_next = 'the next one'").await;
-    outbox.tell("a", "{}").await;
+    outbox.record_event("a", "{}").await;
     let worker = outbox.worker();
     let request = receiver.wait_for(1).await.remove(0);
     outbox.drained().await;
@@ -214,15 +214,17 @@ async fn a_rotation_signs_with_both_secrets() {
 }
 
 #[tokio::test]
-async fn unordered_endpoints_do_not_wait_for_a_failing_neighbour() {
+async fn failing_delivery_does_not_block_an_unordered_endpoint() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|r| if r.text() == "bad" { Answer::status(503) } else { Answer::status(200) }).await;
     outbox.endpoint("ci", &receiver.url("/"), "ordered = false").await;
-    outbox.tell("a", "bad").await;
-    outbox.tell("a", "good").await;
+    outbox.record_event("a", "bad").await;
+    outbox.record_event("a", "good").await;
     let worker = outbox.worker();
-    surehook_testkit::eventually(SOON, async || receiver.requests().iter().any(|r| r.text() == "good").then_some(()))
-        .await;
+    surehook_testkit::eventually(DEADLINE, async || {
+        receiver.requests().iter().any(|r| r.text() == "good").then_some(())
+    })
+    .await;
     receiver.answer_all(Answer::status(200));
     outbox.drained().await;
     worker.stop().await;
@@ -230,7 +232,7 @@ async fn unordered_endpoints_do_not_wait_for_a_failing_neighbour() {
 
 /// It waits for a wake-up, and is not held for one that stands still.
 #[tokio::test]
-async fn a_worker_that_seldom_looks_is_not_replaced() {
+async fn worker_with_a_long_poll_interval_is_not_restarted() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_secs(6))).await;
     outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
@@ -239,7 +241,7 @@ async fn a_worker_that_seldom_looks_is_not_replaced() {
     let loops = Loops::new(Arc::new(move |_| _ = count.fetch_add(1, Ordering::SeqCst)));
     let settings = WorkerSettings { poll: Duration::from_secs(600), still_after: Duration::from_secs(2), ..settings() };
     let worker = KeptWorker::start(outbox.database.clone(), settings, outbox.wake.clone(), loops);
-    outbox.tell("a", "{}").await;
+    outbox.record_event("a", "{}").await;
     outbox.drained().await;
     worker.stop().await;
     assert_eq!((died.load(Ordering::SeqCst), receiver.requests().len()), (0, 1));

@@ -12,22 +12,22 @@ fn event<'a>(aggregate_id: &'a str, payload: &'a str) -> NewEvent<'a> {
 }
 
 #[tokio::test]
-async fn a_rollback_leaves_nothing_and_no_gap() {
+async fn rollback_leaves_no_event_and_no_sequence_gap() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.tell("a", "1").await;
+    outbox.record_event("a", "1").await;
     let mut session = outbox.database.session().await.unwrap();
     let transaction = session.transaction().await.unwrap();
     enqueue(&transaction, &event("a", "never")).await.unwrap();
     transaction.rollback().await.unwrap();
-    outbox.tell("a", "2").await;
+    outbox.record_event("a", "2").await;
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_events").await, 2);
     assert_eq!(outbox.count("SELECT last_seq FROM outbox_lanes").await, 2);
     assert_eq!(outbox.count("SELECT count(DISTINCT seq) FROM outbox_deliveries WHERE seq IN (1, 2)").await, 2);
 }
 
 #[tokio::test]
-async fn a_key_that_was_used_stands_for_the_first_event() {
+async fn reused_idempotency_key_returns_the_first_event() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let mut session = outbox.database.session().await.unwrap();
@@ -49,7 +49,7 @@ async fn a_key_that_was_used_stands_for_the_first_event() {
 }
 
 #[tokio::test]
-async fn a_key_used_by_two_transactions_at_once_counts_once() {
+async fn concurrent_uses_of_an_idempotency_key_record_one_event() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let attempts = (0..16).map(|_| async {
@@ -71,7 +71,7 @@ async fn a_key_used_by_two_transactions_at_once_counts_once() {
 async fn new_event_ids_begin_with_the_time() {
     let outbox = Outbox::new().await;
     let began = outbox.count("SELECT extract(epoch FROM clock_timestamp())::bigint").await;
-    let id = outbox.tell("a", "1").await;
+    let id = outbox.record_event("a", "1").await;
     let ended = outbox.count("SELECT ceil(extract(epoch FROM clock_timestamp()))::bigint").await;
     let (seconds, _) = id.get_timestamp().unwrap().to_unix();
     let seconds = i64::try_from(seconds).unwrap();
@@ -174,14 +174,14 @@ async fn renderings_go_to_endpoints_of_their_format_and_a_missing_one_is_an_erro
         .query("SELECT endpoint_name, webhook_name, seq, delivery_id FROM outbox_status ORDER BY 1, 3", &[])
         .await
         .unwrap();
-    let told: Vec<(&str, &str, i64)> = rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))).collect();
-    assert_eq!(told, [("native", "Happened", 1), ("strange", "create", 1), ("strange", "push", 2)]);
+    let deliveries: Vec<(&str, &str, i64)> = rows.iter().map(|row| (row.get(0), row.get(1), row.get(2))).collect();
+    assert_eq!(deliveries, [("native", "Happened", 1), ("strange", "create", 1), ("strange", "push", 2)]);
     let ids: std::collections::HashSet<Uuid> = rows.iter().map(|row| row.get(3)).collect();
     assert_eq!(ids.len(), 3, "each webhook has an id of its own");
 }
 
 #[tokio::test]
-async fn the_sql_function_alone_serves_every_language() {
+async fn sql_enqueue_gives_a_repeated_event_id_the_same_delivery_id() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let id: Uuid = outbox.sql.query_one("SELECT outbox_enqueue('T', 'a', '{}')", &[]).await.unwrap().get(0);
@@ -223,7 +223,7 @@ async fn delivery_ids_are_uuids_of_version_eight_and_depend_on_every_part() {
 }
 
 #[tokio::test]
-async fn migrations_run_once_from_many_places_and_notice_a_changed_text() {
+async fn concurrent_migrations_apply_once_and_detect_a_changed_checksum() {
     let empty = postgres::empty_database().await;
     let database = Database::connect(empty.url(), "migrate-test", 8).unwrap();
     let all = futures_util::future::join_all((0..8).map(|_| migrate(&database, "outbox", OUTBOX))).await;
@@ -234,7 +234,7 @@ async fn migrations_run_once_from_many_places_and_notice_a_changed_text() {
 }
 
 #[tokio::test]
-async fn every_table_and_column_is_explained() {
+async fn every_table_and_column_has_a_comment() {
     let outbox = Outbox::new().await;
     let bare = outbox
         .sql
@@ -254,10 +254,10 @@ async fn every_table_and_column_is_explained() {
 }
 
 #[tokio::test]
-async fn bad_rows_are_impossible() {
+async fn check_constraints_reject_invalid_rows() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.tell("a", "1").await;
+    outbox.record_event("a", "1").await;
     for sql in [
         "UPDATE outbox_lanes SET done_seq = last_seq + 1",
         "UPDATE outbox_lanes SET ready_at = NULL",

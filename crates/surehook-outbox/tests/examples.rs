@@ -29,7 +29,7 @@ async fn the_order_service_delivers_committed_orders_only() {
 
 #[cfg(feature = "sqlx")]
 #[tokio::test]
-async fn the_order_service_with_sqlx_does_the_same() {
+async fn sqlx_order_service_publishes_each_order_once() {
     let outbox = Outbox::new().await;
     let ids = order_service_sqlx::run(&crate::client::sqlx_url(outbox.test_database.url())).await.unwrap();
     assert!(matches!(ids[..], [first, second, repeat] if first != second && second == repeat));

@@ -1,5 +1,4 @@
-//! What is enqueued in the process of a worker: its lanes are claimed by the producer's transaction, and nothing is lost,
-//! held up or told too early, however that ends.
+//! `Wake::enqueue`, which claims lanes for a local worker in the producer's transaction.
 
 use std::time::Duration;
 
@@ -20,12 +19,22 @@ async fn claimed(transaction: &Transaction<'_>) -> i64 {
     transaction.query_one(sql, &[]).await.unwrap().get(0)
 }
 
+/// Commits one event through `Wake::enqueue`.
+pub(crate) async fn hand_over(outbox: &Outbox, aggregate_id: &str, payload: &str) {
+    let mut session = outbox.database.session().await.unwrap();
+    let transaction = session.transaction().await.unwrap();
+    let event = NewEvent { payload: payload.as_bytes(), ..event(aggregate_id) };
+    let (_, handover) = outbox.wake.enqueue(&transaction, &event).await.unwrap();
+    transaction.commit().await.unwrap();
+    handover.committed();
+}
+
 /// An endpoint that the worker knows, because it has just delivered something there.
-async fn ground(receiver: &Receiver, worker: WorkerSettings) -> (Outbox, Worker, Session) {
+async fn warm_worker(receiver: &Receiver, worker: WorkerSettings) -> (Outbox, Worker, Session) {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", &receiver.url("/"), TIMEOUT).await;
     let worker = outbox.worker_with(worker);
-    outbox.tell("first", "{}").await;
+    hand_over(&outbox, "first", "{}").await;
     receiver.wait_for(1).await;
     outbox.drained().await;
     let session = outbox.database.session().await.unwrap();
@@ -33,9 +42,9 @@ async fn ground(receiver: &Receiver, worker: WorkerSettings) -> (Outbox, Worker,
 }
 
 #[tokio::test]
-async fn what_is_committed_goes_out_without_another_claim() {
+async fn handed_over_event_is_sent_without_a_second_claim() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     for n in 1..=20 {
         let transaction = session.transaction().await.unwrap();
         let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
@@ -54,35 +63,35 @@ async fn what_is_committed_goes_out_without_another_claim() {
 /// What is handed over is never seen to wait, and is work all the same.
 #[tokio::test]
 #[ignore = "takes more than a minute"]
-async fn an_endpoint_that_all_is_handed_over_to_is_not_forgotten() {
+async fn handover_keeps_working_after_a_minute_without_queued_events() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     let began = std::time::Instant::now();
-    let mut told = 0;
+    let mut sent = 0;
     while began.elapsed() < Duration::from_secs(70) {
         let transaction = session.transaction().await.unwrap();
         let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
         assert_eq!(claimed(&transaction).await, 1, "after {:?}", began.elapsed());
         transaction.commit().await.unwrap();
         handover.committed();
-        told += 1;
-        receiver.wait_for(1 + told).await;
+        sent += 1;
+        receiver.wait_for(1 + sent).await;
         outbox.drained().await;
     }
     worker.stop().await;
 }
 
 #[tokio::test]
-async fn what_is_rolled_back_is_neither_sent_nor_in_the_way() {
+async fn rolled_back_handover_is_not_sent_and_does_not_block_the_lane() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     for n in 1..=40 {
         let transaction = session.transaction().await.unwrap();
         let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
         assert_eq!(claimed(&transaction).await, 1);
         transaction.rollback().await.unwrap();
         drop(handover);
-        outbox.tell("app", &n.to_string()).await;
+        hand_over(&outbox, "app", &n.to_string()).await;
         receiver.wait_for(1 + n).await;
     }
     outbox.drained().await;
@@ -93,9 +102,9 @@ async fn what_is_rolled_back_is_neither_sent_nor_in_the_way() {
 
 /// Whoever chooses the ids of his events may use one again, and somebody may do so while he is at it.
 #[tokio::test]
-async fn an_event_whose_id_is_in_its_lane_already_goes_out_alone() {
+async fn handover_of_a_repeated_event_id_sends_only_the_new_delivery() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     let same = Some(Uuid::new_v4());
     let transaction = session.transaction().await.unwrap();
     transaction.execute("SELECT now()", &[]).await.unwrap();
@@ -118,9 +127,9 @@ async fn an_event_whose_id_is_in_its_lane_already_goes_out_alone() {
 }
 
 #[tokio::test]
-async fn what_is_committed_without_a_word_is_found() {
+async fn committed_but_unconfirmed_handover_is_delivered() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     let transaction = session.transaction().await.unwrap();
     let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
     assert_eq!(claimed(&transaction).await, 1);
@@ -133,14 +142,14 @@ async fn what_is_committed_without_a_word_is_found() {
 }
 
 #[tokio::test]
-async fn what_is_committed_while_the_worker_stops_is_free_for_others() {
+async fn handover_during_shutdown_releases_the_lane() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     let transaction = session.transaction().await.unwrap();
     let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
     let committing = async {
         // The claim loop gives nothing out any more as soon as nothing can be handed over.
-        surehook_testkit::eventually(crate::common::SOON, async || {
+        surehook_testkit::eventually(crate::common::DEADLINE, async || {
             let mut other = outbox.database.session().await.unwrap();
             let probe = other.transaction().await.unwrap();
             let (_, _handover) = outbox.wake.enqueue(&probe, &event("probe")).await.unwrap();
@@ -160,23 +169,23 @@ async fn what_is_committed_while_the_worker_stops_is_free_for_others() {
 }
 
 #[tokio::test]
-async fn a_producer_that_hangs_does_not_keep_the_worker_from_stopping() {
+async fn open_handover_does_not_block_shutdown() {
     let receiver = Receiver::accepting().await;
     let (outbox, worker, mut session) =
-        ground(&receiver, WorkerSettings { grace: Duration::from_millis(100), ..settings() }).await;
+        warm_worker(&receiver, WorkerSettings { grace: Duration::from_millis(100), ..settings() }).await;
     let transaction = session.transaction().await.unwrap();
     let (_, _handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
     assert_eq!(claimed(&transaction).await, 1);
-    let stopped = tokio::time::timeout(crate::common::SOON, worker.stop()).await;
+    let stopped = tokio::time::timeout(crate::common::DEADLINE, worker.stop()).await;
     assert!(stopped.is_ok(), "the worker waits for somebody who does not come");
 }
 
 #[tokio::test]
-async fn who_waits_already_goes_first() {
+async fn handover_does_not_overtake_pending_deliveries() {
     let answers = [202, 503, 503, 503].map(Answer::status);
     let receiver = Receiver::with_answers(answers, Answer::status(202)).await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
-    outbox.tell("app", "first").await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
+    hand_over(&outbox, "app", "first").await;
     receiver.wait_for(2).await;
     let transaction = session.transaction().await.unwrap();
     let (_, handover) = outbox.wake.enqueue(&transaction, &event("app")).await.unwrap();
@@ -190,11 +199,11 @@ async fn who_waits_already_goes_first() {
 }
 
 #[tokio::test]
-async fn only_what_the_worker_may_send_now_is_claimed() {
+async fn handover_claims_nothing_for_a_changed_endpoint_or_stopped_worker() {
     let receiver = Receiver::accepting().await;
     // A worker that looks so seldom that it knows nothing of what changes here.
     let (outbox, worker, mut session) =
-        ground(&receiver, WorkerSettings { poll: Duration::from_secs(1000), ..settings() }).await;
+        warm_worker(&receiver, WorkerSettings { poll: Duration::from_secs(1000), ..settings() }).await;
     let changes = ["state = 'paused', state_reason = 'x', updated_at = now()", "state = 'active', updated_at = now()"];
     for change in changes {
         outbox.sql.execute(&format!("UPDATE endpoints SET {change}"), &[]).await.unwrap();
@@ -210,9 +219,9 @@ async fn only_what_the_worker_may_send_now_is_claimed() {
 }
 
 #[tokio::test]
-async fn a_key_that_was_used_before_records_and_claims_nothing() {
+async fn handover_with_a_reused_idempotency_key_claims_nothing() {
     let receiver = Receiver::accepting().await;
-    let (outbox, worker, mut session) = ground(&receiver, settings()).await;
+    let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     let keyed = NewEvent { idempotency_key: Some("order 17"), ..event("app") };
     let mut ids: Vec<Uuid> = Vec::new();
     for n in 0..2 {

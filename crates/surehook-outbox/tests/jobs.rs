@@ -1,8 +1,8 @@
-//! Jobs: replays of many dead letters, worked on step by step by one process or several. And whom jobs wait for.
+//! Replay jobs on one or several nodes, and the transactions that jobs wait for.
 
 use std::collections::BTreeMap;
 
-use crate::common::{Outbox, SOON};
+use crate::common::{DEADLINE, Outbox};
 use jiff::Timestamp;
 use surehook_outbox::admin::jobs::{self, JobSettings};
 use surehook_outbox::model::endpoint::Scope;
@@ -36,7 +36,7 @@ fn of(filter: DeadLetterFilter) -> NewReplay {
 }
 
 /// The heads of all lanes die, one after another, until nothing is pending.
-async fn everything_dies(outbox: &Outbox) {
+async fn dead_letter_all(outbox: &Outbox) {
     for statement in [
         "INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, started_at, duration_ms, created_at)
          SELECT d.lane_id, d.seq, 5, d.delivery_id, 'strike', 'failed', 500, now(), 1, clock_timestamp()
@@ -59,24 +59,25 @@ async fn dead_letters(outbox: &Outbox, url: &str, lanes: usize, each: usize) -> 
     let endpoint = outbox.endpoint("ci", url, "").await;
     for n in 0..each {
         for lane in 0..lanes {
-            outbox.tell_quietly(&format!("repo-{lane}"), format!("subject-{lane}-{n} {n}").as_bytes()).await;
+            outbox.record_without_wake(&format!("repo-{lane}"), format!("subject-{lane}-{n} {n}").as_bytes()).await;
         }
     }
-    everything_dies(outbox).await;
+    dead_letter_all(outbox).await;
     endpoint
 }
 
-async fn one_step(outbox: &Outbox, job: &Job) -> Stepped {
+async fn step_once(outbox: &Outbox, job: &Job) -> Stepped {
     step(&outbox.database, Some(job.job_id), subject_of, "test").await.unwrap()
 }
 
 /// Works on a job until it has ended, and says how it stands.
-async fn work_to_the_end(outbox: &Outbox, job: &Job) -> Job {
+async fn run_to_completion(outbox: &Outbox, job: &Job) -> Job {
     loop {
-        match one_step(outbox, job).await {
+        match step_once(outbox, job).await {
             Stepped::Did { ended: true, .. } => break,
-            // It may have to wait for somebody who is just ending.
-            Stepped::Did { .. } | Stepped::Nothing { due_in: Some(_) } => {}
+            Stepped::Did { .. } => {}
+            // The job waits for older transactions to end. Polling without a pause would take a whole core.
+            Stepped::Nothing { due_in: Some(_) } => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
             other => panic!("{other:?}"),
         }
     }
@@ -95,7 +96,7 @@ fn service(outbox: &Outbox, node: &str) -> (CancellationToken, tokio::task::Join
 }
 
 #[tokio::test]
-async fn two_nodes_replay_each_letter_once_and_in_its_order() {
+async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::with_answers([], Answer::status(200)).await;
     dead_letters(&outbox, &receiver.url("/"), 5, 40).await;
@@ -133,11 +134,11 @@ async fn two_nodes_replay_each_letter_once_and_in_its_order() {
 }
 
 #[tokio::test]
-async fn a_step_that_is_cut_off_leaves_nothing_behind_and_is_done_by_another() {
+async fn interrupted_replay_step_is_rolled_back_and_repeated() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 3).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
-    assert!(matches!(one_step(&outbox, &job).await, Stepped::Did { done: 1, ended: false, .. }));
+    assert!(matches!(step_once(&outbox, &job).await, Stepped::Did { done: 1, ended: false, .. }));
     // The next step waits for the lane, which somebody else holds; its session is then cut off, as by a kill.
     let other = outbox.test_database.client().await;
     other.batch_execute("BEGIN; SELECT FROM outbox_lanes FOR UPDATE").await.unwrap();
@@ -149,38 +150,38 @@ async fn a_step_that_is_cut_off_leaves_nothing_behind_and_is_done_by_another() {
         )
         .await;
     // Others pass the job over: one process at a time.
-    assert!(matches!(one_step(&outbox, &job).await, Stepped::Nothing { due_in: Some(_) }));
+    assert!(matches!(step_once(&outbox, &job).await, Stepped::Nothing { due_in: Some(_) }));
     outbox
         .count("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()")
         .await;
-    assert!(stuck.await.unwrap().is_err_and_or_failed());
+    assert!(stuck.await.unwrap().was_interrupted());
     other.batch_execute("ROLLBACK").await.unwrap();
     outbox.sql.execute("UPDATE outbox_jobs SET next_at = now()", &[]).await.unwrap();
-    let job = work_to_the_end(&outbox, &job).await;
+    let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.items_done, job.state), (3, JobState::Done));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE replays = 1 AND state = 'replaying'").await, 3);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries WHERE replay").await, 3);
 }
 
-trait CutOff {
-    fn is_err_and_or_failed(&self) -> bool;
+trait Interrupted {
+    fn was_interrupted(&self) -> bool;
 }
 
-impl<E> CutOff for Result<Stepped, E> {
+impl<E> Interrupted for Result<Stepped, E> {
     /// The step did not happen, whether its process could still note that or not.
-    fn is_err_and_or_failed(&self) -> bool {
+    fn was_interrupted(&self) -> bool {
         matches!(self, Err(_) | Ok(Stepped::Failed { .. }))
     }
 }
 
 #[tokio::test]
-async fn each_filter_chooses() {
+async fn replay_filters_select_the_matching_dead_letters() {
     let outbox = Outbox::new().await;
     let ci = dead_letters(&outbox, "http://127.0.0.1:9/", 2, 2).await;
     outbox.endpoint("other", "http://127.0.0.1:9/", "aggregate_id = 'repo-9'").await;
     outbox.sql.execute("UPDATE endpoints SET aggregate_id = 'repo-0' WHERE name = 'ci'", &[]).await.unwrap();
-    outbox.tell_quietly("repo-9", b"nine 1").await;
-    everything_dies(&outbox).await;
+    outbox.record_without_wake("repo-9", b"nine 1").await;
+    dead_letter_all(&outbox).await;
     for (reason, ago, nth) in [("max_age", "3 hours", 0), ("max_unanswered", "2 hours", 1)] {
         let sql = format!(
             "UPDATE outbox_dlq SET reason = '{reason}', failed_at = now() - interval '{ago}' WHERE delivery_id =
@@ -201,7 +202,7 @@ async fn each_filter_chooses() {
     ] {
         let job = create_replay(&outbox.database, &of(filter.clone())).await.unwrap();
         assert_eq!(job.items_total, expected, "{filter:?}");
-        let job = work_to_the_end(&outbox, &job).await;
+        let job = run_to_completion(&outbox, &job).await;
         assert_eq!((job.items_done, job.items_skipped()), (expected, 0), "{filter:?}");
         // Back to where they were.
         outbox.sql.execute("UPDATE outbox_dlq SET state = 'dead'", &[]).await.unwrap();
@@ -215,15 +216,15 @@ fn now_minus(hours: i64) -> Timestamp {
 }
 
 #[tokio::test]
-async fn what_dies_again_is_no_item_of_the_same_job() {
+async fn replay_job_does_not_repeat_a_delivery_that_dies_again() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 2).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
-    one_step(&outbox, &job).await;
-    everything_dies(&outbox).await;
-    outbox.tell_quietly("repo-0", b"late 1").await;
-    everything_dies(&outbox).await;
-    let job = work_to_the_end(&outbox, &job).await;
+    step_once(&outbox, &job).await;
+    dead_letter_all(&outbox).await;
+    outbox.record_without_wake("repo-0", b"late 1").await;
+    dead_letter_all(&outbox).await;
+    let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.items_total, job.items_done), (2, 2));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 2);
 }
@@ -231,7 +232,7 @@ async fn what_dies_again_is_no_item_of_the_same_job() {
 /// The first letter of all, written by somebody who ends only after the job was made. Another transaction lasts for longer still
 /// and has nothing to do with dead letters.
 #[tokio::test]
-async fn a_letter_that_is_committed_late_is_an_item_too() {
+async fn replay_job_includes_a_dead_letter_that_commits_late() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 2, 2).await;
     let first = "(SELECT delivery_id FROM outbox_dlq ORDER BY event_created_at LIMIT 1)";
@@ -246,20 +247,20 @@ async fn a_letter_that_is_committed_late_is_an_item_too() {
     assert_eq!(job.items_total, 3);
     for _ in 0..3 {
         assert!(matches!(
-            one_step(&outbox, &job).await,
+            step_once(&outbox, &job).await,
             Stepped::Did { done: 0, ended: false, .. } | Stepped::Nothing { .. }
         ));
     }
     recorder.batch_execute("COMMIT").await.unwrap();
-    let job = work_to_the_end(&outbox, &job).await;
+    let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.items_total, job.items_done, job.items_skipped()), (4, 4, 0));
     foreign.batch_execute("COMMIT").await.unwrap();
 }
 
 /// Whoever records an event while an endpoint is being added does not see it, and may be the youngest of all who are at work.
 #[tokio::test]
-async fn a_back_fill_waits_for_who_began_while_it_was_made() {
-    let outbox = Outbox::new().await;
+async fn backfill_waits_for_transactions_begun_during_its_creation() {
+    let outbox = Outbox::for_backfills().await;
     let (holder, recorder) = (outbox.test_database.client().await, outbox.test_database.client().await);
     holder.batch_execute("BEGIN; SELECT FROM outbox_retention FOR UPDATE").await.unwrap();
     let database = outbox.database.clone();
@@ -274,44 +275,44 @@ async fn a_back_fill_waits_for_who_began_while_it_was_made() {
     holder.batch_execute("COMMIT").await.unwrap();
     let (_, job) = adding.await.unwrap().unwrap();
     for _ in 0..3 {
-        assert!(matches!(one_step(&outbox, &job).await, Stepped::Did { ended: false, .. } | Stepped::Nothing { .. }));
+        assert!(matches!(step_once(&outbox, &job).await, Stepped::Did { ended: false, .. } | Stepped::Nothing { .. }));
     }
     recorder.batch_execute("COMMIT").await.unwrap();
-    assert_eq!(work_to_the_end(&outbox, &job).await.items_done, 1);
+    assert_eq!(run_to_completion(&outbox, &job).await.items_done, 1);
 }
 
 #[tokio::test]
-async fn what_something_newer_has_outdated_is_passed_over_and_counted() {
+async fn outdated_dead_letters_are_skipped_and_counted() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.tell_quietly("repo", b"main 1").await;
-    outbox.tell_quietly("repo", b"topic 1").await;
-    everything_dies(&outbox).await;
-    outbox.tell_quietly("repo", b"main 2").await;
+    outbox.record_without_wake("repo", b"main 1").await;
+    outbox.record_without_wake("repo", b"topic 1").await;
+    dead_letter_all(&outbox).await;
+    outbox.record_without_wake("repo", b"main 2").await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
-    let job = work_to_the_end(&outbox, &job).await;
+    let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.items_done, job.skipped), (1, BTreeMap::from([("outdated".to_owned(), 1)])));
     let anyway = NewReplay { anyway: true, ..of(ALL) };
     let job = create_replay(&outbox.database, &anyway).await.unwrap();
-    let job = work_to_the_end(&outbox, &job).await;
+    let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.items_done, job.items_skipped()), (1, 0));
 }
 
 #[tokio::test]
-async fn a_cancelled_job_stops_and_goes_on_where_it_stood() {
+async fn cancelled_job_resumes_at_its_position() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 4).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
-    one_step(&outbox, &job).await;
+    step_once(&outbox, &job).await;
     let OnJob::Done(cancelled) = cancel(&outbox.database, job.job_id).await.unwrap() else { panic!() };
     assert_eq!((cancelled.state, cancelled.items_done), (JobState::Cancelled, 1));
     assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), OnJob::AlreadySo(_)));
-    assert!(matches!(one_step(&outbox, &job).await, Stepped::Nothing { due_in: None }));
+    assert!(matches!(step_once(&outbox, &job).await, Stepped::Nothing { due_in: None }));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 3);
     assert_eq!(list(&outbox.database, Some(JobState::Running), 10).await.unwrap().len(), 0);
 
     assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), OnJob::Done(_)));
-    let job = work_to_the_end(&outbox, &job).await;
+    let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.state, job.items_done), (JobState::Done, 4));
     assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), OnJob::AlreadySo(_)));
     assert!(matches!(cancel(&outbox.database, Uuid::new_v4()).await.unwrap(), OnJob::Unknown));
@@ -319,7 +320,7 @@ async fn a_cancelled_job_stops_and_goes_on_where_it_stood() {
 }
 
 #[tokio::test]
-async fn the_rate_is_kept_by_the_row_whoever_does_the_steps() {
+async fn job_rate_limit_holds_across_nodes() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 30).await;
     let slow = NewReplay { rate: 10, ..of(ALL) };
@@ -346,7 +347,7 @@ async fn the_rate_is_kept_by_the_row_whoever_does_the_steps() {
 }
 
 #[tokio::test]
-async fn a_step_that_fails_again_and_again_fails_the_job_which_can_be_resumed() {
+async fn repeated_step_failures_fail_the_job_until_it_is_resumed() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 1).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
@@ -360,7 +361,7 @@ async fn a_step_that_fails_again_and_again_fails_the_job_which_can_be_resumed() 
         .unwrap();
     let mut failures = 0;
     loop {
-        let Stepped::Failed { error, given_up, .. } = one_step(&outbox, &job).await else { panic!() };
+        let Stepped::Failed { error, given_up, .. } = step_once(&outbox, &job).await else { panic!() };
         failures += 1;
         assert!(error.contains("it is broken"), "{error}");
         if given_up {
@@ -375,20 +376,20 @@ async fn a_step_that_fails_again_and_again_fails_the_job_which_can_be_resumed() 
     assert!(failed.last_error.unwrap().contains("it is broken"));
     outbox.sql.batch_execute("DROP TRIGGER broken ON outbox_deliveries").await.unwrap();
     resume(&outbox.database, job.job_id).await.unwrap();
-    assert_eq!(work_to_the_end(&outbox, &job).await.items_done, 1);
+    assert_eq!(run_to_completion(&outbox, &job).await.items_done, 1);
 }
 
 #[tokio::test]
-async fn a_new_id_is_a_letter_of_its_own() {
+async fn replay_with_a_new_id_replaces_the_dead_letter() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::with_answers([Answer::status(500)], Answer::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1").await;
-    outbox.tell("repo", "main 1").await;
+    outbox.record_event("repo", "main 1").await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let old: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
     let job = create_replay(&outbox.database, &NewReplay { new_ids: true, ..of(ALL) }).await.unwrap();
-    work_to_the_end(&outbox, &job).await;
+    run_to_completion(&outbox, &job).await;
     outbox.wake.wake();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq WHERE state = 'delivered'").await;
     worker.stop().await;
@@ -408,19 +409,19 @@ async fn a_new_id_is_a_letter_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_lane_that_stopped_at_a_dead_head_goes_on_with_a_new_id_in_its_place() {
+async fn replay_with_a_new_id_unblocks_the_lane_in_order() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::with_answers([Answer::status(500)], Answer::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1, on_dead = 'block'").await;
-    outbox.tell("repo", "main 1").await;
-    outbox.tell("repo", "main 2").await;
+    outbox.record_event("repo", "main 1").await;
+    outbox.record_event("repo", "main 2").await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let old: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
     let how = HowToReplay { subject_of: None, new_id: true };
     let Replayed::Revived { delivery_id } = replay(&outbox.database, old, &how).await.unwrap() else { panic!() };
     outbox.wake.wake();
-    surehook_testkit::eventually(SOON, async || (receiver.requests().len() == 3).then_some(())).await;
+    surehook_testkit::eventually(DEADLINE, async || (receiver.requests().len() == 3).then_some(())).await;
     outbox.drained().await;
     worker.stop().await;
     let bodies: Vec<_> = receiver.requests().iter().map(|r| String::from_utf8(r.body.to_vec()).unwrap()).collect();
@@ -429,7 +430,7 @@ async fn a_lane_that_stopped_at_a_dead_head_goes_on_with_a_new_id_in_its_place()
 }
 
 #[tokio::test]
-async fn the_walk_over_many_dead_letters_reads_an_index_in_its_order() {
+async fn replay_step_reads_dead_letters_by_index() {
     let outbox = Outbox::new().await;
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 1).await;
     outbox
@@ -458,7 +459,7 @@ async fn the_walk_over_many_dead_letters_reads_an_index_in_its_order() {
         assert!(matches!(stepped, Stepped::Did { done: 1, .. }));
     }
     database.close().await;
-    surehook_testkit::eventually(SOON, async || (scans(&outbox).await.1 >= before.1 + 5).then_some(())).await;
+    surehook_testkit::eventually(DEADLINE, async || (scans(&outbox).await.1 >= before.1 + 5).then_some(())).await;
     assert_eq!(scans(&outbox).await.0, before.0, "no step reads the whole table");
 }
 

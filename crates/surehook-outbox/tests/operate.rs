@@ -7,7 +7,7 @@ use surehook_outbox::store::operate::{
     HowToReplay, LaneStanding, OnHead, Replayed, attempts, dismiss, dismiss_many, explain, list_dead_letters,
     list_deliveries, list_events, replay, retry_now, show_dead_letter, show_delivery, show_event, skip,
 };
-use surehook_outbox::store::{Database, Session, migrate};
+use surehook_outbox::store::{Database, Session};
 use surehook_testkit::postgres::{Pgbouncer, TestDatabase};
 use uuid::Uuid;
 
@@ -19,12 +19,7 @@ struct World {
 }
 
 async fn world() -> World {
-    let test_database = surehook_testkit::postgres::database("outbox", async |url| {
-        let database = Database::connect(url, "test", 2).unwrap();
-        migrate::migrate(&database, "outbox", migrate::OUTBOX).await.unwrap();
-        database.close().await;
-    })
-    .await;
+    let test_database = surehook_testkit::postgres::database("outbox", crate::common::install).await;
     let pooler = crate::common::pooler().await;
     let database = crate::common::connect(&test_database, pooler.as_ref(), 4);
     let session = database.session().await.unwrap();
@@ -123,7 +118,7 @@ fn ref_of(payload: &[u8]) -> Option<String> {
     payload["ref"].as_str().map(str::to_owned)
 }
 
-const CAREFULLY: HowToReplay = HowToReplay { subject_of: Some(ref_of), new_id: false };
+const UNLESS_OUTDATED: HowToReplay = HowToReplay { subject_of: Some(ref_of), new_id: false };
 
 const LEASE: &str = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now() + interval '1 min',
     ready_at = now() + interval '1 min', epoch = epoch + 1 WHERE lane_id = $1";
@@ -132,7 +127,7 @@ const BACK_OFF: &str =
     last_error = 'answered 500' WHERE lane_id = $1";
 
 #[tokio::test]
-async fn removal_cancels_what_waits_and_touches_nobody_else() {
+async fn removal_cancels_only_that_endpoints_deliveries() {
     let world = world().await;
     let (gone, stays) = (world.endpoint("gone").await, world.endpoint("stays").await);
     for nth in 0..6 {
@@ -200,7 +195,7 @@ async fn lists_are_filtered_limited_and_newest_first() {
 }
 
 #[tokio::test]
-async fn explain_says_what_a_delivery_waits_for() {
+async fn explain_reports_why_a_delivery_waits() {
     let world = world().await;
     world.endpoint("ci").await;
     let (first, second) = (world.sent("app", "1").await, world.sent("app", "2").await);
@@ -260,7 +255,7 @@ async fn retry_now_moves_the_head_only() {
 }
 
 #[tokio::test]
-async fn skip_ends_the_head_and_the_lane_goes_on() {
+async fn skip_ends_the_head_and_the_lane_continues() {
     let world = world().await;
     world.endpoint("ci").await;
     let (first, second) = (world.sent("app", "1").await, world.sent("app", "2").await);
@@ -303,10 +298,10 @@ async fn a_dead_letter_is_replayed_under_its_id() {
     // Swept away while it was idle: the lane is made again.
     world.sql("DELETE FROM outbox_lanes WHERE lane_id = $1", lane).await;
     assert_eq!(
-        replay(&world.database, dead, &CAREFULLY).await.unwrap(),
+        replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(),
         Replayed::Appended { delivery_id: dead, ahead: 0 }
     );
-    assert_eq!(replay(&world.database, dead, &CAREFULLY).await.unwrap(), Replayed::AlreadyReplaying);
+    assert_eq!(replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(), Replayed::AlreadyReplaying);
     let delivery = show_delivery(&world.database, dead).await.unwrap().unwrap();
     assert_eq!((delivery.status, delivery.replay, delivery.seq), (DeliveryStatus::Pending, true, 1));
     assert_eq!(list_dead_letters(&world.database, &filter).await.unwrap().len(), 0);
@@ -314,7 +309,7 @@ async fn a_dead_letter_is_replayed_under_its_id() {
     // It dies again, and is replayed and let go: it is dead as before.
     world.end_head(delivery.lane_id, "failed", false).await;
     assert_eq!(
-        replay(&world.database, dead, &CAREFULLY).await.unwrap(),
+        replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(),
         Replayed::Appended { delivery_id: dead, ahead: 0 }
     );
     assert_eq!(skip(&world.database, dead, false).await.unwrap(), OnHead::Done);
@@ -322,18 +317,18 @@ async fn a_dead_letter_is_replayed_under_its_id() {
     assert_eq!((letter.state, letter.replays), (DeadLetterState::Dead, 2));
 
     assert_eq!(
-        replay(&world.database, dead, &CAREFULLY).await.unwrap(),
+        replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(),
         Replayed::Appended { delivery_id: dead, ahead: 0 }
     );
     world.end_head(delivery.lane_id, "published", false).await;
-    assert_eq!(replay(&world.database, dead, &CAREFULLY).await.unwrap(), Replayed::AlreadyDelivered);
+    assert_eq!(replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(), Replayed::AlreadyDelivered);
     endpoints::remove(&world.database, "ci").await.unwrap();
     assert_eq!(replay(&world.database, dead, &HowToReplay::default()).await.unwrap(), Replayed::EndpointRemoved);
     assert_eq!(replay(&world.database, Uuid::new_v4(), &HowToReplay::default()).await.unwrap(), Replayed::Unknown);
 }
 
 #[tokio::test]
-async fn an_older_message_about_the_same_thing_is_not_sent_after_a_newer_one() {
+async fn replay_is_refused_after_a_newer_event_for_the_same_subject() {
     let world = world().await;
     world.endpoint("ci").await;
     let main = r#"{"ref":"refs/heads/main"}"#;
@@ -348,18 +343,18 @@ async fn an_older_message_about_the_same_thing_is_not_sent_after_a_newer_one() {
 
     // Both in their old order: each is allowed.
     assert_eq!(
-        replay(&world.database, first, &CAREFULLY).await.unwrap(),
+        replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(),
         Replayed::Appended { delivery_id: first, ahead: 0 }
     );
     assert_eq!(
-        replay(&world.database, second, &CAREFULLY).await.unwrap(),
+        replay(&world.database, second, &UNLESS_OUTDATED).await.unwrap(),
         Replayed::Appended { delivery_id: second, ahead: 1 }
     );
     world.end_head(lane, "failed", false).await;
     let outdated = |published| Replayed::Outdated { by: second, published, subject: "refs/heads/main".into() };
-    assert_eq!(replay(&world.database, first, &CAREFULLY).await.unwrap(), outdated(false));
+    assert_eq!(replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(), outdated(false));
     world.end_head(lane, "published", false).await;
-    assert_eq!(replay(&world.database, first, &CAREFULLY).await.unwrap(), outdated(true));
+    assert_eq!(replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(), outdated(true));
     assert_eq!(
         replay(&world.database, first, &HowToReplay::default()).await.unwrap(),
         Replayed::Appended { delivery_id: first, ahead: 0 }
@@ -368,7 +363,7 @@ async fn an_older_message_about_the_same_thing_is_not_sent_after_a_newer_one() {
 }
 
 #[tokio::test]
-async fn a_newer_message_counts_however_it_came_after_the_older_one() {
+async fn concurrent_or_replayed_newer_event_outdates_a_dead_letter() {
     let world = world().await;
     world.endpoint("ci").await;
     let main = r#"{"ref":"refs/heads/main"}"#;
@@ -385,32 +380,36 @@ async fn a_newer_message_counts_however_it_came_after_the_older_one() {
     let commit = async {
         let waits =
             "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-        surehook_testkit::eventually(crate::common::SOON, async || {
+        surehook_testkit::eventually(crate::common::DEADLINE, async || {
             world.session.query_one(waits, &[]).await.unwrap().get::<_, bool>(0).then_some(())
         })
         .await;
         transaction.commit().await.unwrap();
     };
-    let (replayed, ()) = tokio::join!(replay(&world.database, first, &CAREFULLY), commit);
+    let (replayed, ()) = tokio::join!(replay(&world.database, first, &UNLESS_OUTDATED), commit);
     let outdated = |by, published| Replayed::Outdated { by, published, subject: "refs/heads/main".into() };
     let third = world.deliveries_of(third).await[0];
     assert_eq!(replayed.unwrap(), outdated(third, false));
     world.end_head(lane, "failed", false).await;
 
     // It was dead itself, and sent again under a new id.
-    let anew = HowToReplay { new_id: true, ..CAREFULLY };
+    let anew = HowToReplay { new_id: true, ..UNLESS_OUTDATED };
     let Replayed::Appended { delivery_id, .. } = replay(&world.database, second, &anew).await.unwrap() else {
         panic!()
     };
-    assert_eq!(replay(&world.database, first, &CAREFULLY).await.unwrap(), outdated(delivery_id, false));
+    assert_eq!(replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(), outdated(delivery_id, false));
     world.end_head(lane, "published", false).await;
-    assert_eq!(replay(&world.database, first, &CAREFULLY).await.unwrap(), outdated(delivery_id, true));
+    assert_eq!(replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(), outdated(delivery_id, true));
     let appended = Replayed::Appended { delivery_id: third, ahead: 0 };
-    assert_eq!(replay(&world.database, third, &CAREFULLY).await.unwrap(), appended, "the older one outdates nothing");
+    assert_eq!(
+        replay(&world.database, third, &UNLESS_OUTDATED).await.unwrap(),
+        appended,
+        "the older one outdates nothing"
+    );
 }
 
 #[tokio::test]
-async fn dead_letters_that_nobody_needs_are_let_rest() {
+async fn dead_letters_can_be_dismissed_unless_they_block_a_lane() {
     let world = world().await;
     let mut new = NewEndpoint::new("strict", "https://ci.example.com/", Scope::All);
     new.settings.on_dead = Some(OnDead::Block);
@@ -430,18 +429,18 @@ async fn dead_letters_that_nobody_needs_are_let_rest() {
     assert_eq!(dismiss_many(database, &of_b).await.unwrap(), (1, 0));
     assert_eq!(dismiss_many(database, &DeadLetterFilter::default()).await.unwrap(), (1, 1));
     // Somebody needs it after all; a newer message outdates it as before.
-    let replayed = replay(database, dead[0], &CAREFULLY).await.unwrap();
+    let replayed = replay(database, dead[0], &UNLESS_OUTDATED).await.unwrap();
     assert_eq!(replayed, Replayed::Appended { delivery_id: dead[0], ahead: 0 });
     let main = r#"{"ref":"refs/heads/main"}"#;
     let (older, newer) = (world.sent("e", main).await, world.sent("e", main).await);
     world.end_head(world.lane(older).await, "failed", false).await;
     assert_eq!(dismiss(database, older).await.unwrap(), Dismissed::Done);
     let outdated = Replayed::Outdated { by: newer, published: false, subject: "refs/heads/main".into() };
-    assert_eq!(replay(database, older, &CAREFULLY).await.unwrap(), outdated);
+    assert_eq!(replay(database, older, &UNLESS_OUTDATED).await.unwrap(), outdated);
 }
 
 #[tokio::test]
-async fn a_lane_that_stopped_goes_on_by_retry_replay_or_skip() {
+async fn retry_replay_and_skip_each_unblock_a_lane() {
     let world = world().await;
     let mut new = NewEndpoint::new("strict", "https://ci.example.com/", Scope::All);
     new.settings.on_dead = Some(OnDead::Block);
@@ -456,7 +455,7 @@ async fn a_lane_that_stopped_goes_on_by_retry_replay_or_skip() {
         match act {
             "retry" => assert_eq!(retry_now(&world.database, first).await.unwrap(), OnHead::Done),
             "replay" => assert_eq!(
-                replay(&world.database, first, &CAREFULLY).await.unwrap(),
+                replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(),
                 Replayed::Revived { delivery_id: first },
                 "it goes out before the newer one, which waits behind it"
             ),

@@ -140,14 +140,14 @@ async fn explain_record(outbox: &Outbox, owner: Uuid) -> String {
     let types: Vec<String> = columns.iter().map(|(of, _)| format!("{of}[]")).collect();
     let arrays: Vec<String> =
         columns.iter().map(|(_, value)| format!("array_agg({value} ORDER BY lane_id)::text")).collect();
-    let said = format!("SELECT {} FROM outbox_lanes WHERE owner = $1", arrays.join(", "));
-    let said = outbox.sql.query_one(&said, &[&owner]).await.unwrap();
-    let values: Vec<String> = (0..columns.len()).map(|nth| format!("'{}'", said.get::<_, String>(nth))).collect();
+    let results = format!("SELECT {} FROM outbox_lanes WHERE owner = $1", arrays.join(", "));
+    let results = outbox.sql.query_one(&results, &[&owner]).await.unwrap();
+    let values: Vec<String> = (0..columns.len()).map(|nth| format!("'{}'", results.get::<_, String>(nth))).collect();
     explain(outbox, RECORD, &format!("uuid, {}", types.join(", ")), &format!("'{owner}', {}", values.join(", "))).await
 }
 
 #[tokio::test]
-async fn a_thousand_lanes_are_recorded_by_one_walk_over_them() {
+async fn recording_a_thousand_lanes_uses_no_scan_or_quadratic_join() {
     let outbox = Outbox::isolated().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.sql.execute(FILL, &[&2_000]).await.unwrap();
@@ -164,21 +164,21 @@ async fn a_thousand_lanes_are_recorded_by_one_walk_over_them() {
 }
 
 /// Reads of whole tables, by whoever has ended.
-const WHOLE_READS: &str = "
+const SEQUENTIAL_SCANS: &str = "
     SELECT coalesce(sum(seq_scan), 0)::bigint FROM pg_stat_user_tables WHERE relname ~ '^outbox_(lanes|deliveries|events|attempts)'";
 
 /// Somebody vacuums a database that is still empty, and what is planned then is kept for as long as the sessions live.
 #[tokio::test]
-async fn what_was_planned_while_all_was_empty_reads_no_whole_table_later() {
+async fn plans_made_on_empty_tables_use_no_sequential_scan() {
     let outbox = Outbox::isolated().await;
     outbox.endpoint("ci", "subscriber:counter", "").await;
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
     outbox.sql.batch_execute("SET enable_seqscan = off").await.unwrap();
-    let before = outbox.count(WHOLE_READS).await;
+    let before = outbox.count(SEQUENTIAL_SCANS).await;
     let subscribers = Subscribers::default().with("counter", |_: Told| async { Ok(()) });
     let worker = outbox.worker_with(WorkerSettings { subscribers, ..settings() });
     for lane in 0..300 {
-        outbox.tell(&format!("lane-{lane}"), "{}").await;
+        outbox.record_event(&format!("lane-{lane}"), "{}").await;
     }
     outbox.drained().await;
     worker.stop().await;
@@ -186,12 +186,12 @@ async fn what_was_planned_while_all_was_empty_reads_no_whole_table_later() {
     // A session tells its counts as it ends, before it is gone from the list.
     outbox.until("SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend'").await;
     outbox.sql.batch_execute("SELECT pg_stat_clear_snapshot()").await.unwrap();
-    assert_eq!(outbox.count(WHOLE_READS).await, before);
+    assert_eq!(outbox.count(SEQUENTIAL_SCANS).await, before);
 }
 
 /// Producers' sessions live for long as well, and plan when they first enqueue.
 #[tokio::test]
-async fn what_is_handed_over_touches_its_own_lane_alone() {
+async fn handover_cost_does_not_grow_with_other_lanes() {
     let outbox = Outbox::isolated().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
@@ -225,7 +225,7 @@ const TOUCHED: &str = "
 /// The sessions of a worker live for long, and may have planned while a week was empty. With the plans of then a claim
 /// reads all lanes and all events, and nobody here makes it plan again by analysing what has come.
 #[tokio::test]
-async fn what_was_planned_while_all_was_empty_is_planned_again() {
+async fn plans_made_on_empty_tables_stay_cheap_after_growth() {
     let outbox = Outbox::isolated().await;
     outbox.endpoint("ci", "subscriber:counter", "").await;
     let never_analysed = "
@@ -238,15 +238,15 @@ async fn what_was_planned_while_all_was_empty_is_planned_again() {
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
     let subscribers = Subscribers::default().with("counter", |_: Told| async { Ok(()) });
     let worker = outbox.worker_with(WorkerSettings { subscribers, ..settings() });
-    outbox.tell("first", "{}").await;
+    outbox.record_event("first", "{}").await;
     outbox.drained().await;
     outbox.sql.execute(FILL, &[&1_000]).await.unwrap();
     outbox.wake.wake();
     outbox.drained().await;
     let mut seen: Vec<(i64, i64)> = Vec::new();
-    surehook_testkit::eventually(crate::common::SOON, async || {
+    surehook_testkit::eventually(crate::common::DEADLINE, async || {
         for lane in 0..20 {
-            outbox.tell(&format!("later-{lane}"), "{}").await;
+            outbox.record_event(&format!("later-{lane}"), "{}").await;
             outbox.drained().await;
         }
         outbox.sql.batch_execute("SELECT pg_stat_clear_snapshot()").await.unwrap();
@@ -306,7 +306,7 @@ async fn pass(outbox: &Outbox, endpoint_id: Uuid, after: Timestamp) -> ([u64; 3]
 
 /// A dump, or a session that somebody forgot: nothing that was superseded since can be removed.
 #[tokio::test]
-async fn while_an_old_snapshot_is_held_lanes_are_found_as_before() {
+async fn old_snapshot_does_not_increase_the_cost_of_hot_statements() {
     let outbox = Outbox::isolated().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.sql.batch_execute(SETTINGS).await.unwrap();
@@ -316,8 +316,8 @@ async fn while_an_old_snapshot_is_held_lanes_are_found_as_before() {
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
     let holder = outbox.test_database.client().await;
     holder.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM outbox_lanes").await.unwrap();
-    let mut dearest = [[0; 3]; 2];
-    for half in &mut dearest {
+    let mut highest = [[0; 3]; 2];
+    for half in &mut highest {
         for _ in 0..30 {
             let cost;
             (cost, after) = pass(&outbox, endpoint, after).await;
@@ -330,7 +330,7 @@ async fn while_an_old_snapshot_is_held_lanes_are_found_as_before() {
         outbox.sql.batch_execute("DISCARD PLANS").await.unwrap();
     }
     holder.batch_execute("COMMIT").await.unwrap();
-    for (before, later) in dearest[0].iter().zip(dearest[1]) {
-        assert!(later * 10 <= before * 13, "enqueue, claim and record touch more and more pages: {dearest:?}");
+    for (before, later) in highest[0].iter().zip(highest[1]) {
+        assert!(later * 10 <= before * 13, "enqueue, claim and record touch more and more pages: {highest:?}");
     }
 }

@@ -5,7 +5,7 @@ use surehook_outbox::{Database, DatabaseError, Pooler};
 use surehook_testkit::postgres::{self, Pgbouncer};
 
 #[tokio::test]
-async fn the_schema_is_made_through_a_pooler_and_an_unnamed_one_is_refused() {
+async fn migration_works_through_a_declared_pooler_and_rejects_an_undeclared_one() {
     for servers in [1, 2, 5] {
         let empty = postgres::empty_database().await;
         let Some(pgbouncer) = Pgbouncer::start(postgres::shared().await, servers).await else { return };
@@ -28,7 +28,7 @@ async fn the_schema_is_made_through_a_pooler_and_an_unnamed_one_is_refused() {
 
 /// A statement that was prepared in one server session is said in another; the error says why it is not there.
 #[tokio::test]
-async fn a_statement_that_goes_astray_says_what_stands_before_the_database() {
+async fn missing_prepared_statement_error_names_the_pooler() {
     let empty = postgres::empty_database().await;
     let Some(pgbouncer) = Pgbouncer::start(postgres::shared().await, 2).await else { return };
     let url = pgbouncer.url(empty.name());

@@ -1,7 +1,5 @@
 //! An endpoint is removed while deliveries to it wait and others are in flight.
 
-use std::time::Duration;
-
 use crate::common::{Outbox, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::store::endpoints;
@@ -9,22 +7,25 @@ use surehook_outbox::store::operate::{
     DeliveryFilter, DeliveryStatus, HowToReplay, Replayed, attempts, list_deliveries, replay,
 };
 use surehook_testkit::receiver::{Answer, Receiver};
+use tokio_util::sync::CancellationToken;
 
 #[tokio::test]
-async fn a_hundred_waiting_and_five_in_flight_end_as_cancelled_and_nobody_else_notices() {
+async fn removal_cancels_pending_and_in_flight_deliveries_of_that_endpoint_only() {
     let outbox = Outbox::new().await;
-    let slow = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(1_500))).await;
+    let release = CancellationToken::new();
+    let slow = Receiver::with_answers([], Answer::status(200).held_until(&release)).await;
     let other = Receiver::start(|_| Answer::status(200)).await;
-    let gone = outbox.endpoint("gone", &slow.url("/"), "in_flight_max = 5, timeout_ms = 5000").await;
+    let gone = outbox.endpoint("gone", &slow.url("/"), "in_flight_max = 5, timeout_ms = 60000").await;
     let stays = outbox.endpoint("stays", &other.url("/"), "").await;
     for n in 0..105 {
-        outbox.tell_quietly(&format!("repo-{}", n % 21), n.to_string().as_bytes()).await;
+        outbox.record_without_wake(&format!("repo-{}", n % 21), n.to_string().as_bytes()).await;
     }
     let worker = outbox.worker_with(WorkerSettings { node: "removal".into(), ..settings() });
     outbox.wake.wake();
     let in_flight = slow.wait_for(5).await.len();
     let removed = endpoints::remove(&outbox.database, "gone").await.unwrap();
-    // The answers to those in flight come now, and are discarded.
+    // The responses to the requests in flight arrive now, and are discarded.
+    release.cancel();
     other.wait_for(105).await;
     outbox.drained().await;
     worker.stop().await;
@@ -44,7 +45,7 @@ async fn a_hundred_waiting_and_five_in_flight_end_as_cancelled_and_nobody_else_n
     // No worker that comes later finds anything to do there, or to stumble over.
     let sent = slow.requests().len();
     let worker = outbox.worker();
-    outbox.tell("repo-0", "more").await;
+    outbox.record_event("repo-0", "more").await;
     other.wait_for(106).await;
     outbox.drained().await;
     worker.stop().await;
@@ -60,11 +61,11 @@ async fn a_hundred_waiting_and_five_in_flight_end_as_cancelled_and_nobody_else_n
 }
 
 #[tokio::test]
-async fn a_replay_on_its_way_to_a_removed_endpoint_leaves_its_dead_letter_dead() {
+async fn removal_returns_a_pending_replay_to_the_dead_letter_queue() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| Answer::status(500)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1").await;
-    outbox.tell("repo", "1").await;
+    outbox.record_event("repo", "1").await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq WHERE state = 'dead'").await;
     worker.stop().await;
@@ -79,18 +80,18 @@ async fn a_replay_on_its_way_to_a_removed_endpoint_leaves_its_dead_letter_dead()
 
 /// Somebody enqueues in a transaction that lasts: neither the removal nor those who enqueue beside him wait for it.
 #[tokio::test]
-async fn a_removal_waits_for_nobody_who_enqueues_and_nobody_for_it() {
+async fn removal_and_enqueue_do_not_block_each_other() {
     let outbox = Outbox::new().await;
     outbox.endpoint("gone", "http://127.0.0.1:9/", "").await;
     for n in 0..20 {
-        outbox.tell_quietly(&format!("repo-{n}"), b"{}").await;
+        outbox.record_without_wake(&format!("repo-{n}"), b"{}").await;
     }
     let mut other = outbox.database.session().await.unwrap();
     let other = other.transaction().await.unwrap();
     other.execute("SELECT outbox_enqueue('Happened', 'repo-10', '{}')", &[]).await.unwrap();
     let removed = endpoints::remove(&outbox.database, "gone").await.unwrap();
     assert_eq!(removed.cancelled, 19);
-    outbox.tell_quietly("repo-5", b"{}").await;
+    outbox.record_without_wake("repo-5", b"{}").await;
     other.commit().await.unwrap();
     surehook_outbox::maintenance::sweep::sweep(&outbox.database).await.unwrap();
     assert_eq!(outbox.pending().await, 0);

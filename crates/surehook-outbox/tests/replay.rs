@@ -1,18 +1,17 @@
 //! What an operator does, with a worker that runs and a receiver that answers.
 
-use std::time::Duration;
-
-use crate::common::{Outbox, SOON, settings};
+use crate::common::{DEADLINE, Outbox, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::store::operate::{
     DeadLetterState, HowToReplay, OnHead, Replayed, replay, retry_now, show_dead_letter, skip,
 };
 use surehook_testkit::receiver::{Answer, Receiver};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 async fn head(outbox: &Outbox) -> Uuid {
     let sql = "SELECT delivery_id FROM outbox_status WHERE status = 'pending' AND is_head";
-    surehook_testkit::eventually(SOON, async || outbox.sql.query_opt(sql, &[]).await.unwrap().map(|row| row.get(0)))
+    surehook_testkit::eventually(DEADLINE, async || outbox.sql.query_opt(sql, &[]).await.unwrap().map(|row| row.get(0)))
         .await
 }
 
@@ -22,7 +21,7 @@ async fn a_replay_sends_the_same_id_and_bytes() {
     let receiver = Receiver::with_answers([Answer::status(500), Answer::status(500)], Answer::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 2, retry_max_delay_ms = 10").await;
     let body = r#"{"b":1.0,"a":"é"}"#;
-    outbox.tell("repo-1", body).await;
+    outbox.record_event("repo-1", body).await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let dead: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
@@ -45,11 +44,11 @@ async fn a_replay_sends_the_same_id_and_bytes() {
 }
 
 #[tokio::test]
-async fn retry_does_not_wait_for_the_back_off() {
+async fn retry_now_skips_the_backoff() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::with_answers([Answer::status(500)], Answer::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "retry_max_delay_ms = 3600000").await;
-    outbox.tell("repo-1", "{}").await;
+    outbox.record_event("repo-1", "{}").await;
     // The next attempt is far away: without the retry, the test would end at its own deadline.
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_lanes WHERE attempts = 1 AND owner IS NULL").await;
@@ -62,18 +61,20 @@ async fn retry_does_not_wait_for_the_back_off() {
 }
 
 #[tokio::test]
-async fn what_a_worker_says_of_a_skipped_delivery_is_discarded() {
+async fn result_of_a_skipped_delivery_is_discarded() {
     let outbox = Outbox::new().await;
-    let slow = Answer::status(200).after(Duration::from_millis(700));
+    let release = CancellationToken::new();
+    let slow = Answer::status(200).held_until(&release);
     let receiver = Receiver::with_answers([slow], Answer::status(200)).await;
-    outbox.endpoint("ci", &receiver.url("/"), "").await;
-    outbox.tell("repo-1", "1").await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
+    outbox.record_event("repo-1", "1").await;
     let worker = outbox.worker_with(WorkerSettings { node: "skipping".into(), ..settings() });
     receiver.wait_for(1).await;
-    outbox.tell("repo-1", "2").await;
+    outbox.record_event("repo-1", "2").await;
     let delivery = head(&outbox).await;
     assert!(matches!(skip(&outbox.database, delivery, false).await.unwrap(), OnHead::Leased { .. }));
     assert_eq!(skip(&outbox.database, delivery, true).await.unwrap(), OnHead::Done);
+    release.cancel();
     outbox.drained().await;
     worker.stop().await;
     let states = [("published".to_owned(), 1), ("skipped".to_owned(), 1)];

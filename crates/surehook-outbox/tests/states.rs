@@ -71,7 +71,7 @@ fn ends() -> Words {
 }
 
 #[tokio::test]
-async fn page_code_and_schema_name_the_same_states() {
+async fn docs_code_and_schema_list_the_same_states() {
     let outbox = Outbox::new().await;
     let known = |words_of: &[&'static str]| words(words_of.iter().copied());
     for (marker, code, table, column) in [
@@ -90,7 +90,7 @@ async fn page_code_and_schema_name_the_same_states() {
 }
 
 #[tokio::test]
-async fn page_code_and_view_name_the_same_statuses() {
+async fn docs_code_and_view_list_the_same_statuses() {
     let outbox = Outbox::new().await;
     let page = documented("status");
     assert_eq!(page, words(DeliveryStatus::WORDS.iter().copied()), "the page and the code disagree about status");
@@ -106,7 +106,7 @@ async fn page_code_and_view_name_the_same_statuses() {
 
 /// The lane's columns that the page explains are there.
 #[tokio::test]
-async fn the_lane_has_the_columns_that_the_page_explains() {
+async fn documented_lane_columns_exist() {
     let outbox = Outbox::new().await;
     let rows = outbox
         .sql

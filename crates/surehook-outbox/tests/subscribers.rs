@@ -11,17 +11,17 @@ use surehook_outbox::{Subscribers, Worker, WorkerSettings};
 
 /// What handlers were told, in the order in which that was.
 #[derive(Clone, Default)]
-struct Heard(Arc<Mutex<Vec<Told>>>);
+struct Received(Arc<Mutex<Vec<Told>>>);
 
-impl Heard {
-    fn note(&self, told: Told) -> String {
-        let text = String::from_utf8(told.payload.to_vec()).unwrap();
-        self.0.lock().unwrap().push(told);
+impl Received {
+    fn note(&self, event: Told) -> String {
+        let text = String::from_utf8(event.payload.to_vec()).unwrap();
+        self.0.lock().unwrap().push(event);
         text
     }
 
     fn texts(&self) -> Vec<String> {
-        self.0.lock().unwrap().iter().map(|told| String::from_utf8(told.payload.to_vec()).unwrap()).collect()
+        self.0.lock().unwrap().iter().map(|event| String::from_utf8(event.payload.to_vec()).unwrap()).collect()
     }
 }
 
@@ -41,17 +41,17 @@ fn worker_with(outbox: &Outbox, name: &str, subscriber: impl Subscriber) -> Work
 }
 
 #[tokio::test]
-async fn a_handler_is_told_in_order_again_after_a_failure_and_not_for_ever() {
+async fn handler_gets_events_in_order_with_limited_retries() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
     for text in ["one", "fails once", "panics", "fails", "hangs once", "last"] {
-        outbox.tell_quietly("a", text.as_bytes()).await;
+        outbox.record_without_wake("a", text.as_bytes()).await;
     }
-    let heard = Heard::default();
-    let noting = heard.clone();
-    let worker = worker_with(&outbox, "cache", move |told: Told| {
-        let tried = told.tried;
-        let text = noting.note(told);
+    let received = Received::default();
+    let noting = received.clone();
+    let worker = worker_with(&outbox, "cache", move |event: Told| {
+        let tried = event.tried;
+        let text = noting.note(event);
         async move {
             match (text.as_str(), tried) {
                 ("panics", _) => panic!("a handler that panics"),
@@ -77,21 +77,21 @@ async fn a_handler_is_told_in_order_again_after_a_failure_and_not_for_ever() {
         "hangs once",
         "last",
     ];
-    assert_eq!(heard.texts(), expected);
+    assert_eq!(received.texts(), expected);
     assert_eq!(outbox.states().await, [("failed".to_owned(), 2), ("published".to_owned(), 4)]);
     let errors = outbox.sql.query("SELECT last_error FROM outbox_dlq ORDER BY seq", &[]).await.unwrap();
     let errors: Vec<&str> = errors.iter().map(|row| row.get(0)).collect();
     assert_eq!(errors, ["subscriber cache panicked", "subscriber cache: no such cache"]);
-    let told = heard.0.lock().unwrap();
-    assert_eq!(told[1].delivery_id, told[2].delivery_id, "a retry is told under its id");
-    assert!(!told[9].may_be_repeat && told[10].may_be_repeat, "a handler that took too long may have done it");
+    let event = received.0.lock().unwrap();
+    assert_eq!(event[1].delivery_id, event[2].delivery_id, "a retry is told under its id");
+    assert!(!event[9].may_be_repeat && event[10].may_be_repeat, "a handler that took too long may have done it");
 }
 
 #[tokio::test]
-async fn words_that_postgresql_does_not_take_stop_no_recording() {
+async fn handler_error_with_a_nul_byte_is_recorded() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
-    outbox.tell("a", "{}").await;
+    outbox.record_event("a", "{}").await;
     let worker = worker_with(&outbox, "cache", |_: Told| async { Err("no product a\0b".into()) });
     outbox.drained().await;
     worker.stop().await;
@@ -100,53 +100,53 @@ async fn words_that_postgresql_does_not_take_stop_no_recording() {
 }
 
 #[tokio::test]
-async fn what_no_worker_here_can_handle_waits_for_one_that_can() {
+async fn delivery_waits_for_a_worker_with_its_handler() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
-    outbox.tell("a", "for the cache").await;
-    let heard = Heard::default();
-    let noting = heard.clone();
+    outbox.record_event("a", "for the cache").await;
+    let received = Received::default();
+    let noting = received.clone();
     let other = worker_with(&outbox, "search", |_: Told| async { panic!("nothing was told to this one") });
     // It has looked.
     outbox.until("SELECT coalesce(sum(heartbeat), 0) >= 2 FROM outbox_workers").await;
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes WHERE epoch > 0").await, 0, "nobody touched it");
-    let worker = worker_with(&outbox, "cache", move |told: Told| {
-        noting.note(told);
+    let worker = worker_with(&outbox, "cache", move |event: Told| {
+        noting.note(event);
         async { Ok(()) }
     });
     outbox.drained().await;
     worker.stop().await;
     other.stop().await;
-    assert_eq!(heard.texts(), ["for the cache"]);
+    assert_eq!(received.texts(), ["for the cache"]);
 }
 
 #[tokio::test]
-async fn what_a_stopped_worker_had_in_hand_is_handled_by_the_next() {
+async fn delivery_abandoned_by_a_stopped_worker_is_handled_by_the_next() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
     outbox.sql.execute("UPDATE endpoints SET timeout_ms = 60000, updated_at = now()", &[]).await.unwrap();
-    outbox.tell("a", "x").await;
+    outbox.record_event("a", "x").await;
     let (begun, mut has_begun) = tokio::sync::mpsc::unbounded_channel();
     let first = worker_with(&outbox, "cache", move |_: Told| {
         begun.send(()).unwrap();
         std::future::pending()
     });
-    tokio::time::timeout(crate::common::SOON, has_begun.recv()).await.unwrap().unwrap();
+    tokio::time::timeout(crate::common::DEADLINE, has_begun.recv()).await.unwrap().unwrap();
     first.stop_now().await;
-    let heard = Heard::default();
-    let noting = heard.clone();
-    let second = worker_with(&outbox, "cache", move |told: Told| {
-        noting.note(told);
+    let received = Received::default();
+    let noting = received.clone();
+    let second = worker_with(&outbox, "cache", move |event: Told| {
+        noting.note(event);
         async { Ok(()) }
     });
     outbox.drained().await;
     second.stop().await;
-    assert_eq!(heard.texts(), ["x"]);
+    assert_eq!(received.texts(), ["x"]);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_attempts").await, 1, "the abandoned try is charged to nobody");
 }
 
 #[tokio::test]
-async fn subscribing_again_is_harmless_and_a_name_means_one_thing() {
+async fn subscribe_is_idempotent_and_rejects_conflicting_names() {
     let outbox = Outbox::new().await;
     let add = |name: &'static str| endpoints::subscribe(&outbox.database, name, Scope::All, EndpointChange::default());
     let first = add("cache").await.unwrap();
@@ -160,12 +160,12 @@ async fn subscribing_again_is_harmless_and_a_name_means_one_thing() {
 
 /// A handler that hangs is not called for a while. One that fails is there: it is called as before, and tries again in its time.
 #[tokio::test]
-async fn a_handler_that_fails_after_it_hung_is_there_again() {
+async fn handler_error_closes_the_circuit_that_timeouts_opened() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
     outbox.sql.batch_execute("UPDATE endpoints SET max_attempts = 1000, max_unanswered = 1000").await.unwrap();
     for n in 0..60 {
-        outbox.tell_quietly(&format!("key-{n}"), b"{}").await;
+        outbox.record_without_wake(&format!("key-{n}"), b"{}").await;
     }
     let (hangs, fails) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(true)));
     let (is_hanging, is_failing) = (Arc::clone(&hangs), Arc::clone(&fails));

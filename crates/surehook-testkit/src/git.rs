@@ -26,7 +26,7 @@ const SETTINGS: &str = "\
 /// A home for git clients. Removed when dropped.
 #[derive(Debug)]
 pub struct Sandbox {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     environment: Vec<(OsString, OsString)>,
 }
 
@@ -39,9 +39,9 @@ impl Default for Sandbox {
 impl Sandbox {
     /// A fresh, empty home.
     pub fn new() -> Self {
-        let folder = tempfile::Builder::new().prefix("surehook-git-").tempdir().expect("a temporary folder");
-        std::fs::write(folder.path().join(".gitconfig"), SETTINGS).expect("git's settings");
-        Self { folder, environment: Vec::new() }
+        let directory = tempfile::Builder::new().prefix("surehook-git-").tempdir().expect("a temporary folder");
+        std::fs::write(directory.path().join(".gitconfig"), SETTINGS).expect("git's settings");
+        Self { directory, environment: Vec::new() }
     }
 
     /// Sets an environment variable for every git process of this sandbox.
@@ -53,7 +53,7 @@ impl Sandbox {
 
     /// The sandbox's directory.
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     /// A new repository with a work tree, in the directory `name`, on the branch `main`.
@@ -75,8 +75,8 @@ impl Sandbox {
     }
 
     /// Opens an existing repository.
-    pub fn at(&self, folder: impl Into<PathBuf>) -> Checkout<'_> {
-        Checkout { sandbox: self, folder: folder.into() }
+    pub fn at(&self, directory: impl Into<PathBuf>) -> Checkout<'_> {
+        Checkout { sandbox: self, directory: directory.into() }
     }
 
     /// Runs git in the sandbox's directory.
@@ -94,13 +94,13 @@ impl Sandbox {
 #[derive(Clone, Debug)]
 pub struct Checkout<'a> {
     sandbox: &'a Sandbox,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Checkout<'_> {
     /// The directory.
     pub fn path(&self) -> &Path {
-        &self.folder
+        &self.directory
     }
 
     /// Builds a git command without starting it. The process is killed when dropped.
@@ -117,7 +117,7 @@ impl Checkout<'_> {
             .env("GIT_TERMINAL_PROMPT", "0")
             .envs(self.sandbox.environment.iter().map(|(name, value)| (name, value)))
             .args(arguments)
-            .current_dir(&self.folder)
+            .current_dir(&self.directory)
             .stdin(Stdio::null())
             .kill_on_drop(true);
         command
@@ -136,7 +136,7 @@ impl Checkout<'_> {
         assert!(
             output.status.success(),
             "git {arguments:?} in {}: {}\n{messages}",
-            self.folder.display(),
+            self.directory.display(),
             output.status
         );
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
@@ -144,7 +144,7 @@ impl Checkout<'_> {
 
     /// Commits `text` as `file` and returns the commit's id.
     pub async fn commit(&self, file: &str, text: &str) -> String {
-        let path = self.folder.join(file);
+        let path = self.directory.join(file);
         if let Some(parent) = path.parent() {
             std::fs::create_dir_all(parent).expect("the file's folder");
         }

@@ -75,15 +75,15 @@ impl Tries {
 
     /// Records the results from the output of `git push --porcelain`.
     pub fn note(&mut self, wanted: &[(String, String)], output: &Output) {
-        let said = String::from_utf8_lossy(&output.stdout);
-        for line in said.lines() {
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        for line in stdout.lines() {
             let mut parts = line.split('\t');
             let (Some(flag), Some(refs)) = (parts.next(), parts.next()) else { continue };
             let Some((_, name)) = refs.split_once(':') else { continue };
             self.diary.push(format!("{} hears of {name}: {line}", clock()));
             // git also says "deleted" of a ref that was never there; that is no transition.
-            let was_there = flag != "-" || self.accepted.iter().any(|(accepted, _)| accepted == name);
-            if matches!(flag, " " | "+" | "-" | "*") && was_there {
+            let existed = flag != "-" || self.accepted.iter().any(|(accepted, _)| accepted == name);
+            if matches!(flag, " " | "+" | "-" | "*") && existed {
                 self.accepted.extend(wanted.iter().filter(|(wanted, _)| wanted == name).cloned());
             }
             if flag == "!" && parts.next().is_some_and(|words| words.contains("rejected]")) {
@@ -99,7 +99,7 @@ fn clock() -> String {
 }
 
 /// Describes a ref's history for a failure message.
-fn story(git_dir: &Path, name: &str, told: &[Told], tries: &Tries) -> String {
+fn describe_history(git_dir: &Path, name: &str, told: &[Told], tries: &Tries) -> String {
     let events = told.iter().filter(|event| event.name == name);
     let events = events.map(|event| format!("told as {}: {} -> {}", event.sequence, event.before, event.after));
     let diary = tries.diary.iter().filter(|line| line.contains(name)).cloned();
@@ -166,17 +166,17 @@ pub fn disagreement(git_dir: &Path, refs: &BTreeMap<String, String>, told: &[Tol
         if disk == ZEROS {
             continue;
         }
-        let mut told_path = vec![ZEROS.to_owned()];
-        told_path.extend(chain.iter().map(|event| event.after.clone()));
-        if !told_path.ends_with(&path_to(git_dir, name, disk)) {
-            return Some(format!("{name} went another way:\n{}", story(git_dir, name, told, tries)));
+        let mut event_path = vec![ZEROS.to_owned()];
+        event_path.extend(chain.iter().map(|event| event.after.clone()));
+        if !event_path.ends_with(&path_to(git_dir, name, disk)) {
+            return Some(format!("{name} went another way:\n{}", describe_history(git_dir, name, told, tries)));
         }
     }
     let happened: HashSet<(&str, &str)> =
         told.iter().map(|event| (event.name.as_str(), event.after.as_str())).collect();
     let missing = tries.accepted.iter().find(|(name, value)| !happened.contains(&(name.as_str(), value.as_str())));
     missing.map(|(name, value)| {
-        let story = story(git_dir, name, told, tries);
-        format!("a client was told that {name} is at {value}, and nobody else was:\n{story}")
+        let history = describe_history(git_dir, name, told, tries);
+        format!("a client was told that {name} is at {value}, and nobody else was:\n{history}")
     })
 }

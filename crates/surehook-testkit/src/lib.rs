@@ -9,6 +9,7 @@ pub mod postgres;
 pub mod prerequisite;
 pub mod pusher;
 pub mod receiver;
+mod server_thread;
 pub mod sshd;
 mod wait;
 

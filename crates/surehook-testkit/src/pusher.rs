@@ -205,8 +205,8 @@ impl<'a, H: Host> Pusher<'a, H> {
         for n in 0..refs {
             let name = format!("refs/heads/many-{}/{n}", self.number);
             // Where one ref is not there to be deleted, git does not push the others either.
-            let is_there = self.tips.get(&name).is_some_and(|tips| !tips.is_empty());
-            let gone = self.host.deletes_freely() && self.dice.one_in(4) && is_there;
+            let exists = self.tips.get(&name).is_some_and(|tips| !tips.is_empty());
+            let gone = self.host.deletes_freely() && self.dice.one_in(4) && exists;
             changes.push((name, (!gone).then(|| commit.clone()), true));
         }
         self.push(&changes, &[]).await;
@@ -253,8 +253,8 @@ impl<'a, H: Host> Pusher<'a, H> {
         }
         let output = self.work.run(&arguments).await;
         let succeeded = output.status.success();
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(!nothing_may_move || !succeeded, "{arguments:?}: {said}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(!nothing_may_move || !succeeded, "{arguments:?}: {stdout}");
         if !nothing_may_move {
             self.tries.lock().expect("the list of tries").note(&wanted, &output);
         }

@@ -16,7 +16,7 @@ const SSHD: &str = "/usr/sbin/sshd";
 /// A running server.
 #[derive(Debug)]
 pub struct SshServer {
-    folder: PathBuf,
+    directory: PathBuf,
     port: u16,
     user: String,
     over: Arc<AtomicBool>,
@@ -36,20 +36,20 @@ fn run(command: &mut Command) {
 }
 
 impl SshServer {
-    /// Starts a server that keeps its keys and the remote account's home in `folder`.
-    pub fn start(folder: &Path) -> Self {
-        let home = folder.join("home");
+    /// Starts a server that keeps its keys and the remote account's home in `directory`.
+    pub fn start(directory: &Path) -> Self {
+        let home = directory.join("home");
         std::fs::create_dir_all(home.join(".ssh")).expect("OpenSSH is set up");
         for key in ["host", "client"] {
-            let file = folder.join(key);
+            let file = directory.join(key);
             run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", key, "-f"]).arg(file));
         }
-        let config = folder.join("sshd_config");
+        let config = directory.join("sshd_config");
         let text = format!(
             "HostKey {0}/host\nAuthorizedKeysFile {0}/home/.ssh/authorized_keys\nPidFile none\nUsePAM no\nStrictModes no\n\
              PasswordAuthentication no\nKbdInteractiveAuthentication no\nPermitRootLogin yes\nLogLevel ERROR\n\
              SetEnv HOME={0}/home\n",
-            folder.display()
+            directory.display()
         );
         std::fs::write(&config, text).expect("OpenSSH is set up");
         if geteuid().is_root() {
@@ -60,7 +60,7 @@ impl SshServer {
         let listener = TcpListener::bind("127.0.0.1:0").expect("OpenSSH is set up");
         let port = listener.local_addr().expect("OpenSSH is set up").port();
         let over = Arc::new(AtomicBool::new(false));
-        let (ends, log) = (Arc::clone(&over), folder.join("sshd.log"));
+        let (ends, log) = (Arc::clone(&over), directory.join("sshd.log"));
         let accepting = std::thread::spawn(move || {
             for connection in listener.incoming() {
                 if ends.load(Ordering::SeqCst) {
@@ -80,17 +80,17 @@ impl SshServer {
             }
         });
         let user = String::from_utf8(name.stdout).expect("OpenSSH is set up").trim().to_owned();
-        Self { folder: folder.to_owned(), port, user, over, accepting: Some(accepting) }
+        Self { directory: directory.to_owned(), port, user, over, accepting: Some(accepting) }
     }
 
     /// The home of the account.
     pub fn home(&self) -> PathBuf {
-        self.folder.join("home")
+        self.directory.join("home")
     }
 
     /// The client's public key.
     pub fn public_key(&self) -> PathBuf {
-        self.folder.join("client.pub")
+        self.directory.join("client.pub")
     }
 
     /// Authorizes the client's key, restricted to git-shell.
@@ -110,13 +110,13 @@ impl SshServer {
         format!(
             "core.sshCommand=ssh -F none -i {0}/client -o IdentitiesOnly=yes -o UserKnownHostsFile={0}/known_hosts \
              -o StrictHostKeyChecking=no -o LogLevel=ERROR -o BatchMode=yes",
-            self.folder.display()
+            self.directory.display()
         )
     }
 
     /// Returns the server's log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.join("sshd.log")).unwrap_or_default()
+        std::fs::read_to_string(self.directory.join("sshd.log")).unwrap_or_default()
     }
 }
 

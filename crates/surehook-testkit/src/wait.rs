@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-const BETWEEN_LOOKS: Duration = Duration::from_millis(10);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The longest pause that a long wait alone causes.
+const BACKOFF_MAX: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Polls `condition` until it returns a value. Panics after `deadline`.
@@ -35,21 +37,25 @@ where
 
 /// Like [`eventually`], but returns `None` at the deadline. Polls at least once, and cancels a poll that hangs.
 pub async fn try_eventually<T>(deadline: Duration, mut condition: impl AsyncFnMut() -> Option<T>) -> Option<T> {
-    let end = Instant::now() + deadline;
+    let began = Instant::now();
+    let end = began + deadline;
     loop {
         let started = Instant::now();
-        let left = end.saturating_duration_since(started).max(BETWEEN_LOOKS);
+        let left = end.saturating_duration_since(started).max(PAUSE_MIN);
         match tokio::time::timeout(left, condition()).await {
             Ok(Some(found)) => return Some(found),
             Err(_) => return None,
             Ok(None) if Instant::now() >= end => return None,
-            // An expensive condition is polled less often, so that it leaves the CPU to the work that it waits for.
-            Ok(None) => tokio::time::sleep((started.elapsed() * 3).clamp(BETWEEN_LOOKS, PAUSE_MAX)).await,
+            // Expensive conditions and long waits are polled less often, to leave the CPU to the awaited work.
+            Ok(None) => {
+                let backoff = (began.elapsed() / 20).clamp(PAUSE_MIN, BACKOFF_MAX);
+                tokio::time::sleep((started.elapsed() * 3).clamp(backoff, PAUSE_MAX)).await;
+            }
         }
     }
 }
 
 /// The scripted slowness of a server in a test. Not for waiting on anything.
-pub(crate) async fn be_slow(for_how_long: Duration) {
+pub(crate) async fn simulate_delay(for_how_long: Duration) {
     tokio::time::sleep(for_how_long).await;
 }

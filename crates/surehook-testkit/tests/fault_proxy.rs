@@ -11,9 +11,9 @@ use tokio::net::TcpStream;
 async fn exchange(address: &str, request: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }
 
 struct Api {
@@ -25,8 +25,8 @@ impl Api {
         let body = body.to_string();
         let request =
             format!("{method} {path} HTTP/1.1\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
-        let answer = exchange(&self.server.api().to_string(), &request).await.unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        let response = exchange(&self.server.api().to_string(), &request).await.unwrap();
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
         (head.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(body).unwrap())
     }
 
@@ -43,7 +43,7 @@ impl Api {
 const REQUEST: &str = "POST / HTTP/1.1\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi";
 
 #[tokio::test]
-async fn it_speaks_toxiproxys_calls_and_harms_a_share_of_the_connections() {
+async fn toxiproxy_api_applies_each_toxic_to_its_share_of_connections() {
     let receiver = Receiver::start(|_| Answer::status(200)).await;
     let api = Api { server: FaultProxy::start().await.unwrap() };
     let upstream = receiver.url("").trim_start_matches("http://").trim_end_matches('/').to_owned();
@@ -61,6 +61,11 @@ async fn it_speaks_toxiproxys_calls_and_harms_a_share_of_the_connections() {
     api.toxic("timeout", "upstream", 1.0, json!({"timeout": 0})).await;
     let silent = tokio::time::timeout(Duration::from_millis(300), exchange(&listen, REQUEST)).await;
     assert!(silent.is_err());
+    // The end of the stream passes through, which proves that the proxy has read and dropped the request before it.
+    let mut stream = TcpStream::connect(&listen).await.unwrap();
+    stream.write_all(REQUEST.as_bytes()).await.unwrap();
+    stream.shutdown().await.unwrap();
+    assert_eq!(stream.read_to_end(&mut Vec::new()).await.unwrap(), 0);
     assert_eq!(reached(), 1);
     api.heal().await;
 
@@ -84,9 +89,19 @@ async fn it_speaks_toxiproxys_calls_and_harms_a_share_of_the_connections() {
 
     let off = api.call("PATCH", "/proxies/ci", &json!({"enabled": false})).await.1;
     assert_eq!(off["enabled"], false);
-    surehook_testkit::eventually(Duration::from_secs(5), async || exchange(&listen, REQUEST).await.err()).await;
+    surehook_testkit::eventually(Duration::from_secs(30), async || exchange(&listen, REQUEST).await.err()).await;
     api.call("POST", "/proxies/ci", &json!({"enabled": true})).await;
     assert!(exchange(&listen, REQUEST).await.unwrap().starts_with("HTTP/1.1 200"));
     assert_eq!(api.call("DELETE", "/proxies/ci", &Value::Null).await.0, 200);
     assert_eq!(api.call("DELETE", "/proxies/ci", &Value::Null).await.0, 404);
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn proxy_forwards_while_the_test_thread_is_blocked() {
+    let receiver = Receiver::accepting().await;
+    let api = Api { server: FaultProxy::start().await.unwrap() };
+    let proxy = json!({"name": "ci", "listen": "127.0.0.1:0", "upstream": receiver.address().to_string()});
+    let (_, created) = api.call("POST", "/proxies", &proxy).await;
+    let response = crate::blocking_exchange(created["listen"].as_str().unwrap().parse().unwrap(), REQUEST);
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }

@@ -14,7 +14,7 @@ async fn numbers(prepared: &AtomicUsize) -> postgres::TestDatabase {
 }
 
 #[tokio::test]
-async fn each_test_has_a_database_of_its_own_from_one_template() {
+async fn databases_from_one_template_are_independent() {
     let prepared = AtomicUsize::new(0);
     let (one, two) = tokio::join!(numbers(&prepared), numbers(&prepared));
     let (one, two) = (one.client().await, two.client().await);
@@ -25,7 +25,7 @@ async fn each_test_has_a_database_of_its_own_from_one_template() {
 }
 
 #[tokio::test]
-async fn a_cluster_can_be_killed_and_comes_back_with_its_data() {
+async fn killed_cluster_restarts_with_its_data() {
     let cluster = Cluster::start(Settings { durable: true, ..Settings::default() }).await;
     let url = cluster.url("postgres");
     let client = postgres::connect(&url).await;

@@ -2,27 +2,26 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use futures_util::FutureExt as _;
 use http_body_util::{BodyExt as _, Full};
-use surehook_testkit::{
-    eventually,
-    receiver::{Answer, Receiver},
-};
+use surehook_testkit::receiver::{Answer, Receiver};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
+use tokio_util::sync::CancellationToken;
 
 /// Sends one request and reads until the connection ends.
 async fn exchange(receiver: &Receiver) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(receiver.address()).await?;
     stream.write_all(b"POST /hook HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nhi").await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
 #[tokio::test]
-async fn bytes_are_recorded_as_they_came_and_connections_are_reused() {
+async fn requests_are_recorded_verbatim_and_connections_are_reused() {
     let receiver = Receiver::with_answers([Answer::status(202)], Answer::with_header(409, "X-Seen", "yes")).await;
     let mut stream = TcpStream::connect(receiver.address()).await.unwrap();
     let first = b"POST /a?b=%20 HTTP/1.1\r\nX-OdD: 1 \r\nx-odd: \xff\r\nContent-Length: 4\r\n\r\n\x00\r\n\xff";
@@ -38,14 +37,14 @@ async fn bytes_are_recorded_as_they_came_and_connections_are_reused() {
     assert_eq!(requests[1].text(), "abcde");
     assert_eq!((requests[0].connection, requests[1].connection, receiver.connections()), (0, 0, 1));
     stream.shutdown().await.unwrap();
-    let mut answers = String::new();
-    stream.read_to_string(&mut answers).await.unwrap();
-    assert!(answers.starts_with("HTTP/1.1 202 Accepted\r\n"), "{answers}");
-    assert!(answers.contains("HTTP/1.1 409 Conflict\r\nX-Seen: yes\r\n"), "{answers}");
+    let mut responses = String::new();
+    stream.read_to_string(&mut responses).await.unwrap();
+    assert!(responses.starts_with("HTTP/1.1 202 Accepted\r\n"), "{responses}");
+    assert!(responses.contains("HTTP/1.1 409 Conflict\r\nX-Seen: yes\r\n"), "{responses}");
 }
 
 #[tokio::test]
-async fn every_scripted_failure_is_what_it_says() {
+async fn scripted_failures_behave_as_documented() {
     let script = [Answer::Close, Answer::Reset, Answer::HalfHead, Answer::HalfBody { code: 200 }, Answer::Garbage];
     let receiver = Receiver::with_answers(script, Answer::Hang).await;
     assert_eq!(exchange(&receiver).await.unwrap(), "");
@@ -54,8 +53,9 @@ async fn every_scripted_failure_is_what_it_says() {
     let half = exchange(&receiver).await.unwrap();
     assert!(half.contains("Content-Length: 1000") && half.matches('.').count() == 501, "{half}");
     assert!(exchange(&receiver).await.unwrap().contains("SSH"));
-    let patience = tokio::time::timeout(Duration::from_millis(50), exchange(&receiver)).await;
-    assert!(patience.is_err(), "it hangs");
+    let mut hanging = TcpStream::connect(receiver.address()).await.unwrap();
+    hanging.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    receiver.wait_for(6).await;
     receiver.answer_all(Answer::Endless);
     let mut stream = TcpStream::connect(receiver.address()).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
@@ -66,13 +66,38 @@ async fn every_scripted_failure_is_what_it_says() {
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut some = vec![0; 100];
     stream.read_exact(&mut some).await.unwrap();
+    assert!(hanging.read_u8().now_or_never().is_none(), "it still hangs after two later responses");
     let address = receiver.address();
     drop(receiver);
-    eventually(Duration::from_secs(5), async || TcpStream::connect(address).await.is_err().then_some(())).await;
+    assert!(hanging.read_u8().await.is_err(), "dropping the receiver closes its connections");
+    // A child process that another test is starting can hold the listener until its exec.
+    let refused = async || TcpStream::connect(address).await.is_err().then_some(());
+    surehook_testkit::eventually(Duration::from_secs(30), refused).await;
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn receiver_responds_while_the_test_thread_is_blocked() {
+    let receiver = Receiver::accepting().await;
+    let response = crate::blocking_exchange(receiver.address(), "GET / HTTP/1.1\r\nConnection: close\r\n\r\n");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert_eq!(receiver.requests().len(), 1);
 }
 
 #[tokio::test]
-async fn a_real_client_understands_it() {
+async fn held_response_is_sent_only_after_its_release() {
+    let release = CancellationToken::new();
+    let receiver = Receiver::with_answers([Answer::Garbage.held_until(&release)], Answer::Close).await;
+    let mut held = TcpStream::connect(receiver.address()).await.unwrap();
+    held.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    receiver.wait_for(1).await;
+    assert_eq!(exchange(&receiver).await.unwrap(), "");
+    assert!(held.read_u8().now_or_never().is_none(), "a later request has overtaken it");
+    release.cancel();
+    assert_eq!(held.read_u8().await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn hyper_client_accepts_the_responses() {
     let receiver = Receiver::start(|request| match request.path.as_str() {
         "/slow" => Answer::status(204).after(Duration::from_millis(20)),
         _ => Answer::RedirectTo("http://elsewhere.test/".to_owned()),

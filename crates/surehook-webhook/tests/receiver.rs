@@ -53,7 +53,7 @@ fn accepts_unusual_bodies() {
 }
 
 #[test]
-fn a_content_type_with_charset_and_other_spellings_of_names_do_not_matter() {
+fn charset_and_header_name_case_are_ignored() {
     let body = b"{}";
     let mut headers = sent(body, &secret("shared").into());
     headers = set(&headers, "content-type", b"application/json; charset=utf-8");
@@ -110,7 +110,7 @@ fn wrong_signatures_ids_and_times_are_refused() {
 }
 
 #[test]
-fn the_window_is_300_seconds_to_either_side() {
+fn timestamp_tolerance_is_300_seconds_in_both_directions() {
     let headers = sent(b"{}", &secret("shared").into());
     let verifier = Verifier::new(secret("shared").into());
     let at = |now_s| verify_with(&verifier, &headers, b"{}", now_s);
@@ -175,7 +175,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_that_arrives_makes_it_panic(
+    fn arbitrary_input_does_not_panic(
         values in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..100), 5),
         body in proptest::collection::vec(any::<u8>(), 0..100),
         now_s in any::<i64>(),

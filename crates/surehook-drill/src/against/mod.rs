@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::stack::{Place, Stack};
+use crate::stack::{Remote, Stack};
 
 /// The sender under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -25,18 +25,18 @@ pub enum Against {
 
 impl Against {
     /// The `post-receive` of a repository.
-    pub fn hook(self, stack: &Stack, place: &Place) -> anyhow::Result<String> {
+    pub fn hook(self, stack: &Stack, remote: &Remote) -> anyhow::Result<String> {
         let program = std::env::current_exe().context("cannot find the path of this program")?;
         let how = match self {
             Self::Surehook => anyhow::bail!("surehook installs its own hook"),
             Self::Naive => format!("--url {} --secret '{}'", stack.webhook_url(), stack.secret()),
             Self::Textbook => format!("--database '{}'", stack.sender_url()),
         };
-        let log = stack.folder().join("hook.log");
+        let log = stack.directory().join("hook.log");
         Ok(format!(
             "#!/bin/sh\nexec '{}' hook --repository {} {how} 2>> {}\n",
             program.display(),
-            place.name,
+            remote.name,
             log.display()
         ))
     }

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::hook::send;
 use super::payload;
-use crate::records::{Delivery, Status, Told};
-use crate::store::{Attempts, Standing};
+use crate::records::{Delivery, RecordedEvent, Status};
+use crate::store::{Attempts, SenderStatus};
 
 const TICK: Duration = Duration::from_secs(1);
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -54,14 +54,14 @@ async fn batch(args: &WorkerArgs) -> anyhow::Result<()> {
     for row in work.query(take, &[]).await? {
         let (id, webhook_id, payload, attempts): (i64, Uuid, Vec<u8>, i32) =
             (row.get(0), row.get(1), row.get(2), row.get(3));
-        let answer = send(&args.url, &args.secret, webhook_id, &payload, DEADLINE).await;
-        let (status, known) = match answer {
+        let response = send(&args.url, &args.secret, webhook_id, &payload, DEADLINE).await;
+        let (status, known) = match response {
             Ok(200..300) => ("published", 0),
             Ok(409) => ("published", 1),
             _ if attempts + 1 >= 5 => ("failed", 0),
             _ => ("pending", 0),
         };
-        let error = match answer {
+        let error = match response {
             Ok(status) => format!("HTTP {status}"),
             Err(error) => format!("{error:#}"),
         };
@@ -91,20 +91,20 @@ pub(super) async fn write(
 }
 
 /// Counts events and pending deliveries.
-pub async fn standing(client: &Client) -> Result<Standing, tokio_postgres::Error> {
+pub async fn sender_status(client: &Client) -> Result<SenderStatus, tokio_postgres::Error> {
     let sql = "SELECT count(*), count(*) FILTER (WHERE status = 'pending') FROM outbox";
     let row = client.query_one(sql, &[]).await?;
-    Ok(Standing { events: row.get(0), pending: row.get(1) })
+    Ok(SenderStatus { events: row.get(0), pending: row.get(1) })
 }
 
 /// Its events, its deliveries and its requests.
-pub async fn books(client: &Client) -> anyhow::Result<(Vec<Told>, Vec<Delivery>, Attempts)> {
+pub async fn books(client: &Client) -> anyhow::Result<(Vec<RecordedEvent>, Vec<Delivery>, Attempts)> {
     let sql =
         "SELECT payload, repository, encode(sha256(payload), 'hex'), id, webhook_id::text, event_id::text, status,
                       attempts, failed, known FROM outbox ORDER BY id";
-    let (mut told, mut deliveries, mut attempts) = (Vec::new(), Vec::new(), Attempts::default());
+    let (mut recorded, mut deliveries, mut attempts) = (Vec::new(), Vec::new(), Attempts::default());
     for row in client.query(sql, &[]).await? {
-        told.push(crate::store::from_payload(row.get(0), row.get(1), row.get(2), row.get(3)));
+        recorded.push(crate::store::from_payload(row.get(0), row.get(1), row.get(2), row.get(3)));
         let status = match row.get::<_, &str>(6) {
             "published" => Status::Published,
             "pending" => Status::Pending,
@@ -115,5 +115,5 @@ pub async fn books(client: &Client) -> anyhow::Result<(Vec<Told>, Vec<Delivery>,
         attempts.failed += i64::from(row.get::<_, i32>(8));
         attempts.known += i64::from(row.get::<_, i32>(9));
     }
-    Ok((told, deliveries, attempts))
+    Ok((recorded, deliveries, attempts))
 }

@@ -72,7 +72,8 @@ fn section(outcome: &Outcome) -> String {
     );
     for happened in outcome.happened.iter().take(LISTED_MAX) {
         let (from, until) = (seconds(happened.from_ms), seconds(happened.until_ms));
-        let note = if happened.note.is_empty() { String::new() } else { format!(" ({})", happened.note) };
+        let note = happened.note.to_string();
+        let note = if note.is_empty() { note } else { format!(" ({note})") };
         let words = escaped(&format!("{}{note}", happened.fault.words()));
         let _ = writeln!(section, "<tr><td>{from}</td><td>{until}</td><td>{words}</td></tr>");
     }

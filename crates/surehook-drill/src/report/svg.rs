@@ -169,7 +169,7 @@ fn bar(happened: &Happened, scale: &Scale, y: f64) -> String {
     let (from, until) = (scale.x(happened.from_ms), scale.x(happened.until_ms));
     let width = (until - from).max(3.0);
     let words = super::html::escaped(&happened.fault.words());
-    let note = super::html::escaped(&happened.note);
+    let note = super::html::escaped(&happened.note.to_string());
     let times = format!("{} to {}", seconds(happened.from_ms), seconds(happened.until_ms));
     format!(
         "<rect class=\"fault {}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" height=\"14\"><title>{times}: {words} {note}</title></rect>\n",

@@ -102,15 +102,13 @@ fn fault_counts(faults: &[Happened]) -> String {
 mod tests {
     use super::*;
     use crate::plan::Fault;
+    use crate::timeline::Injection::{Injected, Skipped};
 
     #[test]
     fn a_skipped_fault_is_not_counted_as_injected() {
-        let faults = ["git-receive-pack", "skipped: no git process is running", ""].map(|note| Happened {
-            from_ms: 0,
-            until_ms: 0,
-            fault: Fault::KillGit,
-            note: note.into(),
-        });
+        let notes =
+            [Injected("git-receive-pack".into()), Skipped("no git process is running"), Injected(String::new())];
+        let faults = notes.map(|note| Happened { from_ms: 0, until_ms: 0, fault: Fault::KillGit, note });
         assert_eq!(fault_counts(&faults), "2, 1");
     }
 }

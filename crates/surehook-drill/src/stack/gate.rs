@@ -4,10 +4,11 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use surehook_testkit::dice::Dice;
 use surehook_testkit::receiver::{Request, read_request};
@@ -61,7 +62,7 @@ enum Fate {
     Garbage,
     Close,
     /// The receiver's response is dropped.
-    LoseAnswer,
+    LoseResponse,
     /// The response is sent a byte at a time.
     Drip,
 }
@@ -113,7 +114,7 @@ impl Drop for Gate {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Counts a request, and returns its handling and the receiver's address.
@@ -132,7 +133,7 @@ impl Shared {
             3 => Fate::Status("429 Too Many Requests"),
             4 => Fate::Garbage,
             5 => Fate::Close,
-            6 | 7 => Fate::LoseAnswer,
+            6 | 7 => Fate::LoseResponse,
             8 | 9 => Fate::Drip,
             _ => Fate::Pass,
         };
@@ -172,28 +173,28 @@ async fn serve(mut client: TcpStream, shared: &Shared) -> std::io::Result<()> {
         Fate::Close => return Ok(()),
         Fate::Garbage => return client.write_all(b"\x16\x03\x01 this is not HTTP\r\n\r\n").await,
         Fate::Status(status) => {
-            let answer = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-            return client.write_all(answer.as_bytes()).await;
+            let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+            return client.write_all(response.as_bytes()).await;
         }
-        Fate::Pass | Fate::LoseAnswer | Fate::Drip => {}
+        Fate::Pass | Fate::LoseResponse | Fate::Drip => {}
     }
     let mut receiver = TcpStream::connect(upstream).await?;
     receiver.write_all(&written(&request)).await?;
     // The receiver closes the connection after its response.
-    let mut answer = Vec::new();
-    receiver.read_to_end(&mut answer).await?;
-    let status = std::str::from_utf8(answer.get(9..12).unwrap_or_default()).ok().and_then(|text| text.parse().ok());
+    let mut response = Vec::new();
+    receiver.read_to_end(&mut response).await?;
+    let status = std::str::from_utf8(response.get(9..12).unwrap_or_default()).ok().and_then(|text| text.parse().ok());
     shared.answered(status.unwrap_or_default());
     match fate {
-        Fate::LoseAnswer => Ok(()),
+        Fate::LoseResponse => Ok(()),
         Fate::Drip => {
-            for byte in &answer {
+            for byte in &response {
                 client.write_all(std::slice::from_ref(byte)).await?;
                 tokio::time::sleep(DRIP).await;
             }
             Ok(())
         }
-        _ => client.write_all(&answer).await,
+        _ => client.write_all(&response).await,
     }
 }
 

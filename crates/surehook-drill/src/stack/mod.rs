@@ -9,10 +9,10 @@ pub mod volume;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use parking_lot::Mutex;
 use surehook_testkit::dice::Dice;
 use surehook_testkit::git::Sandbox;
 use surehook_testkit::postgres::{Cluster, Settings, connect};
@@ -40,7 +40,7 @@ const REFUSING_HOOK: &str = "#!/bin/sh\ncase $1 in refs/heads/refused-*) exit 1 
 
 /// A repository that is pushed to.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Remote {
     /// Its name at surehook.
     pub name: String,
     /// Its directory.
@@ -64,7 +64,7 @@ pub struct Stack {
     /// The fault proxy.
     pub proxy: Proxy,
     /// The repositories.
-    pub places: Vec<Place>,
+    pub remotes: Vec<Remote>,
     /// The file to which builds append their results.
     pub results: PathBuf,
     /// The volume of the sender's PostgreSQL, if one could be mounted.
@@ -80,12 +80,12 @@ pub struct Stack {
     workers: AsyncMutex<Vec<Running>>,
     receiver: AsyncMutex<Option<Running>>,
     // Removed last.
-    folder: Option<tempfile::TempDir>,
+    directory: Option<tempfile::TempDir>,
 }
 
 /// The options of a stack.
 #[derive(Debug)]
-pub struct Wanted<'a> {
+pub struct StackOptions<'a> {
     /// The sender under test.
     pub against: Against,
     /// The program `surehook`.
@@ -100,20 +100,20 @@ pub struct Wanted<'a> {
 
 impl Stack {
     /// Starts everything.
-    pub async fn start(wanted: Wanted<'_>, dice: Dice, say: impl Fn(&str)) -> anyhow::Result<Self> {
-        let Wanted { against, surehook, scenario, shape, builtin_proxy } = wanted;
-        let folder = tempfile::Builder::new().prefix("surehook-drill-").tempdir_in("/var/tmp");
-        let folder = folder.context("cannot create a directory in /var/tmp")?;
-        std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755))?;
-        let path = folder.path().to_owned();
+    pub async fn start(wanted: StackOptions<'_>, dice: Dice, say: impl Fn(&str)) -> anyhow::Result<Self> {
+        let StackOptions { against, surehook, scenario, shape, builtin_proxy } = wanted;
+        let directory = tempfile::Builder::new().prefix("surehook-drill-").tempdir_in("/var/tmp");
+        let directory = directory.context("cannot create a directory in /var/tmp")?;
+        std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o755))?;
+        let path = directory.path().to_owned();
         for name in ["data", "receive", "elsewhere"] {
             std::fs::create_dir(path.join(name))?;
         }
         let volume = if scenario == Scenario::KillPostgres { SmallVolume::mount(&path.join("volume")) } else { None };
-        let place = volume.as_ref().map(|volume| volume.path().to_owned());
+        let parent_directory = volume.as_ref().map(|volume| volume.path().to_owned());
         say("starting the databases, the receiver and its gateway …");
         let (sender, receiving) = tokio::join!(
-            Cluster::start(Settings { durable: true, place, ..Settings::default() }),
+            Cluster::start(Settings { durable: true, parent_directory, ..Settings::default() }),
             Cluster::start(Settings { durable: true, ..Settings::default() })
         );
         for (cluster, name) in [(&sender, "surehook"), (&receiving, "receiver")] {
@@ -131,10 +131,10 @@ impl Stack {
             receiving,
             gate,
             proxy,
-            places: Vec::new(),
+            remotes: Vec::new(),
             results: path.join("results"),
             volume,
-            launcher: Launcher { surehook, folder: path },
+            launcher: Launcher { surehook, directory: path },
             forge: None,
             address: Mutex::default(),
             token: String::new(),
@@ -142,7 +142,7 @@ impl Stack {
             server: AsyncMutex::default(),
             workers: AsyncMutex::default(),
             receiver: AsyncMutex::default(),
-            folder: Some(folder),
+            directory: Some(directory),
         };
         stack.start_receiver().await?;
         match against {
@@ -172,8 +172,8 @@ impl Stack {
     }
 
     /// The run's directory.
-    pub fn folder(&self) -> &Path {
-        &self.launcher.folder
+    pub fn directory(&self) -> &Path {
+        &self.launcher.directory
     }
 
     /// The sender's database.
@@ -197,27 +197,31 @@ impl Stack {
     }
 
     /// Where a client pushes to.
-    pub fn target(&self, place: &Place, number: usize) -> Target {
-        if place.is_hosted {
-            let address = self.address.lock().unwrap_or_else(PoisonError::into_inner);
-            let url = format!("http://drill:{}@{address}/{}.git", self.token, place.name);
+    pub fn target(&self, remote: &Remote, number: usize) -> Target {
+        if remote.is_hosted {
+            let address = self.address.lock();
+            let url = format!("http://drill:{}@{address}/{}.git", self.token, remote.name);
             return Target { url, settings: Vec::new() };
         }
         match &self.ssh {
             Some(ssh) if number.is_multiple_of(2) => {
-                Target { url: ssh.url(&place.path.display().to_string()), settings: vec![ssh.client_setting()] }
+                Target { url: ssh.url(&remote.path.display().to_string()), settings: vec![ssh.client_setting()] }
             }
-            _ => Target { url: format!("file://{}", place.path.display()), settings: Vec::new() },
+            _ => Target { url: format!("file://{}", remote.path.display()), settings: Vec::new() },
         }
     }
 
     /// Text that identifies this run's clients in a command line.
     pub fn mark_of_clients(&self) -> &str {
-        if self.token.is_empty() { self.folder().to_str().expect("the temporary path is ASCII") } else { &self.token }
+        if self.token.is_empty() {
+            self.directory().to_str().expect("the temporary path is ASCII")
+        } else {
+            &self.token
+        }
     }
 
     async fn set_up_surehook(&mut self, shape: &Shape) -> anyhow::Result<()> {
-        std::fs::write(self.folder().join("surehook.toml"), CONFIG)?;
+        std::fs::write(self.directory().join("surehook.toml"), CONFIG)?;
         self.start_server().await?;
         let token = self.surehook(&["token", "create", "--admin", "--json"]).await?;
         let token: serde_json::Value = serde_json::from_str(&token).context("surehook token create --json")?;
@@ -230,15 +234,15 @@ impl Stack {
             let name = format!("hosted-{number}");
             self.surehook(&["repo", "create", &name]).await?;
             let path = self.data().join(format!("repositories/{name}.git"));
-            self.places.push(Place { name, path, is_hosted: true });
+            self.remotes.push(Remote { name, path, is_hosted: true });
         }
         for number in 1..=shape.imported {
-            let place = self.bare(&format!("imported-{number}")).await?;
-            self.surehook(&["repo", "import", &place.path.display().to_string(), "--name", &place.name]).await?;
-            self.places.push(place);
+            let remote = self.bare(&format!("imported-{number}")).await?;
+            self.surehook(&["repo", "import", &remote.path.display().to_string(), "--name", &remote.name]).await?;
+            self.remotes.push(remote);
         }
-        for place in self.places.iter().filter(|place| place.is_hosted) {
-            install(&place.path, "update", REFUSING_HOOK)?;
+        for remote in self.remotes.iter().filter(|remote| remote.is_hosted) {
+            install(&remote.path, "update", REFUSING_HOOK)?;
         }
         for _ in 0..shape.workers {
             self.start_worker().await?;
@@ -248,10 +252,10 @@ impl Stack {
 
     async fn set_up_other(&mut self, shape: &Shape) -> anyhow::Result<()> {
         for number in 1..=shape.hosted + shape.imported {
-            let place = self.bare(&format!("plain-{number}")).await?;
-            install(&place.path, "update", REFUSING_HOOK)?;
-            install(&place.path, "post-receive", &self.against.hook(self, &place)?)?;
-            self.places.push(place);
+            let remote = self.bare(&format!("plain-{number}")).await?;
+            install(&remote.path, "update", REFUSING_HOOK)?;
+            install(&remote.path, "post-receive", &self.against.hook(self, &remote)?)?;
+            self.remotes.push(remote);
         }
         if self.against == Against::Textbook {
             self.start_worker().await?;
@@ -259,16 +263,16 @@ impl Stack {
         Ok(())
     }
 
-    async fn bare(&self, name: &str) -> anyhow::Result<Place> {
-        let path = self.folder().join(format!("elsewhere/{name}.git"));
+    async fn bare(&self, name: &str) -> anyhow::Result<Remote> {
+        let path = self.directory().join(format!("elsewhere/{name}.git"));
         self.git.ok(["init", "--quiet", "--bare", "--", &path.display().to_string()]).await;
         // The audit needs a reflog for every ref.
         self.git.at(&path).ok(["config", "core.logAllRefUpdates", "always"]).await;
-        Ok(Place { name: name.to_owned(), path, is_hosted: false })
+        Ok(Remote { name: name.to_owned(), path, is_hosted: false })
     }
 
     fn data(&self) -> PathBuf {
-        self.folder().join("data")
+        self.directory().join("data")
     }
 
     /// Runs a command of surehook on the sender's database.
@@ -278,12 +282,12 @@ impl Stack {
 
     /// Starts `serve` where none runs.
     pub async fn start_server(&self) -> anyhow::Result<()> {
-        let config = self.folder().join("surehook.toml").display().to_string();
+        let config = self.directory().join("surehook.toml").display().to_string();
         let arguments = ["serve", "--listen", "127.0.0.1:0", "--config", &config];
         let mut server = self.server.lock().await;
         let (url, data) = (self.sender_url(), self.data());
         let running = again(async || self.launcher.start(&url, &data, "serve", &arguments, &[]).await).await?;
-        running.address.clone_into(&mut *self.address.lock().unwrap_or_else(PoisonError::into_inner));
+        running.address.clone_into(&mut *self.address.lock());
         *server = Some(running);
         Ok(())
     }
@@ -325,14 +329,14 @@ impl Stack {
 
     /// Starts the receiver where none runs.
     pub async fn start_receiver(&self) -> anyhow::Result<()> {
-        let build = self.folder().join("build.sh");
+        let build = self.directory().join("build.sh");
         if !build.exists() {
-            std::fs::write(&build, build_script(&self.results, self.folder()))?;
+            std::fs::write(&build, build_script(&self.results, self.directory()))?;
         }
         let exec = format!("sh {}", build.display());
         let arguments = ["receive", "--listen", "127.0.0.1:0", "--jobs", "4", "--exec", &exec];
         let mut receiver = self.receiver.lock().await;
-        let (url, data) = (self.receiver_url(), self.folder().join("receive"));
+        let (url, data) = (self.receiver_url(), self.directory().join("receive"));
         let secret = [("SUREHOOK_SECRET", SECRET.into())];
         let running = again(async || self.launcher.start(&url, &data, "receive", &arguments, &secret).await).await?;
         self.gate.lead_to(&running.address);
@@ -359,7 +363,7 @@ impl Stack {
 
     /// The address of the server at present.
     pub fn server_address(&self) -> String {
-        self.address.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.address.lock().clone()
     }
 
     /// Stops everything. With `keep`, retains the directory and returns its path.
@@ -375,7 +379,7 @@ impl Stack {
             receiver.kill().await;
         }
         self.proxy.close().await;
-        self.folder.take().and_then(|folder| keep.then(|| folder.keep()))
+        self.directory.take().and_then(|directory| keep.then(|| directory.keep()))
     }
 }
 
@@ -401,13 +405,13 @@ fn install(repository: &Path, hook: &str, text: &str) -> anyhow::Result<()> {
 }
 
 /// A build checks that its commit exists, and appends one line.
-fn build_script(results: &Path, folder: &Path) -> String {
+fn build_script(results: &Path, directory: &Path) -> String {
     format!(
         "set -eu\nrepository={0}/data/repositories/$SUREHOOK_REPOSITORY.git\n\
          [ -d \"$repository\" ] || repository={0}/elsewhere/$SUREHOOK_REPOSITORY.git\nthere=yes\n\
          case $SUREHOOK_AFTER in *[!0]*) git --git-dir=\"$repository\" cat-file -e \"$SUREHOOK_AFTER\" || there=no ;; esac\n\
          echo \"$SUREHOOK_WEBHOOK_ID $there\" >> {1}\n",
-        folder.display(),
+        directory.display(),
         results.display()
     )
 }

@@ -20,7 +20,7 @@ pub struct Launcher {
     /// The program `surehook`.
     pub surehook: PathBuf,
     /// Where data and logs are.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// A running program. Killed when dropped.
@@ -65,7 +65,7 @@ impl Launcher {
         arguments: &[&str],
         environment: &[(&str, OsString)],
     ) -> anyhow::Result<Running> {
-        let log = self.folder.join(format!("{name}.log"));
+        let log = self.directory.join(format!("{name}.log"));
         let log = std::fs::File::options().create(true).append(true).open(log).context("cannot open the log file")?;
         let mut command = self.command(database_url, data, arguments);
         command.envs(environment.iter().map(|(name, value)| (name, value))).stdout(Stdio::piped()).stderr(log);
@@ -78,7 +78,7 @@ impl Launcher {
             .with_context(|| format!("{name} did not start within {UP_WITHIN:?}"))?
             .context("cannot read the service's output")?;
         if line.is_empty() {
-            bail!("{name} exited during startup; see {}.log", self.folder.join(name).display());
+            bail!("{name} exited during startup; see {}.log", self.directory.join(name).display());
         }
         let address = line.trim().rsplit("http://").next().unwrap_or_default().to_owned();
         Ok(Running { child, address })
@@ -135,7 +135,7 @@ pub struct Seen {
     /// Its command line, with spaces between the words.
     pub line: String,
     /// The directory that it works in.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// Lists the visible processes.
@@ -152,8 +152,8 @@ pub fn processes() -> Vec<Seen> {
         let name = head.split_once('(').map_or("", |(_, name)| name).to_owned();
         let parent = rest.split(' ').nth(1).and_then(|word| word.parse().ok()).unwrap_or_default();
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
-        let folder = std::fs::read_link(path.join("cwd")).unwrap_or_default();
-        found.push(Seen { id, parent, name, line, folder });
+        let directory = std::fs::read_link(path.join("cwd")).unwrap_or_default();
+        found.push(Seen { id, parent, name, line, directory });
     }
     found
 }

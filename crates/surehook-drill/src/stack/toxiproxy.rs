@@ -121,20 +121,21 @@ async fn start(program: &Path) -> anyhow::Result<(Server, String)> {
 /// On PATH, or built before, or built now.
 async fn find_or_build(say: &impl Fn(&str)) -> anyhow::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = |name: &str| std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.is_file());
+    let on_path =
+        |name: &str| std::env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file());
     if let Some(found) = on_path("toxiproxy-server") {
         return Ok(found);
     }
-    let folder = cache_folder().context("cannot find a cache directory: HOME is not set")?;
-    let built = folder.join(format!("toxiproxy-server-{VERSION}"));
+    let directory = cache_directory().context("cannot find a cache directory: HOME is not set")?;
+    let built = directory.join(format!("toxiproxy-server-{VERSION}"));
     if built.is_file() {
         return Ok(built);
     }
     let go = on_path("go").context("neither toxiproxy-server nor go is on PATH")?;
     say(&format!("building Toxiproxy {VERSION} with go, once (about half a minute) …"));
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    std::fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
     // Built on the same file system, so that the rename is atomic.
-    let stage = tempfile::Builder::new().prefix("building-").tempdir_in(&folder)?;
+    let stage = tempfile::Builder::new().prefix("building-").tempdir_in(&directory)?;
     let mut build = Command::new(go);
     build.arg("install").arg(format!("{MODULE}@{VERSION}")).env("GOBIN", stage.path()).env("GOFLAGS", "-trimpath");
     build.stdin(Stdio::null()).kill_on_drop(true);
@@ -147,7 +148,7 @@ async fn find_or_build(say: &impl Fn(&str)) -> anyhow::Result<PathBuf> {
     Ok(built)
 }
 
-fn cache_folder() -> Option<PathBuf> {
+fn cache_directory() -> Option<PathBuf> {
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
     let caches =
         std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute()).or_else(home)?;
@@ -158,11 +159,11 @@ fn cache_folder() -> Option<PathBuf> {
 async fn call(api: &str, method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
     let body = body.map(Value::to_string).unwrap_or_default();
     let json = [("Content-Type", "application/json".to_owned())];
-    let answer = exchange(api, method, path, &json, body.as_bytes(), UP_WITHIN).await;
-    let answer = answer.context("cannot call the fault proxy's API")?;
-    if !(200..300).contains(&answer.status) {
-        bail!("the fault proxy responded to {method} {path} with {}: {}", answer.status, answer.body.trim());
+    let response = exchange(api, method, path, &json, body.as_bytes(), UP_WITHIN).await;
+    let response = response.context("cannot call the fault proxy's API")?;
+    if !(200..300).contains(&response.status) {
+        bail!("the fault proxy responded to {method} {path} with {}: {}", response.status, response.body.trim());
     }
     // Only empty responses, and the version in older releases, are not JSON.
-    Ok(serde_json::from_str(&answer.body).unwrap_or_else(|_| json!({"version": answer.body.trim()})))
+    Ok(serde_json::from_str(&response.body).unwrap_or_else(|_| json!({"version": response.body.trim()})))
 }

@@ -1,6 +1,6 @@
 //! A model of delivery: workers share lanes while they are killed, suspended and disconnected from the database.
 //!
-//! [`state`] has the data, [`steps`] the transitions, and [`truth`] the properties. A step is atomic: one statement,
+//! [`state`] has the data, [`steps`] the transitions, and [`properties`] the properties. A step is atomic: one statement,
 //! one request, or one decision based on the clock.
 //!
 //! Time advances in shared ticks. Only capped ages are stored, so the state space is finite. Within a tick, a running
@@ -8,10 +8,10 @@
 //! concurrency limits, retention, crash isolation, graceful shutdown, skipping of locked lanes, interrupted statements
 //! that commit later, the grace period after an outage (the properties hold without it), and retry delays.
 
+pub mod properties;
 pub mod staging;
 pub mod state;
 pub mod steps;
-pub mod truth;
 
 use stateright::{Model, Property};
 
@@ -39,9 +39,9 @@ pub struct Bounds {
     /// Database outages or freezes.
     pub outages: u8,
     /// Statements that take effect but lose their response.
-    pub lost_answers: u8,
+    pub lost_responses: u8,
     /// Timeouts and final rejections.
-    pub bad_answers: u8,
+    pub bad_responses: u8,
 }
 
 impl Bounds {
@@ -56,8 +56,8 @@ impl Bounds {
         kills: 0,
         stops: 0,
         outages: 0,
-        lost_answers: 0,
-        bad_answers: 0,
+        lost_responses: 0,
+        bad_responses: 0,
     };
 }
 
@@ -83,7 +83,7 @@ pub struct Guards {
     /// A timeout does not count as success.
     pub silence: bool,
     /// Lanes are released if the response to their claim was lost.
-    pub doubt: bool,
+    pub orphan_scan: bool,
     /// That check reads the database before the worker's own list of lanes.
     pub rows_first: bool,
     /// A due lane can be claimed even if it still has an owner.
@@ -108,7 +108,7 @@ impl Guards {
         lease: true,
         in_turn: true,
         silence: true,
-        doubt: true,
+        orphan_scan: true,
         rows_first: true,
         orphans: true,
         idle: true,
@@ -119,7 +119,7 @@ impl Guards {
 
 /// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The receiver accepts it.
     Ok,
     /// The receiver accepts it, but the response is lost.
@@ -136,7 +136,7 @@ pub enum Step {
     /// A tick of time.
     Tick,
     /// The database stops, and connections break.
-    DatabaseAway,
+    DatabaseUnavailable,
     /// The database freezes, and connections stay open.
     DatabaseFrozen,
     /// The database recovers.
@@ -157,18 +157,18 @@ pub enum Step {
     ClaimRound(usize),
     /// `claim::claim`, and the start of the lanes' tasks. `false`: the response is lost.
     Claim(usize, bool),
-    /// `workers::named` lists the worker's lanes, to find orphaned ones.
-    Named(usize),
+    /// `workers::owned_lanes` lists the worker's lanes, to find orphaned ones.
+    OwnedLanes(usize),
     /// `workers::give_back` releases them.
     GiveBack(usize),
     /// An in-process producer finds the worker ready.
     Open(usize),
     /// `enqueue::enqueue_and_claim` and its commit, which the lane's lock makes atomic. `false`: the response is lost.
     EnqueueAndClaim(usize, usize, bool),
-    /// `LaneRun::is_clear_to_send`, or an earlier exit of the task.
-    IsClearToSend(usize, usize),
+    /// `LaneRun::may_send`, or an earlier exit of the task.
+    MaySend(usize, usize),
     /// `LaneRun::send`, and the report of its outcome.
-    Send(usize, usize, Answer),
+    Send(usize, usize, Response),
     /// `record::record`, and the handling of its result. `false`: the response is lost.
     Record(usize, usize, bool),
 }
@@ -198,15 +198,15 @@ impl Delivery {
             }
         }
         for (index, worker) in state.workers.iter().enumerate().filter(|(_, worker)| worker.power == Power::Running) {
-            for (place, run) in worker.runs.iter().enumerate() {
+            for (offset, run) in worker.runs.iter().enumerate() {
                 if run.under_way.is_some() {
-                    steps.push(Step::Send(index, place, Answer::Ok));
+                    steps.push(Step::Send(index, offset, Response::Ok));
                 } else {
-                    steps.push(Step::IsClearToSend(index, place));
+                    steps.push(Step::MaySend(index, offset));
                 }
             }
             if !worker.chosen
-                && !worker.doubt
+                && !worker.orphan_scan
                 && worker.looked.is_none()
                 && worker.is_fence_open(self.guards)
                 && state.is_something_due(self.guards)
@@ -233,8 +233,8 @@ impl Delivery {
         }
         if worker.looked.is_some() {
             steps.push(Step::GiveBack(index));
-        } else if worker.doubt {
-            steps.push(Step::Named(index));
+        } else if worker.orphan_scan {
+            steps.push(Step::OwnedLanes(index));
         } else if worker.chosen {
             steps.push(Step::Claim(index, true));
         }
@@ -245,7 +245,7 @@ impl Delivery {
         if state.database != Database::Up {
             steps.push(Step::DatabaseBack);
         } else if used.outages < self.bounds.outages {
-            steps.extend([Step::DatabaseAway, Step::DatabaseFrozen]);
+            steps.extend([Step::DatabaseUnavailable, Step::DatabaseFrozen]);
         }
         for (index, worker) in state.workers.iter().enumerate() {
             if worker.power != Power::Dead && used.kills < self.bounds.kills {
@@ -293,21 +293,21 @@ impl Model for Delivery {
         self.faults(state, steps);
         for step in steps.clone() {
             match step {
-                Step::Watch(worker, true) if state.used.lost_answers < self.bounds.lost_answers => {
+                Step::Watch(worker, true) if state.used.lost_responses < self.bounds.lost_responses => {
                     steps.push(Step::Watch(worker, false));
                 }
-                Step::Claim(worker, true) if state.used.lost_answers < self.bounds.lost_answers => {
+                Step::Claim(worker, true) if state.used.lost_responses < self.bounds.lost_responses => {
                     steps.push(Step::Claim(worker, false));
                 }
-                Step::EnqueueAndClaim(worker, lane, true) if state.used.lost_answers < self.bounds.lost_answers => {
+                Step::EnqueueAndClaim(worker, lane, true) if state.used.lost_responses < self.bounds.lost_responses => {
                     steps.push(Step::EnqueueAndClaim(worker, lane, false));
                 }
-                Step::Record(worker, lane, true) if state.used.lost_answers < self.bounds.lost_answers => {
+                Step::Record(worker, lane, true) if state.used.lost_responses < self.bounds.lost_responses => {
                     steps.push(Step::Record(worker, lane, false));
                 }
-                Step::Send(worker, run, Answer::Ok) if state.used.bad_answers < self.bounds.bad_answers => {
-                    let answers = [Answer::SilentHeard, Answer::SilentUnheard, Answer::Refused];
-                    steps.extend(answers.map(|answer| Step::Send(worker, run, answer)));
+                Step::Send(worker, run, Response::Ok) if state.used.bad_responses < self.bounds.bad_responses => {
+                    let responses = [Response::SilentHeard, Response::SilentUnheard, Response::Refused];
+                    steps.extend(responses.map(|response| Step::Send(worker, run, response)));
                 }
                 _ => {}
             }
@@ -322,7 +322,7 @@ impl Model for Delivery {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        truth::properties()
+        properties::properties()
     }
 
     fn within_boundary(&self, state: &State) -> bool {

@@ -58,9 +58,9 @@ pub struct Used {
     /// See [`Bounds`].
     pub outages: u8,
     /// See [`Bounds`].
-    pub lost_answers: u8,
+    pub lost_responses: u8,
     /// See [`Bounds`].
-    pub bad_answers: u8,
+    pub bad_responses: u8,
 }
 
 /// A row of `outbox_lanes`, with its dead letters and arrivals.
@@ -169,7 +169,7 @@ pub struct Worker {
     /// A producer in its process has found it ready and is about to enqueue; true: it was declared dead after that.
     pub opened: Option<bool>,
     /// The response to a claim was lost.
-    pub doubt: bool,
+    pub orphan_scan: bool,
     /// The epoch of each lane, as read so far by the check for orphaned lanes.
     pub looked: Option<Vec<Option<u8>>>,
     /// The epochs of the lanes that it holds.
@@ -194,7 +194,7 @@ impl Worker {
             chosen: false,
             chosen_in_old_life: false,
             opened: None,
-            doubt: false,
+            orphan_scan: false,
             looked: None,
             held: vec![None; lanes],
             runs: Vec::new(),

@@ -3,7 +3,7 @@
 use super::state::{
     COUNT_MAX, Database, Event, HELD_FOR_ALIVE, LATE, Lane, Power, Report, Row, Run, Seen, State, TIMEOUT, Worker,
 };
-use super::{Answer, Delivery, Guards, Step};
+use super::{Delivery, Guards, Response, Step};
 
 /// Takes one step.
 pub fn take(state: &mut State, step: Step, model: &Delivery) {
@@ -11,10 +11,10 @@ pub fn take(state: &mut State, step: Step, model: &Delivery) {
     state.event = Event::None;
     match step {
         Step::Tick => tick(state),
-        Step::DatabaseAway | Step::DatabaseFrozen => {
+        Step::DatabaseUnavailable | Step::DatabaseFrozen => {
             state.used.outages += 1;
             state.database = Database::Down;
-            if step == Step::DatabaseAway {
+            if step == Step::DatabaseUnavailable {
                 for worker in &mut state.workers {
                     worker.seen.fill(None);
                     worker.doomed = None;
@@ -41,20 +41,20 @@ pub fn take(state: &mut State, step: Step, model: &Delivery) {
             lane.last += 1;
             lane.ready = lane.ready.or(Some(0));
         }
-        Step::Watch(index, is_answered) => watch(state, index, is_answered, model),
+        Step::Watch(index, has_response) => watch(state, index, has_response, model),
         Step::DeclareDead(index) => declare_dead(state, index, guards),
         Step::ClaimRound(index) => {
             let worker = &mut state.workers[index];
             (worker.chosen, worker.chosen_in_old_life) = (true, false);
         }
-        Step::Claim(index, is_answered) => claim(state, index, is_answered, model),
-        Step::Named(index) => named(state, index, guards),
+        Step::Claim(index, has_response) => claim(state, index, has_response, model),
+        Step::OwnedLanes(index) => owned_lanes(state, index, guards),
         Step::GiveBack(index) => give_back(state, index, guards),
         Step::Open(index) => state.workers[index].opened = Some(false),
-        Step::EnqueueAndClaim(index, lane, is_answered) => enqueue_and_claim(state, index, lane, is_answered, model),
-        Step::IsClearToSend(index, run) => is_clear_to_send(state, index, run, guards),
-        Step::Send(index, run, answer) => send(state, index, run, answer, guards),
-        Step::Record(index, lane, is_answered) => record(state, index, lane, is_answered, model),
+        Step::EnqueueAndClaim(index, lane, has_response) => enqueue_and_claim(state, index, lane, has_response, model),
+        Step::MaySend(index, run) => may_send(state, index, run, guards),
+        Step::Send(index, run, response) => send(state, index, run, response, guards),
+        Step::Record(index, lane, has_response) => record(state, index, lane, has_response, model),
     }
 }
 
@@ -95,14 +95,14 @@ fn beat(state: &mut State, index: usize) -> u8 {
     count
 }
 
-fn watch(state: &mut State, index: usize, is_answered: bool, model: &Delivery) {
+fn watch(state: &mut State, index: usize, has_response: bool, model: &Delivery) {
     let guards = model.guards;
     let count = beat(state, index);
     let rows = state.rows.clone();
     let worker = &mut state.workers[index];
     let was_late = std::mem::take(&mut worker.since_beat) > LATE;
-    if !is_answered {
-        state.used.lost_answers += 1;
+    if !has_response {
+        state.used.lost_responses += 1;
         worker.seen.fill(None);
         return;
     }
@@ -151,20 +151,20 @@ fn declare_dead(state: &mut State, index: usize, guards: Guards) {
     }
 }
 
-fn claim(state: &mut State, index: usize, is_answered: bool, model: &Delivery) {
+fn claim(state: &mut State, index: usize, has_response: bool, model: &Delivery) {
     let (guards, lease) = (model.guards, model.bounds.lease);
     let worker = &mut state.workers[index];
     let old_life = std::mem::take(&mut worker.chosen_in_old_life);
     worker.chosen = false;
-    if !is_answered {
-        state.used.lost_answers += 1;
-        worker.doubt = guards.doubt;
+    if !has_response {
+        state.used.lost_responses += 1;
+        worker.orphan_scan = guards.orphan_scan;
     }
     for (number, lane) in state.lanes.iter_mut().enumerate().filter(|(_, lane)| lane.is_due(guards)) {
         if lane.owner.is_some_and(|owner| owner != index) {
             state.event = Event::TookOver;
         }
-        begin(worker, (index, number), lane, is_answered, old_life, lease);
+        begin(worker, (index, number), lane, has_response, old_life, lease);
     }
 }
 
@@ -173,14 +173,14 @@ fn begin(
     worker: &mut Worker,
     (index, number): (usize, usize),
     lane: &mut Lane,
-    is_answered: bool,
+    has_response: bool,
     old_life: bool,
     lease: u8,
 ) {
     lane.owner = Some(index);
     lane.epoch += 1;
     lane.ready = Some(lease);
-    if is_answered {
+    if has_response {
         worker.held[number] = Some(lane.epoch);
         let (done, last) = (lane.done, lane.last);
         let epoch = lane.epoch;
@@ -188,28 +188,28 @@ fn begin(
     }
 }
 
-fn enqueue_and_claim(state: &mut State, index: usize, number: usize, is_answered: bool, model: &Delivery) {
+fn enqueue_and_claim(state: &mut State, index: usize, number: usize, has_response: bool, model: &Delivery) {
     let (worker, lane) = (&mut state.workers[index], &mut state.lanes[number]);
     state.used.later += 1;
     let old_life = worker.opened.take() == Some(true);
-    if !is_answered {
-        state.used.lost_answers += 1;
-        worker.doubt = model.guards.doubt;
+    if !has_response {
+        state.used.lost_responses += 1;
+        worker.orphan_scan = model.guards.orphan_scan;
     }
     let is_idle = lane.last == lane.done && lane.owner.is_none();
     lane.last += 1;
     if is_idle || !model.guards.idle {
-        begin(worker, (index, number), lane, is_answered, old_life, model.bounds.lease);
+        begin(worker, (index, number), lane, has_response, old_life, model.bounds.lease);
     } else {
         lane.ready = lane.ready.or(Some(0));
     }
 }
 
-fn named(state: &mut State, index: usize, guards: Guards) {
+fn owned_lanes(state: &mut State, index: usize, guards: Guards) {
     let is_named = |lane: &Lane| (lane.owner == Some(index) && lane.ready.is_some()).then_some(lane.epoch);
     let rows = state.lanes.iter().map(is_named).collect();
     let worker = &mut state.workers[index];
-    worker.doubt = false;
+    worker.orphan_scan = false;
     worker.looked = Some(if guards.rows_first { rows } else { worker.held.clone() });
 }
 
@@ -230,38 +230,38 @@ fn give_back(state: &mut State, index: usize, guards: Guards) {
     }
 }
 
-fn is_clear_to_send(state: &mut State, index: usize, place: usize, guards: Guards) {
+fn may_send(state: &mut State, index: usize, offset: usize, guards: Guards) {
     let worker = &mut state.workers[index];
-    if worker.would_send(&worker.runs[place], guards) {
-        worker.runs[place].under_way = Some(0);
+    if worker.would_send(&worker.runs[offset], guards) {
+        worker.runs[offset].under_way = Some(0);
         return;
     }
-    let run = worker.runs.remove(place);
+    let run = worker.runs.remove(offset);
     if !run.lost {
         add(worker, run.lane, Report { epoch: run.epoch, done: run.done, dead: 0, release: true }, guards);
     }
 }
 
-fn send(state: &mut State, index: usize, place: usize, answer: Answer, guards: Guards) {
-    if answer != Answer::Ok {
-        state.used.bad_answers += 1;
+fn send(state: &mut State, index: usize, offset: usize, response: Response, guards: Guards) {
+    if response != Response::Ok {
+        state.used.bad_responses += 1;
     }
     let worker = &mut state.workers[index];
-    let mut run = worker.runs.remove(place);
+    let mut run = worker.runs.remove(offset);
     let lane = &mut state.lanes[run.lane];
     // Without the order the newest that is known goes out first, the others follow as if nothing were.
     let seq = if guards.in_turn { run.done + 1 } else { run.last - run.done };
-    let is_heard = answer != Answer::SilentUnheard;
-    if is_heard && hear(lane, seq, answer == Answer::Refused) {
+    let is_heard = response != Response::SilentUnheard;
+    if is_heard && hear(lane, seq, response == Response::Refused) {
         state.event = Event::Repeated;
     }
     let mut report = Report { epoch: run.epoch, done: run.done + 1, dead: 0, release: false };
-    match answer {
-        Answer::SilentHeard | Answer::SilentUnheard if guards.silence => {
+    match response {
+        Response::SilentHeard | Response::SilentUnheard if guards.silence => {
             (report.done, report.release) = (run.done, true);
         }
-        Answer::Refused => report.dead = 1 << seq,
-        Answer::Ok | Answer::SilentHeard | Answer::SilentUnheard => {}
+        Response::Refused => report.dead = 1 << seq,
+        Response::Ok | Response::SilentHeard | Response::SilentUnheard => {}
     }
     report.release |= report.done >= run.last;
     (run.done, run.under_way) = (report.done, None);
@@ -297,7 +297,7 @@ fn add(worker: &mut Worker, lane: usize, mut report: Report, guards: Guards) {
     worker.waiting[lane] = Some(report);
 }
 
-fn record(state: &mut State, index: usize, number: usize, is_answered: bool, model: &Delivery) {
+fn record(state: &mut State, index: usize, number: usize, has_response: bool, model: &Delivery) {
     let (guards, lease) = (model.guards, model.bounds.lease);
     let (worker, lane) = (&mut state.workers[index], &mut state.lanes[number]);
     let Some(report) = worker.waiting[number].take() else { return };
@@ -319,8 +319,8 @@ fn record(state: &mut State, index: usize, number: usize, is_answered: bool, mod
             lane.owner = None;
         }
     }
-    if !is_answered {
-        state.used.lost_answers += 1;
+    if !has_response {
+        state.used.lost_responses += 1;
         worker.waiting[number] = Some(report);
         return;
     }

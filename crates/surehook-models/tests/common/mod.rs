@@ -1,11 +1,12 @@
 //! What the walks through both models demand.
 
-use surehook_models::story::{Walkable, check, find};
+use surehook_models::checker::{Checkable, check, find};
 
 /// All of it holds, in at least so many states, and this is reached.
-pub(crate) fn holds(run: &str, model: impl Walkable, states_min: usize, reached: &[&str]) {
+pub(crate) fn holds(run: &str, model: impl Checkable, states_min: usize, reached: &[&str]) {
     let checked = check(run, model);
-    let broken: String = checked.broken.iter().map(|(name, story)| format!("\n{name}\n{story}")).collect();
+    let broken: String =
+        checked.broken.iter().map(|(name, counterexample)| format!("\n{name}\n{counterexample}")).collect();
     assert!(broken.is_empty(), "{run}: {broken}");
     assert!(checked.states >= states_min, "{run}: {} states only", checked.states);
     for name in reached {
@@ -14,6 +15,6 @@ pub(crate) fn holds(run: &str, model: impl Walkable, states_min: usize, reached:
 }
 
 /// The property is broken.
-pub(crate) fn breaks(run: &str, model: impl Walkable, property: &'static str) {
+pub(crate) fn breaks(run: &str, model: impl Checkable, property: &'static str) {
     assert!(find(run, model, property).is_some(), "{run}: \"{property}\" holds all the same");
 }

@@ -1,6 +1,6 @@
-//! Back-fills: an endpoint is told of earlier events, in order, each once, none left out, whatever happens meanwhile.
+//! Backfills deliver each earlier event once and in order, also under concurrent changes.
 
-mod choice;
-mod ends;
-mod ground;
+mod fixture;
+mod interruption;
 mod order;
+mod selection;

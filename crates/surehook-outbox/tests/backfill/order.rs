@@ -1,4 +1,4 @@
-//! Live events and back-filled ones: none overtakes, none is missed, none is told twice.
+//! The order of live and backfilled events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,18 +9,18 @@ use surehook_outbox::{NewEvent, enqueue, enqueue_many};
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{Answer, Receiver};
 
-use super::ground::{RATE, all, by_aggregate, new_endpoint};
-use crate::common::{Outbox, SOON};
+use super::fixture::{RATE, all, by_aggregate, new_endpoint};
+use crate::common::{DEADLINE, Outbox};
 
-const EVER: Timestamp = Timestamp::UNIX_EPOCH;
+const BEGINNING: Timestamp = Timestamp::UNIX_EPOCH;
 
 /// Writers go on all the time: before the endpoint is added, while it is, while the job runs, and after.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
     const AGGREGATES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
-    let outbox = Arc::new(Outbox::new().await);
+    let outbox = Arc::new(Outbox::for_backfills().await);
     let receiver = Receiver::with_answers([], Answer::status(200)).await;
-    outbox.numbered(&AGGREGATES, 0, 30).await;
+    outbox.record_numbered(&AGGREGATES, 0, 30).await;
     let enough = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = AGGREGATES
         .into_iter()
@@ -29,7 +29,7 @@ async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
             tokio::spawn(async move {
                 let mut n = 30;
                 while !enough.load(Ordering::Relaxed) {
-                    outbox.numbered(&[aggregate], n, n + 1).await;
+                    outbox.record_numbered(&[aggregate], n, n + 1).await;
                     outbox.wake.wake();
                     n += 1;
                 }
@@ -41,7 +41,7 @@ async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
     outbox.until("SELECT count(*) > 240 FROM outbox_events").await;
     let worker = outbox.worker();
     let nodes = [outbox.service("one"), outbox.service("two")];
-    let wanted = Backfill { since: EVER, rate: 400 };
+    let wanted = Backfill { since: BEGINNING, rate: 400 };
     let (endpoint, job) =
         add_with_backfill(&outbox.database, new_endpoint("ci", &receiver.url("/")), &wanted).await.unwrap();
     assert!(job.items_total > 200, "{job:?}");
@@ -69,14 +69,14 @@ async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
     assert_eq!(arrived, written, "each once, in order");
     let job = outbox.job(&job).await;
     assert_eq!(job.items_done, job.items_total, "what it said it would do");
-    assert_eq!(outbox.missing(endpoint.endpoint_id, EVER).await, 0, "a second time it would find nothing");
+    assert_eq!(outbox.missing(endpoint.endpoint_id, BEGINNING).await, 0, "a second time it would find nothing");
     let elsewhere = "SELECT count(*) FROM outbox_deliveries AS d JOIN outbox_events AS e USING (event_id) WHERE e.ctid IS DISTINCT FROM d.event_place";
     assert_eq!(outbox.count(elsewhere).await, 0, "each says where its event lies");
 }
 
 /// Two events of one call have the same time; their places tell them apart.
 #[tokio::test]
-async fn events_of_one_call_keep_their_order() {
+async fn events_of_one_batch_keep_their_order() {
     let outbox = Outbox::new().await;
     let payloads: Vec<String> = (0..40).map(|n| format!("a {n}")).collect();
     for payloads in payloads.chunks(8) {
@@ -92,19 +92,19 @@ async fn events_of_one_call_keep_their_order() {
         enqueue_many(&outbox.database.session().await.unwrap(), &events, None, &[]).await.unwrap();
     }
     // Three a step: steps end in the middle of a call.
-    let wanted = Backfill { since: EVER, rate: 30 };
+    let wanted = Backfill { since: BEGINNING, rate: 30 };
     let (endpoint, job) =
         add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted).await.unwrap();
-    assert_eq!(outbox.work_to_the_end(&job).await.items_done, 40);
+    assert_eq!(outbox.run_to_completion(&job).await.items_done, 40);
     assert_eq!(outbox.enqueued(endpoint.endpoint_id).await, all(&["a"], 40));
 }
 
 /// A transaction that began before the endpoint was there has not seen it, and commits when it likes.
 #[tokio::test]
-async fn what_was_being_recorded_when_the_endpoint_was_added_is_told_too() {
+async fn backfill_includes_events_uncommitted_when_the_endpoint_was_added() {
     for lasts_long in [false, true] {
-        let outbox = Outbox::new().await;
-        outbox.numbered(&["a", "b"], 0, 3).await;
+        let outbox = Outbox::for_backfills().await;
+        outbox.record_numbered(&["a", "b"], 0, 3).await;
         let mut other = outbox.database.session().await.unwrap();
         let other = other.transaction().await.unwrap();
         for (aggregate_id, payload) in [("a", "a 3"), ("c", "c 0")] {
@@ -112,12 +112,15 @@ async fn what_was_being_recorded_when_the_endpoint_was_added_is_told_too() {
             let event = NewEvent { event_type: "Happened", aggregate_id, payload, ..NewEvent::default() };
             enqueue(&other, &event).await.unwrap();
         }
-        let wanted = Backfill { since: EVER, rate: RATE };
+        let wanted = Backfill { since: BEGINNING, rate: RATE };
         let (endpoint, job) =
             add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted).await.unwrap();
-        outbox.numbered(&["b"], 3, 5).await;
-        assert!(matches!(outbox.one_step(&job).await, Stepped::Did { done: 0, ended: false, .. }));
-        assert!(matches!(outbox.one_step(&job).await, Stepped::Did { done: 0, ended: false, .. }), "it waits for them");
+        outbox.record_numbered(&["b"], 3, 5).await;
+        assert!(matches!(outbox.step_once(&job).await, Stepped::Did { done: 0, ended: false, .. }));
+        assert!(
+            matches!(outbox.step_once(&job).await, Stepped::Did { done: 0, ended: false, .. }),
+            "it waits for them"
+        );
         assert_eq!(outbox.enqueued(endpoint.endpoint_id).await.len(), 0);
         if lasts_long {
             // Then nobody waits: what is known goes out.
@@ -126,8 +129,8 @@ async fn what_was_being_recorded_when_the_endpoint_was_added_is_told_too() {
                 .execute("UPDATE outbox_jobs SET created_at = created_at - interval '1 minute'", &[])
                 .await
                 .unwrap();
-            eventually(SOON, async || {
-                outbox.one_step(&job).await;
+            eventually(DEADLINE, async || {
+                outbox.step_once(&job).await;
                 (outbox.enqueued(endpoint.endpoint_id).await.values().map(Vec::len).sum::<usize>() == 8).then_some(())
             })
             .await;
@@ -135,11 +138,11 @@ async fn what_was_being_recorded_when_the_endpoint_was_added_is_told_too() {
             assert_eq!(outbox.held().await, 0);
         }
         other.commit().await.unwrap();
-        let job = outbox.work_to_the_end(&job).await;
+        let job = outbox.run_to_completion(&job).await;
         assert_eq!((job.state, job.items_done, job.items_taken_up, job.items_total), (JobState::Done, 8, 2, 8));
-        let told = outbox.enqueued(endpoint.endpoint_id).await;
+        let enqueued = outbox.enqueued(endpoint.endpoint_id).await;
         assert_eq!(
-            (&told["a"][..], &told["b"][..], &told["c"][..]),
+            (&enqueued["a"][..], &enqueued["b"][..], &enqueued["c"][..]),
             (&[0, 1, 2, 3][..], &[0, 1, 2, 3, 4][..], &[0][..])
         );
     }
@@ -147,44 +150,48 @@ async fn what_was_being_recorded_when_the_endpoint_was_added_is_told_too() {
 
 /// An endpoint that has lanes, of which some events were not told.
 #[tokio::test]
-async fn live_events_do_not_overtake_in_lanes_that_there_are() {
+async fn live_events_wait_for_the_backfill_in_existing_lanes() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.numbered(&["a", "b"], 0, 2).await;
+    outbox.record_numbered(&["a", "b"], 0, 2).await;
     outbox.sql.execute("UPDATE endpoints SET event_types = '{Else}'", &[]).await.unwrap();
-    outbox.numbered(&["a"], 2, 5).await;
+    outbox.record_numbered(&["a"], 2, 5).await;
     outbox.sql.execute("UPDATE endpoints SET event_types = NULL", &[]).await.unwrap();
-    let job = outbox.backfill(ci, EVER).await;
+    let job = outbox.backfill(ci, BEGINNING).await;
     assert_eq!((job.items_total, outbox.held().await), (3, 1), "only the lane in which something is missing");
-    outbox.numbered(&["a"], 5, 8).await;
-    outbox.numbered(&["b"], 2, 4).await;
-    let told = outbox.enqueued(ci).await;
-    assert_eq!((&told["a"][..], &told["b"][..]), (&[0, 1][..], &[0, 1, 2, 3][..]), "who misses nothing does not wait");
-    let job = outbox.work_to_the_end(&job).await;
+    outbox.record_numbered(&["a"], 5, 8).await;
+    outbox.record_numbered(&["b"], 2, 4).await;
+    let enqueued = outbox.enqueued(ci).await;
+    assert_eq!(
+        (&enqueued["a"][..], &enqueued["b"][..]),
+        (&[0, 1][..], &[0, 1, 2, 3][..]),
+        "who misses nothing does not wait"
+    );
+    let job = outbox.run_to_completion(&job).await;
     assert_eq!((job.items_done, job.items_taken_up), (3, 3));
-    outbox.numbered(&["a"], 8, 9).await;
+    outbox.record_numbered(&["a"], 8, 9).await;
     assert_eq!(outbox.enqueued(ci).await["a"], (0..9).collect::<Vec<_>>());
 }
 
 /// What an endpoint wants in no order goes out at once, and what it is told of from before goes by repository.
 #[tokio::test]
-async fn where_no_order_is_kept_live_events_do_not_wait() {
+async fn live_events_of_an_unordered_endpoint_do_not_wait() {
     let outbox = Outbox::new().await;
-    outbox.numbered(&["a", "b"], 0, 4).await;
+    outbox.record_numbered(&["a", "b"], 0, 4).await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "ordered = false").await;
-    let job = outbox.backfill(ci, EVER).await;
-    outbox.numbered(&["a"], 4, 6).await;
+    let job = outbox.backfill(ci, BEGINNING).await;
+    outbox.record_numbered(&["a"], 4, 6).await;
     assert_eq!(outbox.enqueued(ci).await["a"], [4, 5]);
-    let job = outbox.work_to_the_end(&job).await;
+    let job = outbox.run_to_completion(&job).await;
     assert_eq!((job.items_done, job.items_taken_up), (8, 0));
-    let mut told = outbox.enqueued(ci).await;
-    told.values_mut().for_each(|numbers| numbers.sort_unstable());
-    assert_eq!((&told["a"][..], &told["b"][..]), (&[0, 1, 2, 3, 4, 5][..], &[0, 1, 2, 3][..]));
+    let mut enqueued = outbox.enqueued(ci).await;
+    enqueued.values_mut().for_each(|numbers| numbers.sort_unstable());
+    assert_eq!((&enqueued["a"][..], &enqueued["b"][..]), (&[0, 1, 2, 3, 4, 5][..], &[0, 1, 2, 3][..]));
 }
 
 /// Lanes of keys that producers choose.
 #[tokio::test]
-async fn keys_that_are_finer_than_the_aggregate_have_lanes_of_their_own() {
+async fn backfill_creates_one_lane_per_ordering_key() {
     let outbox = Outbox::new().await;
     for n in 0..12 {
         let (payload, key) = (format!("{} {}", n % 3, n / 3), format!("key-{}", n % 3));
@@ -198,8 +205,8 @@ async fn keys_that_are_finer_than_the_aggregate_have_lanes_of_their_own() {
         enqueue(&outbox.database.session().await.unwrap(), &event).await.unwrap();
     }
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    let job = outbox.backfill(ci, EVER).await;
-    outbox.work_to_the_end(&job).await;
+    let job = outbox.backfill(ci, BEGINNING).await;
+    outbox.run_to_completion(&job).await;
     assert_eq!(outbox.enqueued(ci).await, all(&["0", "1", "2"], 4));
     assert_eq!(
         outbox.count("SELECT count(*) FROM outbox_lanes WHERE ordering_key LIKE 'key-%' AND last_seq = 4").await,
@@ -210,9 +217,9 @@ async fn keys_that_are_finer_than_the_aggregate_have_lanes_of_their_own() {
 /// Calls that lock many lanes, and jobs that hold as many, made, cancelled and ended all the time: no ring of waits, and at the end
 /// each event was told once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_over_many_lanes_and_jobs_that_hold_them_do_not_deadlock() {
+async fn concurrent_batches_and_backfills_do_not_deadlock() {
     const AGGREGATES: [&str; 8] = ["h", "b", "g", "a", "f", "c", "e", "d"];
-    let outbox = Arc::new(Outbox::new().await);
+    let outbox = Arc::new(Outbox::for_backfills().await);
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     // Bounded, so that three writers cannot outrun the job for ever on a busy machine.
     let budget = Arc::new(tokio::sync::Semaphore::new(0));
@@ -262,7 +269,7 @@ async fn calls_over_many_lanes_and_jobs_that_hold_them_do_not_deadlock() {
             cancel(&outbox.database, job.job_id).await.unwrap();
             outbox.released().await;
         } else {
-            assert_eq!(outbox.work_to_the_end(&job).await.failures, 0);
+            assert_eq!(outbox.run_to_completion(&job).await.failures, 0);
         }
     }
     budget.close();
@@ -270,24 +277,24 @@ async fn calls_over_many_lanes_and_jobs_that_hold_them_do_not_deadlock() {
     for writer in writers {
         written += writer.await.unwrap();
     }
-    let job = outbox.backfill(ci, EVER).await;
-    outbox.work_to_the_end(&job).await;
+    let job = outbox.backfill(ci, BEGINNING).await;
+    outbox.run_to_completion(&job).await;
     outbox.released().await;
-    let told = "SELECT count(DISTINCT event_id) FROM outbox_deliveries";
-    assert_eq!(outbox.count(told).await, i64::try_from(written).unwrap());
+    let enqueued = "SELECT count(DISTINCT event_id) FROM outbox_deliveries";
+    assert_eq!(outbox.count(enqueued).await, i64::try_from(written).unwrap());
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries").await, i64::try_from(written).unwrap());
 }
 
 /// It would have to find its place in it again, under the lock for which everybody waits who records events there.
 #[tokio::test]
-async fn a_job_stays_with_its_lane_although_others_record_events_there() {
+async fn backfill_waits_for_its_locked_lane_instead_of_switching() {
     let outbox = Outbox::new().await;
-    outbox.numbered(&["a", "b"], 0, 20).await;
-    let wanted = Backfill { since: EVER, rate: 30 };
+    outbox.record_numbered(&["a", "b"], 0, 20).await;
+    let wanted = Backfill { since: BEGINNING, rate: 30 };
     let (endpoint, job) =
         add_with_backfill(&outbox.database, new_endpoint("ci", "http://127.0.0.1:9/"), &wanted).await.unwrap();
-    eventually(SOON, async || {
-        outbox.one_step(&job).await;
+    eventually(DEADLINE, async || {
+        outbox.step_once(&job).await;
         (outbox.count("SELECT count(*) FROM outbox_deliveries").await > 0).then_some(())
     })
     .await;
@@ -300,8 +307,8 @@ async fn a_job_stays_with_its_lane_although_others_record_events_there() {
         other.execute("SELECT pg_sleep(0.1)", &[]).await.unwrap();
         other.commit().await.unwrap();
     };
-    let (stepped, ()) = tokio::join!(outbox.one_step(&job), ends);
+    let (stepped, ()) = tokio::join!(outbox.step_once(&job), ends);
     assert!(matches!(stepped, Stepped::Did { done: 3, .. }), "{stepped:?}");
-    let told = outbox.enqueued(endpoint.endpoint_id).await;
-    assert_eq!(told.values().map(Vec::len).collect::<Vec<_>>(), [6], "it has begun with no other");
+    let enqueued = outbox.enqueued(endpoint.endpoint_id).await;
+    assert_eq!(enqueued.values().map(Vec::len).collect::<Vec<_>>(), [6], "it has begun with no other");
 }

@@ -1,15 +1,17 @@
-//! What the outbox's tests share: a database with the schema, endpoints, a worker.
+//! Shared fixtures: a migrated database, endpoints, events and workers.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part of it")]
 
 use std::time::Duration;
 
+use surehook_outbox::model::routing::{Event, Subscription};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
-use surehook_outbox::{Database, NewEvent, Pooler, Wake, Worker, WorkerSettings, enqueue};
+use surehook_outbox::store::routing::{Decisions, Router, enqueue_routed};
+use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, WorkerSettings};
 use surehook_testkit::postgres::{self, Client, Pgbouncer, TestDatabase};
 use uuid::Uuid;
 
 /// No test waits longer than this for anything.
-pub const SOON: Duration = Duration::from_secs(30);
+pub const DEADLINE: Duration = Duration::from_secs(30);
 /// The secret of every endpoint here.
 pub const SECRET: &str = "s3cret";
 
@@ -29,7 +31,7 @@ pub fn is_pooled() -> bool {
 /// Sessions that the pooler has for all that the tests do at once.
 const SERVER_SESSIONS: u32 = 4;
 
-async fn install(url: &str) {
+pub async fn install(url: &str) {
     let database = Database::connect(url, "template", 1).unwrap();
     migrate(&database, "outbox", OUTBOX).await.unwrap();
     database.close().await;
@@ -55,6 +57,11 @@ impl Outbox {
         Self { database, sql, wake: Wake::default(), test_database, pooler: None }
     }
 
+    /// A backfill waits for all older transactions in its cluster, including those of other tests.
+    pub async fn for_backfills() -> Self {
+        if is_pooled() { Self::new().await } else { Self::isolated().await }
+    }
+
     /// An endpoint that may be private and retries quickly; `settings` is the rest of an UPDATE's SET list, or empty.
     pub async fn endpoint(&self, name: &str, url: &str, settings: &str) -> Uuid {
         let row = self
@@ -73,26 +80,22 @@ impl Outbox {
         id
     }
 
-    /// Records one event in a transaction of its own, and hands it to the worker or wakes it.
-    pub async fn tell(&self, aggregate_id: &str, payload: &str) -> Uuid {
-        let mut session = self.database.session().await.unwrap();
-        let transaction = session.transaction().await.unwrap();
-        let event =
-            NewEvent { event_type: "Happened", aggregate_id, payload: payload.as_bytes(), ..NewEvent::default() };
-        let (enqueued, handover) = self.wake.enqueue(&transaction, &event).await.unwrap();
-        transaction.commit().await.unwrap();
-        handover.committed();
-        enqueued.event_id()
+    /// Records an event as the product does: it enqueues, commits, and then wakes the worker.
+    pub async fn record_event(&self, aggregate_id: &str, payload: &str) -> Uuid {
+        let event_id = self.record_without_wake(aggregate_id, payload.as_bytes()).await;
+        self.wake.wake();
+        event_id
     }
 
-    /// The same, without waking anybody.
-    pub async fn tell_quietly(&self, aggregate_id: &str, payload: &[u8]) -> Uuid {
-        let mut session = self.database.session().await.unwrap();
-        let transaction = session.transaction().await.unwrap();
-        let event = NewEvent { event_type: "Happened", aggregate_id, payload, ..NewEvent::default() };
-        let enqueued = enqueue(&transaction, &event).await.unwrap();
-        transaction.commit().await.unwrap();
-        enqueued.event_id()
+    /// Like [`Self::record_event`], but only a poll finds the event.
+    pub async fn record_without_wake(&self, aggregate_id: &str, payload: &[u8]) -> Uuid {
+        commit_event(&self.database, None, aggregate_id, payload).await
+    }
+
+    /// Like [`Self::record_event`], but panics if it waits a second for a lock. That excludes CPU and disk time.
+    pub async fn record_with_lock_timeout(&self) {
+        commit_event(&self.database, Some("SET LOCAL lock_timeout = '1s'"), "a", b"{}").await;
+        self.wake.wake();
     }
 
     pub fn worker(&self) -> Worker {
@@ -118,8 +121,10 @@ impl Outbox {
 
     /// Waits until a query of one boolean says true.
     pub async fn until(&self, sql: &str) {
-        surehook_testkit::eventually(SOON, async || {
-            self.sql.query_one(sql, &[]).await.unwrap().get::<_, bool>(0).then_some(())
+        // Planned once: over partitioned tables, planning costs more than execution.
+        let statement = self.sql.prepare(sql).await.unwrap();
+        surehook_testkit::eventually(DEADLINE, async || {
+            self.sql.query_one(&statement, &[]).await.unwrap().get::<_, bool>(0).then_some(())
         })
         .await;
     }
@@ -133,6 +138,28 @@ impl Outbox {
             .unwrap();
         rows.iter().map(|row| (row.get(0), row.get(1))).collect()
     }
+}
+
+/// The router for endpoints without routing settings, which never need a decision.
+struct NoRouting;
+
+impl Router for NoRouting {
+    fn route<'a>(&'a self, _: &'a Transaction<'_>, _: &'a [Event<'a>], _: &'a [Subscription]) -> Decisions<'a> {
+        unreachable!("the fixture's endpoints have no routing settings")
+    }
+}
+
+/// Commits one event through [`enqueue_routed`], as capture and alerting do. `setup` runs first in the transaction.
+pub async fn commit_event(database: &Database, setup: Option<&str>, aggregate_id: &str, payload: &[u8]) -> Uuid {
+    let mut session = database.session().await.unwrap();
+    let transaction = session.transaction().await.unwrap();
+    if let Some(setup) = setup {
+        transaction.batch_execute(setup).await.unwrap();
+    }
+    let event = NewEvent { event_type: "Happened", aggregate_id, payload, ..NewEvent::default() };
+    let enqueued = enqueue_routed(&transaction, &NoRouting, &[event], &[]).await.unwrap();
+    transaction.commit().await.unwrap();
+    enqueued[0].event_id()
 }
 
 /// The pooler that pooled tests go through, if there is one.

@@ -21,7 +21,7 @@ fn worker(pooler: Pooler, url: &str) -> Worker {
 }
 
 #[tokio::test]
-async fn a_sleeping_worker_is_woken_also_after_a_burst_a_reconnect_and_a_change_of_leader() {
+async fn sleeping_worker_is_woken_after_a_burst_a_reconnect_and_a_leader_change() {
     let (outbox, receiver) = outbox_with_receiver().await;
     let publish_once_asleep = async |events: usize| {
         let before = receiver.requests().len();

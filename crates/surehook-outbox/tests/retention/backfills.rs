@@ -1,4 +1,4 @@
-//! What a back-fill has still to tell stays, and what has gone is not promised.
+//! Retention and backfills that need old partitions.
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::store::jobs::{
@@ -6,8 +6,8 @@ use surehook_outbox::store::jobs::{
 };
 use uuid::Uuid;
 
-use super::aged::Made;
-use crate::common::{Outbox, SOON};
+use super::fixture::DeliveryState;
+use crate::common::{DEADLINE, Outbox};
 
 async fn weeks_ago(outbox: &Outbox, weeks: i64) -> Timestamp {
     let now: Timestamp = outbox.sql.query_one("SELECT clock_timestamp()", &[]).await.unwrap().get(0);
@@ -15,8 +15,8 @@ async fn weeks_ago(outbox: &Outbox, weeks: i64) -> Timestamp {
 }
 
 /// The weeks that are old enough to go on every day of this one.
-async fn old_weeks(outbox: &Outbox) -> Vec<i32> {
-    outbox.weeks().await.into_iter().filter(|ago| *ago > 5).collect()
+async fn expired_partitions(outbox: &Outbox) -> Vec<i32> {
+    outbox.partitions().await.into_iter().filter(|ago| *ago > 5).collect()
 }
 
 async fn backfill(outbox: &Outbox, endpoint: Uuid, weeks: i64) -> Result<Job, BackfillError> {
@@ -32,38 +32,41 @@ async fn old() -> (Outbox, Uuid) {
     for ago in 1..10 {
         outbox.week(ago).await;
     }
-    outbox.made(ci, Made::Published, 6).await;
-    outbox.made(ci, Made::Published, 8).await;
+    outbox.add_delivery(ci, DeliveryState::Published, 6).await;
+    outbox.add_delivery(ci, DeliveryState::Published, 8).await;
     let late = outbox.endpoint("late", "http://127.0.0.1:9/", "").await;
     (outbox, late)
 }
 
 #[tokio::test]
-async fn the_weeks_that_a_job_has_to_tell_of_stay_until_it_has_and_they_arrived() {
+async fn backfill_pins_partitions_until_its_deliveries_end() {
     let (outbox, late) = old().await;
     let job = backfill(&outbox, late, 7).await.unwrap();
     assert_eq!(job.items_total, 1);
     outbox.turn().await;
-    assert_eq!(old_weeks(&outbox).await, [6, 7], "what is older than it needs went");
+    assert_eq!(expired_partitions(&outbox).await, [6, 7], "what is older than it needs went");
     assert!(outbox.pins().await.contains(&"backfill late".to_owned()), "{:?}", outbox.pins().await);
 
-    surehook_testkit::eventually(SOON, async || {
+    surehook_testkit::eventually(DEADLINE, async || {
         let stepped = step(&outbox.database, Some(job.job_id), |_| None, "test").await.unwrap();
         matches!(stepped, Stepped::Did { ended: true, .. }).then_some(())
     })
     .await;
     outbox.turn().await;
-    assert_eq!((old_weeks(&outbox).await, outbox.pins().await), (vec![6], vec!["undelivered late".to_owned()]));
+    assert_eq!(
+        (expired_partitions(&outbox).await, outbox.pins().await),
+        (vec![6], vec!["undelivered late".to_owned()])
+    );
 }
 
 #[tokio::test]
-async fn a_cancelled_job_holds_nothing_and_cannot_go_on_when_the_weeks_are_gone() {
+async fn cancelled_backfill_pins_nothing_and_cannot_resume_after_retention() {
     let (outbox, late) = old().await;
     let job = backfill(&outbox, late, 9).await.unwrap();
     assert_eq!(job.items_total, 2);
     cancel(&outbox.database, job.job_id).await.unwrap();
     outbox.turn().await;
-    assert_eq!(old_weeks(&outbox).await, Vec::<i32>::new());
+    assert_eq!(expired_partitions(&outbox).await, Vec::<i32>::new());
     let OnJob::Refused { why } = resume(&outbox.database, job.job_id).await.unwrap() else { panic!("weeks are gone") };
     assert!(why.contains("retention has deleted"), "{why}");
     let Err(BackfillError::Removed { oldest }) = backfill(&outbox, late, 9).await else { panic!("weeks are gone") };
@@ -74,7 +77,7 @@ async fn a_cancelled_job_holds_nothing_and_cannot_go_on_when_the_weeks_are_gone(
 
 /// A week that is about to leave is not whole any more; one that a job has come to need in the meantime does not leave.
 #[tokio::test]
-async fn a_job_and_a_removal_agree_on_a_week() {
+async fn concurrent_backfill_and_retention_exclude_each_other() {
     let (outbox, late) = old().await;
     outbox
         .sql
@@ -95,7 +98,7 @@ async fn a_job_and_a_removal_agree_on_a_week() {
         ))
         .await
         .unwrap();
-    let turn = super::aged::turn(&outbox.database);
+    let turn = super::fixture::turn(&outbox.database);
     let commit = async {
         outbox
             .until("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()")
@@ -104,5 +107,5 @@ async fn a_job_and_a_removal_agree_on_a_week() {
     };
     let (turn, ()) = tokio::join!(turn, commit);
     turn.unwrap();
-    assert!(outbox.weeks().await.contains(&6));
+    assert!(outbox.partitions().await.contains(&6));
 }

@@ -1,12 +1,12 @@
-//! Nobody waits for a removal, and one that was cut off is finished.
+//! Retention under lock conflicts and interruptions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use surehook_outbox::Database;
 use surehook_outbox::store::Pooler;
-use surehook_outbox::{Database, NewEvent};
 use surehook_testkit::receiver::Receiver;
 
-use super::aged::{Made, turn};
+use super::fixture::{DeliveryState, turn};
 use crate::common::Outbox;
 
 /// The database of an outbox, reached as it would be behind a pooler in transaction mode.
@@ -14,25 +14,14 @@ fn pooled(outbox: &Outbox) -> Database {
     Database::connect_through(Pooler::Transaction, outbox.test_database.url(), "outbox-test", 4).unwrap()
 }
 
-/// Enqueues an event, and fails if that waits a second for a lock. Unlike elapsed time, this excludes the CPU and disk.
-pub(super) async fn enqueue_unblocked(outbox: &Outbox) {
-    let mut session = outbox.database.session().await.unwrap();
-    let transaction = session.transaction().await.unwrap();
-    transaction.batch_execute("SET LOCAL lock_timeout = '1s'").await.unwrap();
-    let event = NewEvent { event_type: "Happened", aggregate_id: "a", payload: b"{}", ..NewEvent::default() };
-    let (_, handover) = outbox.wake.enqueue(&transaction, &event).await.expect("the removal must not block inserts");
-    transaction.commit().await.unwrap();
-    handover.committed();
-}
-
 #[tokio::test]
-async fn inserts_and_deliveries_go_on_beside_a_reader_that_stays() {
+async fn retention_blocked_by_a_reader_does_not_block_inserts_or_deliveries() {
     for behind_pooler in [false, true] {
         let outbox = Outbox::new().await;
         let receiver = Receiver::accepting().await;
         let ci = outbox.endpoint("ci", &receiver.url("/"), "").await;
         for ago in [20, 21] {
-            outbox.made(ci, Made::Published, ago).await;
+            outbox.add_delivery(ci, DeliveryState::Published, ago).await;
         }
         let database = if behind_pooler { pooled(&outbox) } else { outbox.database.clone() };
         let worker = outbox.worker();
@@ -49,7 +38,7 @@ async fn inserts_and_deliveries_go_on_beside_a_reader_that_stays() {
         };
         let inserting = async {
             while busy.load(Ordering::SeqCst) {
-                enqueue_unblocked(&outbox).await;
+                outbox.record_with_lock_timeout().await;
             }
         };
         let (turned, ()) = tokio::join!(removing, inserting);
@@ -63,18 +52,18 @@ async fn inserts_and_deliveries_go_on_beside_a_reader_that_stays() {
         reader.batch_execute("COMMIT").await.unwrap();
         let turned = turn(&database).await.unwrap();
         assert!(turned.busy.is_empty(), "{turned:?}");
-        assert_eq!((outbox.weeks().await, outbox.lag_s().await), (vec![], 0.0));
+        assert_eq!((outbox.partitions().await, outbox.lag_s().await), (vec![], 0.0));
         worker.stop().await;
     }
 }
 
 #[tokio::test]
-async fn a_removal_that_was_cut_off_is_finished_by_the_next_turn() {
+async fn interrupted_partition_removal_is_finished_by_the_next_run() {
     for behind_pooler in [crate::common::is_pooled(), true] {
         let outbox = Outbox::new().await;
         let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
         for ago in [20, 21] {
-            outbox.made(ci, Made::Published, ago).await;
+            outbox.add_delivery(ci, DeliveryState::Published, ago).await;
         }
         // What an operator has detached to keep it is nobody's business.
         let kept: String = outbox.sql.query_one("SELECT max(partition) FROM outbox_partitions WHERE parent = 'outbox_events' AND starts_at < now() - interval '145 days'", &[]).await.unwrap().get(0);
@@ -107,7 +96,7 @@ async fn a_removal_that_was_cut_off_is_finished_by_the_next_turn() {
             .unwrap();
         let turned = turn(&database).await.unwrap();
         assert!(turned.dropped.contains(&detached) && turned.busy.is_empty(), "{turned:?}");
-        assert_eq!(outbox.weeks().await, Vec::<i32>::new());
+        assert_eq!(outbox.partitions().await, Vec::<i32>::new());
         assert_eq!(outbox.count("SELECT count(*) FROM outbox_partition_notes").await, 0);
         let left = "SELECT count(*) FROM pg_class WHERE relkind = 'r' AND relname ~ '^outbox_(events|bodies|deliveries|attempts)_' AND NOT relispartition";
         assert_eq!(outbox.count(left).await, 1, "that of the operator is still there");
@@ -116,7 +105,7 @@ async fn a_removal_that_was_cut_off_is_finished_by_the_next_turn() {
 }
 
 #[tokio::test]
-async fn one_turn_at_a_time_and_a_dead_ones_is_taken_over() {
+async fn retention_lease_excludes_other_runs_until_it_expires() {
     let outbox = Outbox::new().await;
     outbox
         .sql
@@ -132,7 +121,7 @@ async fn one_turn_at_a_time_and_a_dead_ones_is_taken_over() {
 }
 
 #[tokio::test]
-async fn weeks_to_come_are_made_beside_a_reader_that_stays() {
+async fn future_partitions_are_created_despite_an_open_reader() {
     let outbox = Outbox::new().await;
     let reader = outbox.test_database.client().await;
     reader

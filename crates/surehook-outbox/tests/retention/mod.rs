@@ -1,7 +1,7 @@
-//! Old weeks go, whatever is still needed stays, nobody waits for it, and a removal that was cut off is finished.
+//! Retention drops expired data, keeps what is needed, and blocks no other work.
 
-mod aged;
 mod backfills;
+mod fixture;
 mod locks;
+mod partitions;
 mod rows;
-mod weeks;

@@ -1,15 +1,15 @@
-//! What goes row by row.
+//! Retention of rows outside partitions, and of response bodies.
 
-use super::aged::Made;
+use super::fixture::DeliveryState;
 use crate::common::Outbox;
 
 #[tokio::test]
-async fn used_keys_idle_lanes_and_workers_of_the_past_go() {
+async fn expired_keys_idle_lanes_and_old_workers_are_deleted() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.made(ci, Made::Published, 20).await;
-    outbox.made(ci, Made::Published, 1).await;
-    outbox.made(ci, Made::Pending, 10).await;
+    outbox.add_delivery(ci, DeliveryState::Published, 20).await;
+    outbox.add_delivery(ci, DeliveryState::Published, 1).await;
+    outbox.add_delivery(ci, DeliveryState::Pending, 10).await;
     outbox
         .sql
         .batch_execute(
@@ -29,23 +29,27 @@ async fn used_keys_idle_lanes_and_workers_of_the_past_go() {
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_workers WHERE node <> 'gone'").await, 2);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes").await, 2, "the lane of the dropped week is gone");
     // Its key may be used again: the lane is made anew.
-    outbox.tell_quietly("a", b"{}").await;
+    outbox.record_without_wake("a", b"{}").await;
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes").await, 3);
 }
 
 #[tokio::test]
-async fn answers_go_earlier_than_their_attempts_but_not_of_what_is_open() {
+async fn response_body_expires_before_its_attempt_unless_the_delivery_is_open() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    for (made, ago) in
-        [(Made::Published, 1), (Made::Published, 2), (Made::Dead, 2), (Made::Retrying, 2), (Made::Skipped, 3)]
-    {
-        outbox.made(ci, made, ago).await;
+    for (made, ago) in [
+        (DeliveryState::Published, 1),
+        (DeliveryState::Published, 2),
+        (DeliveryState::Dead, 2),
+        (DeliveryState::Retrying, 2),
+        (DeliveryState::Skipped, 3),
+    ] {
+        outbox.add_delivery(ci, made, ago).await;
     }
-    let with_answer = "SELECT count(*) FROM outbox_attempts WHERE response_body IS NOT NULL";
+    let with_response = "SELECT count(*) FROM outbox_attempts WHERE response_body IS NOT NULL";
     outbox.turn().await;
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_attempts").await, 5, "the attempts stay");
-    assert_eq!(outbox.count(with_answer).await, 3, "that of last week, and those of a dead letter and a retry");
+    assert_eq!(outbox.count(with_response).await, 3, "that of last week, and those of a dead letter and a retry");
     // Each partition is gone through once.
     outbox
         .sql
@@ -53,5 +57,5 @@ async fn answers_go_earlier_than_their_attempts_but_not_of_what_is_open() {
         .await
         .unwrap();
     outbox.turn().await;
-    assert_eq!(outbox.count(with_answer).await, 5);
+    assert_eq!(outbox.count(with_response).await, 5);
 }

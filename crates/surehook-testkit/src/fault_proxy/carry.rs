@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
-use crate::wait::be_slow;
+use crate::wait::simulate_delay;
 
 /// The direction of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ async fn pump(mut source: ReadHalf<'_>, mut target: WriteHalf<'_>, effects: &[Ef
     let mut buffer = vec![0; 16 * 1024];
     let mut carried = 0_u64;
     loop {
-        let mut length = match silence(effects) {
+        let mut length = match blackhole(effects) {
             Some(Some(rest)) => match tokio::time::timeout(rest, source.read(&mut buffer)).await {
                 Err(_) => return End::Close,
                 Ok(read) => read.unwrap_or(0),
@@ -80,14 +80,14 @@ async fn pump(mut source: ReadHalf<'_>, mut target: WriteHalf<'_>, effects: &[Ef
             let _ = target.shutdown().await;
             return End::Source;
         }
-        if silence(effects).is_some() {
+        if blackhole(effects).is_some() {
             continue;
         }
         for effect in effects {
             match *effect {
-                Effect::Latency { ms } => be_slow(Duration::from_millis(ms)).await,
+                Effect::Latency { ms } => simulate_delay(Duration::from_millis(ms)).await,
                 Effect::ResetPeer { after_ms } => {
-                    be_slow(Duration::from_millis(after_ms)).await;
+                    simulate_delay(Duration::from_millis(after_ms)).await;
                     return End::Reset;
                 }
                 Effect::LimitData { bytes } => {
@@ -108,7 +108,7 @@ async fn pump(mut source: ReadHalf<'_>, mut target: WriteHalf<'_>, effects: &[Ef
 }
 
 /// Whether a stream is silenced, and after which time without a byte it is closed.
-fn silence(effects: &[Effect]) -> Option<Option<Duration>> {
+fn blackhole(effects: &[Effect]) -> Option<Option<Duration>> {
     effects.iter().find_map(|effect| match *effect {
         Effect::Timeout { after_ms: 0 } => Some(None),
         Effect::Timeout { after_ms } => Some(Some(Duration::from_millis(after_ms))),

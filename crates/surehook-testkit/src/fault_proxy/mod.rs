@@ -7,9 +7,10 @@ mod carry;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -17,15 +18,15 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::dice::{Dice, fresh_seed};
 use crate::receiver::{Request, read_request};
+use crate::server_thread::ServerThread;
 
 use carry::{Effect, Side, carry};
 
-/// A running server and its proxies. Stops when dropped.
+/// A server and its proxies, running on their own thread. Stops when dropped.
 #[derive(Debug)]
 pub struct FaultProxy {
     api: SocketAddr,
-    task: JoinHandle<()>,
-    proxies: Arc<Mutex<BTreeMap<String, Proxy>>>,
+    _thread: ServerThread,
 }
 
 #[derive(Debug)]
@@ -50,28 +51,20 @@ impl FaultProxy {
     pub async fn start() -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let api = listener.local_addr()?;
-        let proxies = Arc::<Mutex<BTreeMap<String, Proxy>>>::default();
-        let shared = Arc::clone(&proxies);
-        let task = tokio::spawn(async move {
+        let thread = ServerThread::start("fault-proxy", listener, async |listener| {
+            let proxies = Mutex::default();
             // One call after another, as they come.
             while let Ok((client, _)) = listener.accept().await {
                 // A caller that goes away has not asked for anything.
-                let _ = answer(client, &shared).await;
+                let _ = respond(client, &proxies).await;
             }
-        });
-        Ok(Self { api, task, proxies })
+        })?;
+        Ok(Self { api, _thread: thread })
     }
 
     /// The address of the API.
     pub fn api(&self) -> SocketAddr {
         self.api
-    }
-}
-
-impl Drop for FaultProxy {
-    fn drop(&mut self) {
-        self.task.abort();
-        locked(&self.proxies).values_mut().for_each(Proxy::switch_off);
     }
 }
 
@@ -97,10 +90,6 @@ impl Proxy {
 
 type Started = std::io::Result<(SocketAddr, JoinHandle<()>)>;
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Its connections end with it.
 async fn accept(listener: TcpListener, upstream: String, toxics: Arc<Mutex<BTreeMap<String, Toxic>>>) {
     let mut dice = Dice::new(fresh_seed());
@@ -109,7 +98,7 @@ async fn accept(listener: TcpListener, upstream: String, toxics: Arc<Mutex<BTree
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((client, _)) = accepted else { continue };
-                let drawn: Vec<Toxic> = locked(&toxics).values().copied().collect();
+                let drawn: Vec<Toxic> = toxics.lock().values().copied().collect();
                 let drawn = drawn.into_iter().filter(|toxic| dice.below(1_000_000) < toxic.toxicity);
                 let effects = drawn.map(|toxic| (toxic.side, toxic.effect)).collect::<Vec<_>>();
                 let upstream = upstream.clone();
@@ -121,9 +110,9 @@ async fn accept(listener: TcpListener, upstream: String, toxics: Arc<Mutex<BTree
 }
 
 /// The error response to an API call.
-type Refusal = (&'static str, String);
+type ApiError = (&'static str, String);
 
-async fn answer(mut client: TcpStream, proxies: &Mutex<BTreeMap<String, Proxy>>) -> std::io::Result<()> {
+async fn respond(mut client: TcpStream, proxies: &Mutex<BTreeMap<String, Proxy>>) -> std::io::Result<()> {
     let mut unread = BytesMut::new();
     let Some(request) = read_request(&mut client, &mut unread).await? else { return Ok(()) };
     let (status, body) = match call(&request, proxies).await {
@@ -134,7 +123,7 @@ async fn answer(mut client: TcpStream, proxies: &Mutex<BTreeMap<String, Proxy>>)
     client.write_all(format!("{head}Connection: close\r\n\r\n{body}").as_bytes()).await
 }
 
-async fn call(request: &Request, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Result<Value, Refusal> {
+async fn call(request: &Request, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Result<Value, ApiError> {
     let body: Value = if request.body.is_empty() {
         Value::Null
     } else {
@@ -146,14 +135,14 @@ async fn call(request: &Request, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Re
         ("GET", ["version"]) => Ok(json!({"version": env!("CARGO_PKG_VERSION")})),
         ("POST", ["proxies"]) => create(&body, proxies).await,
         ("DELETE", ["proxies", name]) => {
-            let mut proxy = locked(proxies).remove(*name).ok_or_else(|| unknown("proxy"))?;
+            let mut proxy = proxies.lock().remove(*name).ok_or_else(|| unknown("proxy"))?;
             proxy.switch_off();
             Ok(Value::Null)
         }
         ("POST" | "PATCH", ["proxies", name]) => {
             let enabled = body["enabled"].as_bool().ok_or(("400 Bad Request", "enabled is missing".to_owned()))?;
             let (listen, upstream, toxics, runs) = {
-                let proxies = locked(proxies);
+                let proxies = proxies.lock();
                 let proxy = proxies.get(*name).ok_or_else(|| unknown("proxy"))?;
                 (proxy.listen, proxy.upstream.clone(), Arc::clone(&proxy.toxics), proxy.task.is_some())
             };
@@ -163,7 +152,7 @@ async fn call(request: &Request, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Re
             } else {
                 None
             };
-            let mut proxies = locked(proxies);
+            let mut proxies = proxies.lock();
             let proxy = proxies.get_mut(*name).ok_or_else(|| unknown("proxy"))?;
             match started {
                 Some(task) => proxy.task = Some(task),
@@ -174,27 +163,27 @@ async fn call(request: &Request, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Re
         }
         ("POST", ["proxies", name, "toxics"]) => {
             let (key, toxic) = toxic(&body).ok_or(("400 Bad Request", "no such toxic".to_owned()))?;
-            let proxies = locked(proxies);
+            let proxies = proxies.lock();
             let proxy = proxies.get(*name).ok_or_else(|| unknown("proxy"))?;
-            locked(&proxy.toxics).insert(key, toxic);
+            proxy.toxics.lock().insert(key, toxic);
             Ok(body)
         }
         ("DELETE", ["proxies", name, "toxics", toxic]) => {
-            let proxies = locked(proxies);
+            let proxies = proxies.lock();
             let proxy = proxies.get(*name).ok_or_else(|| unknown("proxy"))?;
-            locked(&proxy.toxics).remove(*toxic).ok_or_else(|| unknown("toxic"))?;
+            proxy.toxics.lock().remove(*toxic).ok_or_else(|| unknown("toxic"))?;
             Ok(Value::Null)
         }
         _ => Err(unknown("call")),
     }
 }
 
-async fn create(body: &Value, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Result<Value, Refusal> {
+async fn create(body: &Value, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Result<Value, ApiError> {
     let missing = |field: &str| ("400 Bad Request", format!("{field} is missing"));
     let name = body["name"].as_str().ok_or_else(|| missing("name"))?;
     let upstream = body["upstream"].as_str().ok_or_else(|| missing("upstream"))?;
     let listen = body["listen"].as_str().and_then(|text| text.parse().ok()).ok_or_else(|| missing("listen"))?;
-    if locked(proxies).contains_key(name) {
+    if proxies.lock().contains_key(name) {
         return Err(("409 Conflict", "proxy already exists".into()));
     }
     let toxics = Arc::default();
@@ -202,7 +191,7 @@ async fn create(body: &Value, proxies: &Mutex<BTreeMap<String, Proxy>>) -> Resul
     let (listen, task) = started.map_err(|error| ("500 Internal Server Error", error.to_string()))?;
     let proxy = Proxy { listen, upstream: upstream.to_owned(), toxics, task: Some(task) };
     let shown = proxy.shown(name);
-    locked(proxies).insert(name.to_owned(), proxy);
+    proxies.lock().insert(name.to_owned(), proxy);
     Ok(shown)
 }
 

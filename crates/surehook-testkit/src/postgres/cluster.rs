@@ -8,30 +8,32 @@ use std::{
     os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::LazyLock,
     time::Duration,
 };
 
+use parking_lot::Mutex;
+
 use super::{connect, try_connect};
-use crate::{eventually, try_eventually, wait::be_slow};
+use crate::{eventually, try_eventually, wait::simulate_delay};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The delay between backends that resume after a pause.
-const BETWEEN_SESSIONS: Duration = Duration::from_millis(100);
+const BETWEEN_BACKENDS: Duration = Duration::from_millis(100);
 
 /// The free space required to use a memory file system.
-const ROOM_BYTES_MIN: u64 = 1 << 30;
+const FREE_BYTES_MIN: u64 = 1 << 30;
 
-/// Creates the cluster or replica, reports the result, and removes everything once the test process closes its input.
-/// initdb always runs to completion, because interrupting it leaks shared memory.
+/// Creates the data directory as `$3` says, from the source `$4`, reports the result, and removes everything once the
+/// test process closes its input. initdb always runs to completion: interrupting it leaks shared memory.
 const GUARDIAN: &str = r#"
     trap '' INT TERM HUP PIPE
-    if [ -z "$3" ]; then
-        "$1/initdb" --no-sync --encoding=UTF8 --locale=C --auth=trust --username=postgres data >initdb.log 2>&1
-    else
-        "$1/pg_basebackup" --no-sync --pgdata=data --checkpoint=fast --write-recovery-conf --dbname="$3" >initdb.log 2>&1
-    fi
+    case "$3" in
+        initdb) "$1/initdb" --no-sync --encoding=UTF8 --locale=C --auth=trust --username=postgres data ;;
+        copy) cp -Rp "$4" data ;;
+        replica) "$1/pg_basebackup" --no-sync --pgdata=data --checkpoint=fast --write-recovery-conf --dbname="$4" ;;
+    esac >initdb.log 2>&1
     echo $?
     exec >/dev/null 2>&1
     cat
@@ -39,13 +41,26 @@ const GUARDIAN: &str = r#"
     rm -rf "$2" || { sleep 1; rm -rf "$2"; }
 "#;
 
+/// A cluster that is never started. Copying it takes a seventh of the CPU time of initdb. The copies share its system
+/// identifier.
+static PRISTINE: LazyLock<Cluster> = LazyLock::new(|| Cluster::create(Settings::default(), Origin::Initdb));
+
+/// The source of a new data directory.
+enum Origin {
+    Initdb,
+    /// A copy of this data directory.
+    Copy(PathBuf),
+    /// A base backup from this connection string.
+    Replica(String),
+}
+
 /// The settings of a [`Cluster`].
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// Store the data on disk with fsync. Off by default, for speed.
     pub durable: bool,
     /// The parent directory, instead of an automatic choice.
-    pub place: Option<PathBuf>,
+    pub parent_directory: Option<PathBuf>,
     /// More settings, as `name=value`.
     pub more: Vec<String>,
 }
@@ -54,7 +69,7 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Cluster {
     binaries: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
     settings: Settings,
     account: Option<Account>,
     server: Mutex<Option<Child>>,
@@ -71,30 +86,36 @@ pub(super) struct Account {
 impl Cluster {
     /// Creates a cluster and waits until it accepts connections.
     pub async fn start(settings: Settings) -> Self {
-        let cluster =
-            tokio::task::spawn_blocking(move || Self::create(settings, "")).await.expect("the cluster is made");
+        let cluster = tokio::task::spawn_blocking(move || Self::create(settings, Origin::Copy(PRISTINE.data())))
+            .await
+            .expect("the cluster is made");
         cluster.resume().await;
         cluster
     }
 
-    fn create(settings: Settings, origin: &str) -> Self {
+    fn create(settings: Settings, origin: Origin) -> Self {
         let binaries = find_binaries();
         let account = unprivileged();
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("shpg-")
             .permissions(std::fs::Permissions::from_mode(0o700))
-            .tempdir_in(match &settings.place {
-                Some(place) => place.clone(),
+            .tempdir_in(match &settings.parent_directory {
+                Some(parent_directory) => parent_directory.clone(),
                 None if settings.durable => PathBuf::from(ON_DISK),
-                None => roomy_folder(),
+                None => memory_or_temp_directory(),
             })
             .expect("a temporary folder for PostgreSQL")
             .keep();
         if let Some(Account { user, group }) = account {
-            std::os::unix::fs::chown(&folder, Some(user), Some(group)).expect("the folder is given away");
+            std::os::unix::fs::chown(&directory, Some(user), Some(group)).expect("the folder is given away");
         }
-        let mut guardian = command(Path::new("/bin/sh"), &folder, account);
-        guardian.args(["-c", GUARDIAN, "guardian"]).args([&binaries, &folder]).arg(origin);
+        let mut guardian = command(Path::new("/bin/sh"), &directory, account);
+        guardian.args(["-c", GUARDIAN, "guardian"]).args([&binaries, &directory]);
+        match origin {
+            Origin::Initdb => guardian.arg("initdb"),
+            Origin::Copy(data) => guardian.arg("copy").arg(data),
+            Origin::Replica(primary) => guardian.arg("replica").arg(primary),
+        };
         // A group of its own, so that Ctrl-C does not reach it before its work is done.
         guardian.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut guardian = guardian.spawn().expect("the guardian starts");
@@ -102,16 +123,19 @@ impl Cluster {
         let answers = guardian.stdout.take().expect("the guardian's output");
         BufReader::new(answers).read_line(&mut made).expect("the guardian answers");
         if made.trim() != "0" {
-            panic!("initdb: {}", std::fs::read_to_string(folder.join("initdb.log")).unwrap_or_default());
+            panic!(
+                "cannot create the cluster: {}",
+                std::fs::read_to_string(directory.join("initdb.log")).unwrap_or_default()
+            );
         }
-        Self { binaries, folder, settings, account, server: Mutex::new(None), guardian }
+        Self { binaries, directory, settings, account, server: Mutex::new(None), guardian }
     }
 
     /// Starts a replica and waits until it is synchronous.
     pub async fn replica(&self) -> Self {
-        let origin = format!("host={} user=postgres application_name=replica", self.folder.display());
+        let origin = format!("host={} user=postgres application_name=replica", self.directory.display());
         let settings = self.settings.clone();
-        let copied = tokio::task::spawn_blocking(move || Self::create(settings, &origin)).await;
+        let copied = tokio::task::spawn_blocking(move || Self::create(settings, Origin::Replica(origin))).await;
         let replica = copied.expect("the cluster is copied");
         replica.resume().await;
         let admin = connect(&self.url("postgres")).await;
@@ -140,27 +164,27 @@ impl Cluster {
     pub fn url(&self, database: &str) -> String {
         let port = self.settings.more.iter().find(|setting| setting.starts_with("port="));
         let port = port.map_or_else(String::new, |setting| format!(" {setting}"));
-        format!("host={}{port} user=postgres dbname={database}", self.folder.display())
+        format!("host={}{port} user=postgres dbname={database}", self.directory.display())
     }
 
     /// The directory of its socket.
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// The directory of the cluster's data.
     pub fn data(&self) -> PathBuf {
-        self.folder.join("data")
+        self.directory.join("data")
     }
 
     /// Returns the server's log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+        std::fs::read_to_string(self.directory.join("log")).unwrap_or_default()
     }
 
     /// The postmaster's process id, if it was started and not stopped.
     pub fn pid(&self) -> Option<u32> {
-        self.server().as_ref().map(Child::id)
+        self.server.lock().as_ref().map(Child::id)
     }
 
     /// Starts the server after [`Cluster::stop`] or [`Cluster::kill`], and waits until it accepts connections.
@@ -168,7 +192,7 @@ impl Cluster {
         let ready = try_eventually(READY_WITHIN, async || {
             // After a kill the last processes of the old server may still have to go: it then refuses to start at first.
             {
-                let mut server = self.server();
+                let mut server = self.server.lock();
                 let ended = match server.as_mut() {
                     None => true,
                     Some(child) => child.try_wait().expect("the server can be waited for").is_some(),
@@ -214,7 +238,7 @@ impl Cluster {
     pub async fn go_on(&self) {
         for process in self.children().into_iter().chain(self.pid()) {
             self.signal_one(process, rustix::process::Signal::CONT);
-            be_slow(BETWEEN_SESSIONS).await;
+            simulate_delay(BETWEEN_BACKENDS).await;
         }
     }
 
@@ -241,7 +265,7 @@ impl Cluster {
     }
 
     async fn end(&self, signal: rustix::process::Signal) {
-        let Some(mut child) = self.server().take() else { return };
+        let Some(mut child) = self.server.lock().take() else { return };
         tokio::task::spawn_blocking(move || {
             if child.try_wait().expect("the server can be waited for").is_none() {
                 rustix::process::kill_process(rustix::process::Pid::from_child(&child), signal).expect("a signal");
@@ -253,10 +277,10 @@ impl Cluster {
     }
 
     fn spawn(&self) -> Child {
-        let log = OpenOptions::new().create(true).append(true).open(self.folder.join("log")).expect("the log opens");
+        let log = OpenOptions::new().create(true).append(true).open(self.directory.join("log")).expect("the log opens");
         let errors: File = log.try_clone().expect("the log is shared");
-        let mut server = command(&self.binaries.join("postgres"), &self.folder, self.account);
-        server.args(["-D", "data", "-k"]).arg(&self.folder);
+        let mut server = command(&self.binaries.join("postgres"), &self.directory, self.account);
+        server.args(["-D", "data", "-k"]).arg(&self.directory);
         // Shared memory in the cluster's own directory is removed with it; segments elsewhere would outlive a kill.
         server.args(["-c", "dynamic_shared_memory_type=mmap"]);
         server.args(["-c", "listen_addresses=", "-c", "max_connections=300", "-c", "log_min_messages=fatal"]);
@@ -264,34 +288,30 @@ impl Cluster {
             server.args(["-c", "fsync=off", "-c", "full_page_writes=off"]);
             // Tests restart clusters hundreds of times, and each start initializes all shared memory.
             server.args(["-c", "shared_buffers=16MB", "-c", "max_connections=120"]);
-            // What tests ask is dear by estimate alone: compiling it takes seconds, running it none.
-            server.args(["-c", "jit=off"]);
         }
+        // The queries of tests have high estimated costs, so compiling them takes far longer than running them.
+        server.args(["-c", "jit=off"]);
         for setting in &self.settings.more {
             server.args(["-c", setting]);
         }
         server.process_group(0).stdin(Stdio::null()).stdout(log).stderr(errors);
         server.spawn().expect("postgres starts")
     }
-
-    fn server(&self) -> MutexGuard<'_, Option<Child>> {
-        self.server.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         drop(self.guardian.stdin.take());
-        if let Some(mut server) = self.server().take() {
+        if let Some(mut server) = self.server.lock().take() {
             let _ = server.wait();
         }
         let _ = self.guardian.wait();
     }
 }
 
-pub(super) fn command(program: &Path, folder: &Path, account: Option<Account>) -> Command {
+pub(super) fn command(program: &Path, directory: &Path, account: Option<Account>) -> Command {
     let mut command = Command::new(program);
-    command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("LC_ALL", "C").current_dir(folder);
+    command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("LC_ALL", "C").current_dir(directory);
     if let Some(Account { user, group }) = account {
         // The standard library also drops root's further groups.
         command.uid(user).gid(group);
@@ -321,19 +341,19 @@ const OTHER_BINARIES: &str = "TEST_POSTGRES_BIN";
 
 /// Finds the selected PostgreSQL, or else the newest installed one of version 15 or later.
 fn find_binaries() -> PathBuf {
-    if let Some(folder) = std::env::var_os(OTHER_BINARIES) {
-        return folder.into();
+    if let Some(directory) = std::env::var_os(OTHER_BINARIES) {
+        return directory.into();
     }
     let packaged = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().filter_map(|entry| {
         let version: u32 = entry.file_name().to_str()?.parse().ok()?;
         (version >= 15 && entry.path().join("bin/initdb").exists()).then(|| (version, entry.path().join("bin")))
     });
-    if let Some((_, folder)) = packaged.max() {
-        return folder;
+    if let Some((_, directory)) = packaged.max() {
+        return directory;
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
-        .find(|folder| folder.join("initdb").exists() && folder.join("postgres").exists())
+        .find(|directory| directory.join("initdb").exists() && directory.join("postgres").exists())
         .expect("PostgreSQL 15 or later is needed for the tests: install the package postgresql")
 }
 
@@ -341,14 +361,14 @@ fn find_binaries() -> PathBuf {
 const ON_DISK: &str = "/var/tmp";
 
 /// Prefers a memory file system. The path is short, because a socket's path is limited to 107 bytes.
-pub(super) fn roomy_folder() -> PathBuf {
+pub(super) fn memory_or_temp_directory() -> PathBuf {
     let memory = Path::new("/dev/shm");
     match rustix::fs::statvfs(memory) {
-        Ok(room) if room.f_bavail * room.f_frsize >= ROOM_BYTES_MIN && writable(memory) => memory.to_owned(),
+        Ok(room) if room.f_bavail * room.f_frsize >= FREE_BYTES_MIN && writable(memory) => memory.to_owned(),
         _ => PathBuf::from("/tmp"),
     }
 }
 
-fn writable(folder: &Path) -> bool {
-    rustix::fs::access(folder, rustix::fs::Access::WRITE_OK).is_ok()
+fn writable(directory: &Path) -> bool {
+    rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_ok()
 }

@@ -9,13 +9,14 @@ use std::{
     collections::HashMap,
     ops::Deref,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
         mpsc,
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::OnceCell, task::JoinHandle};
 use tokio_postgres::NoTls;
 
@@ -56,7 +57,7 @@ pub async fn shared() -> &'static Cluster {
 pub async fn database(template: &str, prepare: impl AsyncFnOnce(&str)) -> TestDatabase {
     let cluster = shared().await;
     let cell = {
-        let mut templates = TEMPLATES.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut templates = TEMPLATES.lock();
         Arc::clone(templates.get_or_insert_default().entry(template.to_owned()).or_default())
     };
     let template = quoted(&format!("template_{template}"));

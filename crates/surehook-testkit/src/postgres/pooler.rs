@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use super::cluster::{Account, command, roomy_folder, unprivileged};
+use super::cluster::{Account, command, memory_or_temp_directory, unprivileged};
 use super::{Cluster, try_connect};
 use crate::try_eventually;
 
@@ -31,7 +31,7 @@ const GUARDIAN: &str = r#"
 /// A running PgBouncer. It stops when dropped, or when the test process exits for any reason.
 #[derive(Debug)]
 pub struct Pgbouncer {
-    folder: PathBuf,
+    directory: PathBuf,
     guardian: Child,
 }
 
@@ -45,44 +45,44 @@ impl Pgbouncer {
         };
         let pooler = Self::create(program, cluster, servers);
         if try_eventually(READY_WITHIN, async || try_connect(&pooler.url("postgres")).await.ok()).await.is_none() {
-            let said = std::fs::read_to_string(pooler.folder.join("output")).unwrap_or_default();
-            panic!("pgbouncer did not start; it said:\n{said}");
+            let stdout = std::fs::read_to_string(pooler.directory.join("output")).unwrap_or_default();
+            panic!("pgbouncer did not start; it said:\n{stdout}");
         }
         Some(pooler)
     }
 
     fn create(program: &Path, cluster: &Cluster, servers: u32) -> Self {
         let account = unprivileged();
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix("shpb-")
             .permissions(std::fs::Permissions::from_mode(0o700))
-            .tempdir_in(roomy_folder())
+            .tempdir_in(memory_or_temp_directory())
             .expect("a temporary folder for pgbouncer")
             .keep();
         let settings = format!(
             "[databases]\n* = host={} user=postgres\n\
              [pgbouncer]\nlisten_addr =\nlisten_port = 5432\nunix_socket_dir = {}\nauth_type = any\npool_mode = transaction\n\
              default_pool_size = {servers}\nmax_client_conn = 1000\nserver_round_robin = 1\nserver_login_retry = 1\n",
-            cluster.folder().display(),
-            folder.display()
+            cluster.directory().display(),
+            directory.display()
         );
-        std::fs::write(folder.join("pgbouncer.ini"), settings).expect("pgbouncer's settings are written");
+        std::fs::write(directory.join("pgbouncer.ini"), settings).expect("pgbouncer's settings are written");
         if let Some(Account { user, group }) = account {
-            std::os::unix::fs::chown(&folder, Some(user), Some(group)).expect("the folder is given away");
+            std::os::unix::fs::chown(&directory, Some(user), Some(group)).expect("the folder is given away");
         }
-        let mut guardian = command(Path::new("/bin/sh"), &folder, account);
-        guardian.args(["-c", GUARDIAN, "guardian"]).args([program, &folder]);
+        let mut guardian = command(Path::new("/bin/sh"), &directory, account);
+        guardian.args(["-c", GUARDIAN, "guardian"]).args([program, &directory]);
         // A group of its own, so that Ctrl-C does not reach it before its work is done.
         guardian.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut guardian = guardian.spawn().expect("the guardian starts");
         let answers = guardian.stdout.take().expect("the guardian's output");
         BufReader::new(answers).read_line(&mut String::new()).expect("the guardian answers");
-        Self { folder, guardian }
+        Self { directory, guardian }
     }
 
     /// Returns a connection string for `database` through the pooler.
     pub fn url(&self, database: &str) -> String {
-        format!("host={} user=postgres dbname={database}", self.folder.display())
+        format!("host={} user=postgres dbname={database}", self.directory.display())
     }
 }
 

@@ -1,31 +1,32 @@
 //! An HTTP/1.1 server on 127.0.0.1 that records requests exactly and responds from a script. It uses plain TCP, because
 //! a server library would normalize requests and could not send broken responses.
-#![expect(clippy::disallowed_methods, reason = "the tasks started here end with the receiver")]
 
-mod answer;
 mod request;
+mod response;
 
 use std::{
     collections::VecDeque,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     sync::watch,
-    task::{JoinHandle, JoinSet},
+    task::JoinSet,
 };
 
-pub use answer::Answer;
 pub use request::Request;
+pub use response::Answer;
 
-use answer::Connection;
+use crate::server_thread::ServerThread;
+use response::Connection;
 
 /// A test that waits longer than this for requests has failed.
 const REQUESTS_WITHIN: Duration = Duration::from_secs(60);
@@ -47,12 +48,12 @@ pub fn reserve_port() -> (TcpSocket, SocketAddr) {
 
 type Script = Box<dyn FnMut(&Request) -> Answer + Send>;
 
-/// A running receiver. Dropping it closes the port and every connection.
+/// A receiver that runs on its own thread. Dropping it closes the port and every connection.
 #[derive(Debug)]
 pub struct Receiver {
     address: SocketAddr,
     shared: Arc<Shared>,
-    task: JoinHandle<()>,
+    _thread: ServerThread,
 }
 
 struct Shared {
@@ -88,14 +89,15 @@ impl Receiver {
             in_flight: AtomicUsize::new(0),
             in_flight_max: AtomicUsize::new(0),
         });
-        let task = tokio::spawn(accept(listener, Arc::clone(&shared)));
-        Self { address, shared, task }
+        let served = Arc::clone(&shared);
+        let thread = ServerThread::start("receiver", listener, async move |listener| accept(listener, served).await);
+        Self { address, shared, _thread: thread.expect("the receiver's thread") }
     }
 
     /// Starts with one response per request, and uses `after` once they run out.
-    pub async fn with_answers(answers: impl IntoIterator<Item = Answer>, after: Answer) -> Self {
-        let mut answers: VecDeque<Answer> = answers.into_iter().collect();
-        Self::start(move |_| answers.pop_front().unwrap_or_else(|| after.clone())).await
+    pub async fn with_answers(responses: impl IntoIterator<Item = Answer>, after: Answer) -> Self {
+        let mut responses: VecDeque<Answer> = responses.into_iter().collect();
+        Self::start(move |_| responses.pop_front().unwrap_or_else(|| after.clone())).await
     }
 
     /// Starts with 200 for everything.
@@ -105,12 +107,12 @@ impl Receiver {
 
     /// Replaces the script.
     pub fn set_script(&self, script: impl FnMut(&Request) -> Answer + Send + 'static) {
-        *locked(&self.shared.script) = Box::new(script);
+        *self.shared.script.lock() = Box::new(script);
     }
 
     /// Uses this response for all further requests.
-    pub fn answer_all(&self, answer: Answer) {
-        self.set_script(move |_| answer.clone());
+    pub fn answer_all(&self, response: Answer) {
+        self.set_script(move |_| response.clone());
     }
 
     /// The listen address.
@@ -125,7 +127,7 @@ impl Receiver {
 
     /// Returns the requests so far, in order of arrival.
     pub fn requests(&self) -> Vec<Request> {
-        locked(&self.shared.requests).clone()
+        self.shared.requests.lock().clone()
     }
 
     /// Waits for `count` complete requests and returns all so far. Panics after a minute.
@@ -149,14 +151,7 @@ impl Receiver {
     }
 }
 
-impl Drop for Receiver {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
-    // Aborting this task drops the set, which ends every connection.
     let mut connections = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
@@ -167,16 +162,16 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
 }
 
 async fn serve(stream: TcpStream, id: usize, shared: Arc<Shared>) {
-    // Answers go out as they are written, so that half an answer arrives as half an answer.
+    // Unbuffered, so that a partial response arrives as written.
     let _ = stream.set_nodelay(true);
     let mut connection = Connection::new(stream);
     while let Ok(Some(request)) = request::read(&mut connection.stream, &mut connection.unread, id).await {
         let _in_flight = InFlight::enter(&shared);
         let is_last = request.header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close"));
-        let answer = (locked(&shared.script))(&request);
-        locked(&shared.requests).push(request);
+        let response = (shared.script.lock())(&request);
+        shared.requests.lock().push(request);
         shared.count.send_modify(|count| *count += 1);
-        if answer.perform(&mut connection).await.is_err() || !connection.open || is_last {
+        if response.perform(&mut connection).await.is_err() || !connection.open || is_last {
             return;
         }
     }
@@ -196,10 +191,6 @@ impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.0.in_flight.fetch_sub(1, Ordering::SeqCst);
     }
-}
-
-fn locked<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn now() -> Instant {

@@ -4,8 +4,8 @@
 //! the lock over the ref; or, for a deletion, removes the log and then the ref.
 
 use super::disk::{Line, Value};
-use super::run::{Announcer, Outcome};
-use super::{Action, Announce, State};
+use super::run::{Capturer, Outcome};
+use super::{Action, CaptureModel, State};
 
 /// A waiting call of `Turns::take`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -66,7 +66,7 @@ pub(super) fn may_take_ref(state: &State, new: Value) -> bool {
     !state.pushes.iter().any(|other| other.holds() && (new == 0 || other.new == 0))
 }
 
-impl Announce {
+impl CaptureModel {
     pub(super) fn actions_of_pushes(&self, state: &State, actions: &mut Vec<Action>) {
         if state.used.pushes < self.bounds.pushes && state.pushes.len() < self.bounds.at_once {
             let newest = if self.bounds.values == 0 { state.used.pushes + 1 } else { self.bounds.values };
@@ -115,7 +115,7 @@ impl Announce {
 
     fn inside(&self, state: &State, new: Value) -> Phase {
         let is_at_risk = if new == 0 {
-            self.guards.deletion_told_first
+            self.guards.capture_before_deletion
         } else {
             self.guards.recreation_waits && state.database.deletion_is_noted
         };
@@ -124,7 +124,7 @@ impl Announce {
 
     /// Without the guard, calls made during a capture share its outcome.
     pub(super) fn join_turns(&self, state: &mut State) {
-        if !self.guards.turn_begins_after_call && state.announcers[0] != Announcer::Idle {
+        if !self.guards.turn_begins_after_call && state.capturers[0] != Capturer::Idle {
             run_begins(state);
         }
     }
@@ -159,10 +159,10 @@ impl Announce {
         let push = state.pushes[index];
         state.disk.value = push.new;
         state.disk.lock = None;
-        let place = u8::try_from(state.history.len()).unwrap_or(u8::MAX);
+        let offset = u8::try_from(state.history.len()).unwrap_or(u8::MAX);
         state.history.push((push.old, push.new));
         if push.is_served {
-            state.pushes[index].phase = Phase::Moved(Turn::Asked, place);
+            state.pushes[index].phase = Phase::Moved(Turn::Asked, offset);
             self.join_turns(state);
         } else {
             state.database.deletion_is_noted |= push.new == 0;
@@ -172,27 +172,27 @@ impl Announce {
 
     /// Resumes the pushes that waited for the server's capture.
     pub(super) fn run_ended(&self, state: &mut State, outcome: Outcome) {
-        let is_told = outcome != Outcome::Failed;
+        let is_captured = outcome != Outcome::Failed;
         let is_unsettled = outcome == Outcome::Unsettled && self.guards.deletion_waits_for_settled;
         let mut stay = Vec::new();
         for mut push in std::mem::take(&mut state.pushes) {
             match push.phase {
                 Phase::BeforeGit(Turn::InRun) => {
-                    if !is_told {
+                    if !is_captured {
                         continue;
                     }
                     state.is_caught_up = true;
                     push.phase = self.after_start(state, push.new);
                 }
-                Phase::BeforeDeletion(Turn::InRun) if !is_told || is_unsettled => continue,
+                Phase::BeforeDeletion(Turn::InRun) if !is_captured || is_unsettled => continue,
                 Phase::BeforeDeletion(Turn::InRun) => push.phase = Phase::Given,
-                Phase::Moved(Turn::InRun, place) => {
+                Phase::Moved(Turn::InRun, offset) => {
                     state.database.deletion_is_noted |= push.new == 0 && outcome != Outcome::Told;
                     if outcome == Outcome::Failed {
                         // The next push waits until this one is recorded.
                         state.is_caught_up = false;
                     } else if outcome == Outcome::Told && self.bounds.restores == 0 {
-                        state.verdict_came_early |= state.database.events.len() <= usize::from(place);
+                        state.verdict_came_early |= state.database.events.len() <= usize::from(offset);
                     }
                     continue;
                 }
@@ -210,7 +210,7 @@ pub(super) fn run_begins(state: &mut State) {
         push.phase = match push.phase {
             Phase::BeforeGit(_) => Phase::BeforeGit(Turn::InRun),
             Phase::BeforeDeletion(_) => Phase::BeforeDeletion(Turn::InRun),
-            Phase::Moved(_, place) => Phase::Moved(Turn::InRun, place),
+            Phase::Moved(_, offset) => Phase::Moved(Turn::InRun, offset),
             other => other,
         };
     }
@@ -227,11 +227,11 @@ pub(super) fn kill_git(state: &mut State, index: usize) {
 
 /// Kills the server. A git that has received all commands continues, unless `with_gits` is set.
 pub(super) fn kill_server(state: &mut State, with_gits: bool) {
-    state.announcers[0] = Announcer::Idle;
+    state.capturers[0] = Capturer::Idle;
     state.is_caught_up = false;
     let told = state.database.events.len();
-    state.died_untold |=
-        state.pushes.iter().any(|push| matches!(push.phase, Phase::Moved(_, place) if usize::from(place) >= told));
+    state.killed_before_capture |=
+        state.pushes.iter().any(|push| matches!(push.phase, Phase::Moved(_, offset) if usize::from(offset) >= told));
     for index in (0..state.pushes.len()).rev() {
         match state.pushes[index].phase {
             Phase::Given | Phase::Locked | Phase::Logged if !with_gits => state.pushes[index].is_served = false,

@@ -9,9 +9,9 @@ use std::time::Instant;
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// A model that can be checked in parallel and has printable steps.
-pub trait Walkable: Model<State: Part + Hash, Action: Part> + Clone + Send + Sync + 'static {}
+pub trait Checkable: Model<State: Part + Hash, Action: Part> + Clone + Send + Sync + 'static {}
 
-impl<M: Model<State: Part + Hash, Action: Part> + Clone + Send + Sync + 'static> Walkable for M {}
+impl<M: Model<State: Part + Hash, Action: Part> + Clone + Send + Sync + 'static> Checkable for M {}
 
 /// The bounds on a model's states and actions.
 pub trait Part: Clone + Debug + PartialEq + Send + Sync + 'static {}
@@ -30,21 +30,22 @@ pub struct Checked {
 }
 
 /// Visits every state, and prints statistics labeled with `run`.
-pub fn check(run: &str, model: impl Walkable) -> Checked {
-    walk(run, model, HasDiscoveries::AllFailures, std::thread::available_parallelism().map_or(1, NonZero::get))
+pub fn check(run: &str, model: impl Checkable) -> Checked {
+    search(run, model, HasDiscoveries::AllFailures, std::thread::available_parallelism().map_or(1, NonZero::get))
 }
 
 /// Searches breadth-first for a counterexample to `property`.
-pub fn find(run: &str, model: impl Walkable, property: &'static str) -> Option<String> {
-    let checked = walk(run, model, HasDiscoveries::AnyOf(BTreeSet::from([property])), 1);
-    let story = checked.broken.into_iter().find(|(name, _)| *name == property).map(|(_, story)| story);
-    if let Some(story) = &story {
-        println!("{run}: \"{property}\" is broken by\n{story}");
+pub fn find(run: &str, model: impl Checkable, property: &'static str) -> Option<String> {
+    let checked = search(run, model, HasDiscoveries::AnyOf(BTreeSet::from([property])), 1);
+    let counterexample =
+        checked.broken.into_iter().find(|(name, _)| *name == property).map(|(_, counterexample)| counterexample);
+    if let Some(counterexample) = &counterexample {
+        println!("{run}: \"{property}\" is broken by\n{counterexample}");
     }
-    story
+    counterexample
 }
 
-fn walk(run: &str, model: impl Walkable, until: HasDiscoveries, threads: usize) -> Checked {
+fn search(run: &str, model: impl Checkable, until: HasDiscoveries, threads: usize) -> Checked {
     let began = Instant::now();
     let checker = model.clone().checker().threads(threads).finish_when(until).spawn_bfs().join();
     let mut checked = Checked { states: checker.unique_state_count(), broken: Vec::new(), reached: BTreeSet::new() };

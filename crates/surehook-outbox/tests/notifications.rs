@@ -1,13 +1,13 @@
-//! News between processes: it makes things sooner, and nothing relies on it. Each node here has a pool, a wake-up and a listener of
-//! its own; the one that delivers would look by itself only after ten minutes.
+//! Notifications between processes, which only reduce latency. Each node has its own pool, wake handle and listener.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::common::{Outbox, SOON, settings};
+use crate::common::{DEADLINE, Outbox, commit_event, settings};
+use futures_util::FutureExt as _;
 use surehook_outbox::worker::notifications::{self, NewsSeen};
-use surehook_outbox::{Database, NewEvent, Pooler, Wake, Worker, WorkerSettings, enqueue};
+use surehook_outbox::{Database, Pooler, Wake, Worker, WorkerSettings};
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Pgbouncer, Settings};
 use surehook_testkit::receiver::{Answer, Receiver};
@@ -31,7 +31,7 @@ struct Node {
 impl Node {
     async fn start(outbox: &Outbox) -> Self {
         let node = Self::with(Database::connect(outbox.test_database.url(), "node", 8).unwrap());
-        node.listens(1).await;
+        node.wait_until_listening(1).await;
         node
     }
 
@@ -51,20 +51,16 @@ impl Node {
     }
 
     /// Waits until it has begun to listen for the so-manieth time.
-    async fn listens(&self, times: usize) {
-        eventually(SOON, async || (self.began.load(Ordering::SeqCst) >= times).then_some(())).await;
+    async fn wait_until_listening(&self, times: usize) {
+        eventually(DEADLINE, async || (self.began.load(Ordering::SeqCst) >= times).then_some(())).await;
     }
 
     fn worker(&self, poll: Duration) -> Worker {
         Worker::start(self.database.clone(), WorkerSettings { poll, ..settings() }, self.wake.clone())
     }
 
-    async fn tell(&self, aggregate_id: &str, payload: &[u8]) {
-        let mut session = self.database.session().await.unwrap();
-        let transaction = session.transaction().await.unwrap();
-        let event = NewEvent { event_type: "Happened", aggregate_id, payload, ..NewEvent::default() };
-        enqueue(&transaction, &event).await.unwrap();
-        transaction.commit().await.unwrap();
+    async fn record_event(&self, aggregate_id: &str, payload: &[u8]) {
+        commit_event(&self.database, None, aggregate_id, payload).await;
         self.wake.wake();
     }
 
@@ -76,7 +72,7 @@ impl Node {
 }
 
 #[tokio::test]
-async fn what_one_node_enqueues_another_delivers_without_looking() {
+async fn notification_wakes_another_node_without_polling() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -84,16 +80,16 @@ async fn what_one_node_enqueues_another_delivers_without_looking() {
     let worker = other.worker(NEVER);
     // More than fits into the payload of a notification.
     let large = "x".repeat(100 * 1024);
-    producer.tell("a", large.as_bytes()).await;
+    producer.record_event("a", large.as_bytes()).await;
     receiver.wait_for(1).await;
     assert_eq!(receiver.requests()[0].body.len(), large.len());
     for n in 0..200 {
-        producer.tell(&format!("key-{}", n % 10), b"{}").await;
+        producer.record_event(&format!("key-{}", n % 10), b"{}").await;
     }
     receiver.wait_for(201).await;
     outbox.drained().await;
     // A program that ends tells it itself.
-    outbox.tell_quietly("b", b"{}").await;
+    outbox.record_without_wake("b", b"{}").await;
     notifications::tell(&outbox.database).await.unwrap();
     receiver.wait_for(202).await;
     worker.stop().await;
@@ -103,73 +99,76 @@ async fn what_one_node_enqueues_another_delivers_without_looking() {
 }
 
 /// Somebody else who listens: what he hears, in the order in which it was committed.
-async fn eavesdrop(outbox: &Outbox) -> (tokio_postgres::Client, mpsc::UnboundedReceiver<String>) {
+async fn listen_for_notifications(outbox: &Outbox) -> (tokio_postgres::Client, mpsc::UnboundedReceiver<String>) {
     let (client, mut connection) =
         tokio_postgres::connect(outbox.test_database.url(), tokio_postgres::NoTls).await.unwrap();
-    let (hear, heard) = mpsc::unbounded_channel();
+    let (sender, received) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Some(Ok(message)) = std::future::poll_fn(|context| connection.poll_message(context)).await {
             if let tokio_postgres::AsyncMessage::Notification(note) = message {
                 // The test may have ended.
-                let _ = hear.send(note.payload().to_owned());
+                let _ = sender.send(note.payload().to_owned());
             }
         }
     });
     client.batch_execute("LISTEN surehook_work").await.unwrap();
-    (client, heard)
+    (client, received)
 }
 
 /// Transactions that notify commit one by one: no producer's may.
 #[tokio::test]
-async fn the_transaction_that_enqueues_tells_nobody() {
+async fn enqueue_transaction_sends_no_notification() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| Answer::status(503)).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
-    let (_listens, mut heard) = eavesdrop(&outbox).await;
+    let (_listens, mut received) = listen_for_notifications(&outbox).await;
     outbox.count("SELECT count(*) FROM (SELECT outbox_enqueue('Happened', 'a', '{}')) AS e").await;
-    outbox.tell_quietly("a", b"{}").await;
+    outbox.record_without_wake("a", b"{}").await;
     // What it wakes is its own process, where nobody carries that on.
-    outbox.tell("b", "{}").await;
+    outbox.record_event("b", "{}").await;
+    crate::handover::hand_over(&outbox, "c", "{}").await;
     outbox.sql.batch_execute("NOTIFY surehook_work, 'the first word'").await.unwrap();
-    assert_eq!(tokio::time::timeout(SOON, heard.recv()).await.unwrap().unwrap(), "the first word");
+    assert_eq!(tokio::time::timeout(DEADLINE, received.recv()).await.unwrap().unwrap(), "the first word");
     let node = Node::start(&outbox).await;
-    node.tell("a", b"{}").await;
-    assert_eq!(tokio::time::timeout(SOON, heard.recv()).await.unwrap().unwrap(), "", "after the commit");
+    node.record_event("a", b"{}").await;
+    assert_eq!(tokio::time::timeout(DEADLINE, received.recv()).await.unwrap().unwrap(), "", "after the commit");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn news_is_told_at_most_every_20_ms_and_not_heard_by_who_told_it() {
+async fn notifications_are_20_ms_apart_and_do_not_wake_their_sender() {
     let outbox = Outbox::new().await;
     let node = Node::start(&outbox).await;
     // Listening has begun: that is one.
-    tokio::time::timeout(SOON, node.wake.notified()).await.unwrap();
-    let (_listens, mut heard) = eavesdrop(&outbox).await;
+    tokio::time::timeout(DEADLINE, node.wake.notified()).await.unwrap();
+    let (_listens, mut received) = listen_for_notifications(&outbox).await;
     let begun = std::time::Instant::now();
     let mut woken = 0usize;
     while begun.elapsed() < Duration::from_millis(500) {
         node.wake.wake();
         woken += 1;
-        tokio::time::timeout(SOON, node.wake.notified()).await.unwrap();
+        tokio::time::timeout(DEADLINE, node.wake.notified()).await.unwrap();
         tokio::task::yield_now().await;
     }
     let most = usize::try_from(begun.elapsed().as_millis() / 20).unwrap() + 4;
     // What is told last is heard last: the sessions of one server hear in one order.
     outbox.sql.batch_execute("NOTIFY surehook_work, 'the last word'").await.unwrap();
-    tokio::time::timeout(SOON, node.wake.notified()).await.unwrap();
-    let mut told = 0;
-    while tokio::time::timeout(SOON, heard.recv()).await.unwrap().unwrap().is_empty() {
-        told += 1;
+    tokio::time::timeout(DEADLINE, node.wake.notified()).await.unwrap();
+    let mut notified = 0;
+    while tokio::time::timeout(DEADLINE, received.recv()).await.unwrap().unwrap().is_empty() {
+        notified += 1;
     }
-    assert!(told >= 1 && woken > 2 * told && told <= most, "{woken} wake-ups, told {told} times, at most {most}");
+    assert!(
+        notified >= 1 && woken > 2 * notified && notified <= most,
+        "{woken} wake-ups, told {notified} times, at most {most}"
+    );
     // Nothing of what it told itself has come back.
-    let none = tokio::time::timeout(Duration::from_millis(1), node.wake.notified()).await;
-    assert!(none.is_err(), "its own news woke it");
+    assert!(node.wake.notified().now_or_never().is_none(), "its own notification woke it");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_listener_that_is_killed_again_and_again_loses_nothing() {
+async fn repeatedly_killed_listener_loses_no_event() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(5))).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -178,13 +177,13 @@ async fn a_listener_that_is_killed_again_and_again_loses_nothing() {
     let kill = format!("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE {LISTENERS}");
     for round in 1..=5usize {
         for n in 0..50 {
-            producer.tell(&format!("key-{}", n % 10), b"{}").await;
+            producer.record_event(&format!("key-{}", n % 10), b"{}").await;
             if n == 25 {
                 assert!(outbox.count(&kill).await >= 1);
             }
         }
-        producer.listens(1 + round).await;
-        other.listens(1 + round).await;
+        producer.wait_until_listening(1 + round).await;
+        other.wait_until_listening(1 + round).await;
     }
     receiver.wait_for(250).await;
     outbox.drained().await;
@@ -196,7 +195,7 @@ async fn a_listener_that_is_killed_again_and_again_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_restart_of_the_database_under_load_loses_nothing() {
+async fn database_restart_under_load_loses_no_event() {
     let cluster = Cluster::start(Settings::default()).await;
     let admin = postgres::connect(&cluster.url("postgres")).await;
     admin.batch_execute("CREATE DATABASE outbox").await.unwrap();
@@ -217,16 +216,16 @@ async fn a_restart_of_the_database_under_load_loses_nothing() {
     .unwrap();
     let worker = other.worker(Duration::from_secs(1));
     for n in 0..60 {
-        producer.tell(&format!("key-{}", n % 10), b"{}").await;
+        producer.record_event(&format!("key-{}", n % 10), b"{}").await;
     }
     cluster.restart().await;
-    producer.listens(2).await;
-    other.listens(2).await;
+    producer.wait_until_listening(2).await;
+    other.wait_until_listening(2).await;
     for n in 0..60 {
-        producer.tell(&format!("key-{}", n % 10), b"{}").await;
+        producer.record_event(&format!("key-{}", n % 10), b"{}").await;
     }
     let sql = postgres::connect(&url).await;
-    eventually(SOON, async || {
+    eventually(DEADLINE, async || {
         let open = "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL";
         (sql.query_one(open, &[]).await.unwrap().get::<_, i64>(0) == 0).then_some(())
     })
@@ -239,7 +238,7 @@ async fn a_restart_of_the_database_under_load_loses_nothing() {
 }
 
 #[tokio::test]
-async fn without_news_polling_alone_delivers_what_anybody_enqueues() {
+async fn polling_delivers_without_notifications() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -256,7 +255,7 @@ async fn without_news_polling_alone_delivers_what_anybody_enqueues() {
 }
 
 #[tokio::test]
-async fn behind_a_pooler_nothing_is_listened_for_and_those_who_can_listen_are_told() {
+async fn node_behind_a_pooler_notifies_but_does_not_listen() {
     let outbox = Outbox::new().await;
     let Some(pgbouncer) = Pgbouncer::start(postgres::shared().await, 2).await else { return };
     let url = pgbouncer.url(outbox.test_database.name());
@@ -266,7 +265,7 @@ async fn behind_a_pooler_nothing_is_listened_for_and_those_who_can_listen_are_to
     let other = Node::start(&outbox).await;
     let worker = other.worker(NEVER);
     for n in 0..20 {
-        producer.tell(&format!("key-{n}"), b"{}").await;
+        producer.record_event(&format!("key-{n}"), b"{}").await;
     }
     receiver.wait_for(20).await;
     assert_eq!(producer.began.load(Ordering::SeqCst), 0);

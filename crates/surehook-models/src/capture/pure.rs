@@ -12,7 +12,7 @@ use surehook::capture::transitions;
 pub use surehook::capture::transitions::Evidence;
 use surehook::capture::trim::{Told, keep_from};
 
-use super::disk::{Line, Place, Value};
+use super::disk::{Line, Offset, Value};
 
 const KIND: gix::hash::Kind = gix::hash::Kind::Sha1;
 
@@ -22,7 +22,7 @@ pub struct Cursor {
     /// The value.
     pub value: Value,
     /// The end of the captured part of the reflog.
-    pub place: Place,
+    pub offset: Offset,
     /// The number of captured updates.
     pub seq: u8,
 }
@@ -37,12 +37,12 @@ pub struct Step {
     /// The evidence for the update.
     pub evidence: Evidence,
     /// The cursor's position after capturing it.
-    pub place: Place,
+    pub offset: Offset,
 }
 
 impl Hash for Step {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.before, self.after, self.evidence as u8, self.place).hash(state);
+        (self.before, self.after, self.evidence as u8, self.offset).hash(state);
     }
 }
 
@@ -52,50 +52,50 @@ pub struct Derived {
     /// The updates to record.
     pub steps: Vec<Step>,
     /// A new cursor position that needs no event.
-    pub moved: Option<Place>,
+    pub moved: Option<Offset>,
 }
 
 type Question = (Cursor, Value, Option<Vec<Line>>);
 
 thread_local! {
-    static ANSWERS: RefCell<HashMap<Question, Derived>> = RefCell::default();
+    static RESPONSES: RefCell<HashMap<Question, Derived>> = RefCell::default();
 }
 
 /// Derives the updates between the cursor and the disk.
 pub fn derive(cursor: Cursor, disk: Value, log: Option<&[Line]>) -> Derived {
     // The number of steps told so far changes nothing in the answer.
     let question = (Cursor { seq: 0, ..cursor }, disk, log.map(<[Line]>::to_vec));
-    ANSWERS.with_borrow_mut(|answers| {
-        answers.entry(question).or_insert_with(|| ask(cursor, disk, log.unwrap_or_default(), log.is_some())).clone()
+    RESPONSES.with_borrow_mut(|responses| {
+        responses.entry(question).or_insert_with(|| ask(cursor, disk, log.unwrap_or_default(), log.is_some())).clone()
     })
 }
 
 /// Returns the number of leading lines that `trim` removes.
 pub fn lines_to_trim(cursor: Cursor, lines: &[Line]) -> usize {
     let bytes = bytes(lines);
-    let from = keep_from(&bytes, Told::Before(there(cursor.place)), i64::MAX, KIND).unwrap_or(0);
+    let from = keep_from(&bytes, Told::Before(to_product(cursor.offset)), i64::MAX, KIND).unwrap_or(0);
     usize::try_from(from).unwrap_or(0) / line_bytes()
 }
 
 fn ask(cursor: Cursor, disk: Value, lines: &[Line], is_there: bool) -> Derived {
     let real =
-        transitions::Cursor { value: id(cursor.value), place: Some(there(cursor.place)), seq: cursor.seq.into() };
+        transitions::Cursor { value: id(cursor.value), place: Some(to_product(cursor.offset)), seq: cursor.seq.into() };
     let log = if is_there {
         reflog::Log::read(bytes(lines).as_slice(), real.place, KIND).unwrap_or(reflog::Log::EMPTY)
     } else {
         reflog::Log::EMPTY
     };
-    let known: Vec<Line> = lines.iter().copied().chain(cursor.place.line).chain(cursor.place.birth).collect();
+    let known: Vec<Line> = lines.iter().copied().chain(cursor.offset.line).chain(cursor.offset.birth).collect();
     let derived = transitions::derive(&real, id(disk), &log);
     let step = |step: &transitions::Transition| Step {
         before: value(step.before),
         after: value(step.after),
         evidence: step.evidence,
-        place: back(step.place, &known),
+        offset: to_model(step.place, &known),
     };
     Derived {
         steps: derived.transitions.iter().map(step).collect(),
-        moved: derived.moved.map(|place| back(place, &known)),
+        moved: derived.moved.map(|offset| to_model(offset, &known)),
     }
 }
 
@@ -124,19 +124,19 @@ fn hash(line: Line) -> [u8; 32] {
     Sha256::digest(text(&line)).into()
 }
 
-fn there(place: Place) -> reflog::Place {
+fn to_product(offset: Offset) -> reflog::Place {
     reflog::Place {
-        offset: u64::from(place.lines) * line_bytes() as u64,
-        line_hash: place.line.map(hash),
-        birth_hash: place.birth.map(hash),
+        offset: u64::from(offset.lines) * line_bytes() as u64,
+        line_hash: offset.line.map(hash),
+        birth_hash: offset.birth.map(hash),
     }
 }
 
-fn back(place: reflog::Place, known: &[Line]) -> Place {
+fn to_model(offset: reflog::Place, known: &[Line]) -> Offset {
     let find = |wanted: [u8; 32]| known.iter().copied().find(|line| hash(*line) == wanted);
-    Place {
-        lines: u8::try_from(place.offset / line_bytes() as u64).unwrap_or(u8::MAX),
-        line: place.line_hash.and_then(find),
-        birth: place.birth_hash.and_then(find),
+    Offset {
+        lines: u8::try_from(offset.offset / line_bytes() as u64).unwrap_or(u8::MAX),
+        line: offset.line_hash.and_then(find),
+        birth: offset.birth_hash.and_then(find),
     }
 }

@@ -2,14 +2,14 @@
 //! lose the response to a commit, or be restored.
 //!
 //! Steps of different processes interleave freely. [`run`] has the steps of a capture, [`push`] those of a push, and
-//! [`truth`] the properties.
+//! [`properties`] the properties.
 
 pub mod disk;
+pub mod properties;
 pub mod pure;
 pub mod push;
 pub mod run;
 pub mod settings;
-pub mod truth;
 
 use std::collections::BTreeSet;
 
@@ -18,12 +18,12 @@ use stateright::{Model, Property};
 use self::disk::{Disk, Value};
 use self::pure::Cursor;
 use self::push::Push;
-use self::run::Announcer;
+use self::run::Capturer;
 pub use self::settings::{Bounds, Guards, World};
 
 /// The model.
 #[derive(Clone, Copy, Debug)]
-pub struct Announce {
+pub struct CaptureModel {
     /// The limits of the search.
     pub bounds: Bounds,
     /// The enabled safeguards.
@@ -32,7 +32,7 @@ pub struct Announce {
     pub world: World,
 }
 
-impl Announce {
+impl CaptureModel {
     /// Creates a model with all safeguards and the default environment.
     pub fn new(bounds: Bounds) -> Self {
         Self { bounds, guards: Guards::ALL, world: World::default() }
@@ -54,7 +54,7 @@ pub struct Database {
 
 /// A numbered event that a receiver may have seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Told {
+pub struct CommittedEvent {
     /// Epoch and number.
     pub number: (u8, u8),
     /// Before and after.
@@ -71,7 +71,7 @@ pub struct State {
     /// A backup of the database.
     pub copy: Option<Database>,
     /// The capturing processes.
-    pub announcers: Vec<Announcer>,
+    pub capturers: Vec<Capturer>,
     /// Running pushes.
     pub pushes: Vec<Push>,
     /// The server has completed a capture since it started.
@@ -79,13 +79,13 @@ pub struct State {
     /// The ref's actual updates.
     pub history: Vec<(Value, Value)>,
     /// Every event ever committed, including those lost in a restore. Tracked only if restores are enabled.
-    pub told: BTreeSet<Told>,
+    pub committed: BTreeSet<CommittedEvent>,
     /// An update was captured without its reflog entry.
     pub guessed: bool,
     /// A push reported success before its event was committed.
     pub verdict_came_early: bool,
     /// The server was killed between a ref update and its capture.
-    pub died_untold: bool,
+    pub killed_before_capture: bool,
     /// Consumption of the bounds.
     pub used: Used,
 }
@@ -132,7 +132,7 @@ pub enum Action {
     /// `capture::accept::accept_push`, and its commit.
     AcceptPush(usize),
     /// The same, but the response to the commit is lost.
-    AcceptPushUnheard(usize),
+    AcceptPushResponseLost(usize),
     /// The same, but the transaction rolls back after the reservation is written.
     AcceptPushRolledBack(usize),
     /// `folder::write_high_water`, the last step of a run.
@@ -152,18 +152,18 @@ pub enum Action {
     Trim,
 }
 
-impl Model for Announce {
+impl Model for CaptureModel {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State { announcers: vec![Announcer::Idle; self.bounds.announcers], ..State::default() }]
+        vec![State { capturers: vec![Capturer::Idle; self.bounds.capturers], ..State::default() }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         self.actions_of_pushes(state, actions);
-        for announcer in 0..state.announcers.len() {
-            self.actions_of_announcer(state, announcer, actions);
+        for capturer in 0..state.capturers.len() {
+            self.actions_of_capturer(state, capturer, actions);
         }
         let (bounds, used) = (&self.bounds, &state.used);
         if used.kills_of_server < bounds.kills_of_server {
@@ -203,8 +203,8 @@ impl Model for Announce {
                 state.used.trims += 1;
                 let cursor = state.database.cursor;
                 let log = state.disk.log.as_mut()?;
-                let told = pure::lines_to_trim(cursor, &log.lines);
-                let count = if self.guards.trim_only_told { told } else { log.lines.len() - 1 };
+                let committed = pure::lines_to_trim(cursor, &log.lines);
+                let count = if self.guards.trim_only_captured { committed } else { log.lines.len() - 1 };
                 log.lines.drain(..count);
                 // The new log is another file.
                 state.disk.inodes += 1;
@@ -213,7 +213,7 @@ impl Model for Announce {
                     return None;
                 }
             }
-            other => self.announcer_steps(&mut state, other)?,
+            other => self.capturer_steps(&mut state, other)?,
         }
         // What changes nothing is no step.
         (state != *last).then_some(state)
@@ -221,20 +221,24 @@ impl Model for Announce {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(truth::INVENTED, truth::nothing_is_invented),
-            Property::always(truth::LOST, truth::nothing_is_lost),
-            Property::always(truth::GUESSED, |model: &Self, state: &State| model.bounds.restores > 0 || !state.guessed),
-            Property::always(truth::NUMBERS, truth::numbers_are_given_once),
-            Property::always(truth::ONE_EPOCH, |_, state: &State| state.used.restores > 0 || state.used.epochs == 0),
-            Property::always(truth::VERDICT, |_, state: &State| !state.verdict_came_early),
-            Property::sometimes(truth::MADE_GOOD, |model: &Self, state: &State| {
-                state.died_untold && state.pushes.is_empty() && truth::is_all_told(model, state)
+            Property::always(properties::INVENTED, properties::nothing_is_invented),
+            Property::always(properties::LOST, properties::nothing_is_lost),
+            Property::always(properties::GUESSED, |model: &Self, state: &State| {
+                model.bounds.restores > 0 || !state.guessed
             }),
-            Property::sometimes(truth::TOLD_AGAIN, truth::is_told_again),
-            Property::sometimes(truth::ALL_TOLD, |model: &Self, state: &State| {
+            Property::always(properties::NUMBERS, properties::numbers_are_given_once),
+            Property::always(properties::ONE_EPOCH, |_, state: &State| {
+                state.used.restores > 0 || state.used.epochs == 0
+            }),
+            Property::always(properties::VERDICT, |_, state: &State| !state.verdict_came_early),
+            Property::sometimes(properties::CAPTURED_AFTER_KILL, |model: &Self, state: &State| {
+                state.killed_before_capture && state.pushes.is_empty() && properties::is_all_captured(model, state)
+            }),
+            Property::sometimes(properties::CAPTURED_AGAIN, properties::is_captured_again),
+            Property::sometimes(properties::ALL_CAPTURED, |model: &Self, state: &State| {
                 state.used.pushes == model.bounds.pushes
                     && state.history.len() == usize::from(model.bounds.pushes)
-                    && truth::is_all_told(model, state)
+                    && properties::is_all_captured(model, state)
             }),
         ]
     }

@@ -1,4 +1,4 @@
-//! What the tests of back-fills share: numbered events, jobs that are worked on, and what an endpoint was told.
+//! Fixtures for backfill tests: numbered events, job steps and the deliveries of an endpoint.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ use surehook_outbox::store::jobs::{Backfill, Job, Stepped, count_backfill, creat
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::common::{Outbox, SOON};
+use crate::common::{DEADLINE, Outbox};
 
 /// Nobody waits for the rate.
 pub(crate) const RATE: i32 = 100_000;
 
 impl Outbox {
     /// Each of these aggregates gets events from `from` to `to`, which say their aggregate and number.
-    pub(crate) async fn numbered(&self, aggregates: &[&str], from: usize, to: usize) {
+    pub(crate) async fn record_numbered(&self, aggregates: &[&str], from: usize, to: usize) {
         for n in from..to {
             for aggregate in aggregates {
-                self.tell_quietly(aggregate, format!("{aggregate} {n}").as_bytes()).await;
+                self.record_without_wake(aggregate, format!("{aggregate} {n}").as_bytes()).await;
             }
         }
     }
@@ -38,22 +38,22 @@ impl Outbox {
         count_backfill(&self.database, endpoint, since).await.unwrap().iter().map(|count| count.items).sum()
     }
 
-    pub(crate) async fn one_step(&self, job: &Job) -> Stepped {
+    pub(crate) async fn step_once(&self, job: &Job) -> Stepped {
         step(&self.database, Some(job.job_id), |_| None, "test").await.unwrap()
     }
 
     /// Works on a job until it has ended, and says how it stands.
-    pub(crate) async fn work_to_the_end(&self, job: &Job) -> Job {
+    pub(crate) async fn run_to_completion(&self, job: &Job) -> Job {
         // The deadline applies to each step that makes progress, because a long job is slow on a busy machine.
         let has_ended = async || loop {
-            match self.one_step(job).await {
+            match self.step_once(job).await {
                 Stepped::Did { ended, done, .. } if ended || done > 0 => return Some(ended),
                 Stepped::Did { .. } => {}
                 Stepped::Nothing { .. } => return None,
                 failed @ Stepped::Failed { .. } => panic!("{failed:?}"),
             }
         };
-        while !surehook_testkit::eventually(SOON, &has_ended).await {}
+        while !surehook_testkit::eventually(DEADLINE, &has_ended).await {}
         self.job(job).await
     }
 
@@ -103,12 +103,12 @@ pub(crate) fn new_endpoint(name: &str, url: &str) -> NewEndpoint {
 }
 
 pub(crate) fn by_aggregate(payloads: impl Iterator<Item = String>) -> BTreeMap<String, Vec<usize>> {
-    let mut told: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    let mut enqueued: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for payload in payloads {
         let (aggregate, n) = payload.split_once(' ').unwrap();
-        told.entry(aggregate.to_owned()).or_default().push(n.parse().unwrap());
+        enqueued.entry(aggregate.to_owned()).or_default().push(n.parse().unwrap());
     }
-    told
+    enqueued
 }
 
 /// Each of these aggregates with all numbers below `to`, in order.

@@ -1,17 +1,17 @@
 //! The steps of one capture: `Run::round`, the snapshot and `accept_push`. The process can be killed between any two.
 
-use super::disk::{HighWater, LogFile, Place, Reservation, Value};
+use super::disk::{HighWater, LogFile, Offset, Reservation, Value};
 use super::pure::{Cursor, Derived, Evidence, Step, derive};
 use super::push::run_begins;
-use super::{Action, Announce, State, Told};
+use super::{Action, CaptureModel, CommittedEvent, State};
 
 /// The progress of a capturing process, with the data that it has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Announcer {
+pub enum Capturer {
     /// Between two runs.
     #[default]
     Idle,
-    /// It knows the cursor; crash point `announce.cursors_read`.
+    /// It knows the cursor; crash point `capture.cursors_read`.
     CursorsRead(Cursor),
     /// It has read the log.
     LogRead(Cursor, Option<LogFile>),
@@ -19,7 +19,7 @@ pub enum Announcer {
     RefRead(Cursor, Option<LogFile>, Value),
     /// It found updates that the reflog does not explain.
     Doubtful(Cursor, Vec<Step>),
-    /// It has the updates and the high-water mark; crash point `announce.disk_read`.
+    /// It has the updates and the high-water mark; crash point `capture.disk_read`.
     Prepared(Cursor, Vec<Step>, Option<HighWater>),
     /// It has committed; crash point `accept_push.committed`.
     Committed(HighWater),
@@ -29,37 +29,38 @@ pub enum Announcer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Every update was captured.
-    Told,
+    CommittedEvent,
     /// It succeeded, but the ref kept changing.
     Unsettled,
     /// It failed.
     Failed,
 }
 
-impl Announce {
-    pub(super) fn actions_of_announcer(&self, state: &State, index: usize, actions: &mut Vec<Action>) {
+impl CaptureModel {
+    pub(super) fn actions_of_capturer(&self, state: &State, index: usize, actions: &mut Vec<Action>) {
         let may_break = state.used.outages < self.bounds.outages;
-        match &state.announcers[index] {
-            Announcer::Idle => {
+        match &state.capturers[index] {
+            Capturer::Idle => {
                 actions.push(Action::ReadRefs(index));
                 return;
             }
-            Announcer::CursorsRead(_) => actions.push(Action::ReadLog(index)),
-            Announcer::LogRead(..) => actions.push(Action::ReadLoose(index)),
-            Announcer::RefRead(_, log, _) => {
+            Capturer::CursorsRead(_) => actions.push(Action::ReadLog(index)),
+            Capturer::LogRead(..) => actions.push(Action::ReadLoose(index)),
+            Capturer::RefRead(_, log, _) => {
                 actions.push(Action::LogStamp(index));
-                if self.world.looks_run_out && LogFile::stamp(log.as_ref()) != LogFile::stamp(state.disk.log.as_ref()) {
+                if self.world.rereads_run_out && LogFile::stamp(log.as_ref()) != LogFile::stamp(state.disk.log.as_ref())
+                {
                     actions.push(Action::GiveUpUnsettled(index));
                 }
             }
-            Announcer::Doubtful(..) => actions.push(Action::Confirm(index)),
-            Announcer::Prepared(..) => {
+            Capturer::Doubtful(..) => actions.push(Action::Confirm(index)),
+            Capturer::Prepared(..) => {
                 actions.push(Action::AcceptPush(index));
                 if may_break {
-                    actions.extend([Action::AcceptPushUnheard(index), Action::AcceptPushRolledBack(index)]);
+                    actions.extend([Action::AcceptPushResponseLost(index), Action::AcceptPushRolledBack(index)]);
                 }
             }
-            Announcer::Committed(_) => {
+            Capturer::Committed(_) => {
                 actions.push(Action::WriteHighWater(index));
                 return;
             }
@@ -69,7 +70,7 @@ impl Announce {
         }
     }
 
-    pub(super) fn announcer_steps(&self, state: &mut State, action: Action) -> Option<()> {
+    pub(super) fn capturer_steps(&self, state: &mut State, action: Action) -> Option<()> {
         let (Action::ReadRefs(index)
         | Action::ReadLog(index)
         | Action::ReadLoose(index)
@@ -77,59 +78,59 @@ impl Announce {
         | Action::GiveUpUnsettled(index)
         | Action::Confirm(index)
         | Action::AcceptPush(index)
-        | Action::AcceptPushUnheard(index)
+        | Action::AcceptPushResponseLost(index)
         | Action::AcceptPushRolledBack(index)
         | Action::WriteHighWater(index)
         | Action::BreakOff(index)) = action
         else {
             return None;
         };
-        let announcer = std::mem::take(&mut state.announcers[index]);
-        match (action, announcer) {
-            (Action::ReadRefs(_), Announcer::Idle) => {
+        let capturer = std::mem::take(&mut state.capturers[index]);
+        match (action, capturer) {
+            (Action::ReadRefs(_), Capturer::Idle) => {
                 if index == 0 {
                     run_begins(state);
                 }
-                state.announcers[index] = Announcer::CursorsRead(state.database.cursor);
+                state.capturers[index] = Capturer::CursorsRead(state.database.cursor);
             }
-            (Action::ReadLog(_), Announcer::CursorsRead(cursor)) => {
-                state.announcers[index] = Announcer::LogRead(cursor, state.disk.log.clone());
+            (Action::ReadLog(_), Capturer::CursorsRead(cursor)) => {
+                state.capturers[index] = Capturer::LogRead(cursor, state.disk.log.clone());
             }
-            (Action::ReadLoose(_), Announcer::LogRead(cursor, log)) => {
-                state.announcers[index] = Announcer::RefRead(cursor, log, state.disk.value);
+            (Action::ReadLoose(_), Capturer::LogRead(cursor, log)) => {
+                state.capturers[index] = Capturer::RefRead(cursor, log, state.disk.value);
             }
-            (Action::LogStamp(_), Announcer::RefRead(cursor, log, value)) => {
+            (Action::LogStamp(_), Capturer::RefRead(cursor, log, value)) => {
                 self.log_stamp(state, index, cursor, log.as_ref(), value);
             }
             (Action::GiveUpUnsettled(_), _) => self.end(state, index, Outcome::Unsettled),
-            (Action::Confirm(_), Announcer::Doubtful(cursor, steps)) => {
+            (Action::Confirm(_), Capturer::Doubtful(cursor, steps)) => {
                 if steps.last().is_some_and(|step| step.after == state.disk.value) {
                     self.prepared(state, index, cursor, steps);
                 } else {
-                    state.announcers[index] = Announcer::CursorsRead(state.database.cursor);
+                    state.capturers[index] = Capturer::CursorsRead(state.database.cursor);
                 }
             }
-            (Action::AcceptPush(_), Announcer::Prepared(cursor, steps, mark)) => {
-                state.announcers[index] = match self.accept_push(state, cursor, &steps, mark) {
-                    Some(mark) => Announcer::Committed(mark),
+            (Action::AcceptPush(_), Capturer::Prepared(cursor, steps, mark)) => {
+                state.capturers[index] = match self.accept_push(state, cursor, &steps, mark) {
+                    Some(mark) => Capturer::Committed(mark),
                     // Raced: it looks again.
-                    None => Announcer::CursorsRead(state.database.cursor),
+                    None => Capturer::CursorsRead(state.database.cursor),
                 };
             }
-            (Action::AcceptPushUnheard(_), Announcer::Prepared(cursor, steps, mark)) => {
+            (Action::AcceptPushResponseLost(_), Capturer::Prepared(cursor, steps, mark)) => {
                 state.used.outages += 1;
                 self.accept_push(state, cursor, &steps, mark);
                 self.end(state, index, Outcome::Failed);
             }
-            (Action::WriteHighWater(_), Announcer::Committed(mark)) => {
+            (Action::WriteHighWater(_), Capturer::Committed(mark)) => {
                 state.disk.write_high_water(mark);
-                self.end(state, index, Outcome::Told);
+                self.end(state, index, Outcome::CommittedEvent);
             }
-            (Action::AcceptPushRolledBack(_), Announcer::Prepared(cursor, steps, mark)) => {
+            (Action::AcceptPushRolledBack(_), Capturer::Prepared(cursor, steps, mark)) => {
                 state.used.outages += 1;
-                let before = (state.database.clone(), state.told.clone());
+                let before = (state.database.clone(), state.committed.clone());
                 self.accept_push(state, cursor, &steps, mark);
-                (state.database, state.told) = before;
+                (state.database, state.committed) = before;
                 self.end(state, index, Outcome::Failed);
             }
             (Action::BreakOff(_), _) => {
@@ -143,7 +144,7 @@ impl Announce {
 
     /// A run is over.
     pub(super) fn end(&self, state: &mut State, index: usize, outcome: Outcome) {
-        state.announcers[index] = Announcer::Idle;
+        state.capturers[index] = Capturer::Idle;
         if index == 0 {
             self.run_ended(state, outcome);
         }
@@ -152,21 +153,21 @@ impl Announce {
     /// The ref and its reflog are consistent only if the reflog did not change while the ref was read.
     fn log_stamp(&self, state: &mut State, index: usize, cursor: Cursor, log: Option<&LogFile>, value: Value) {
         let is_same = LogFile::stamp(log) == LogFile::stamp(state.disk.log.as_ref());
-        if self.guards.log_looked_at_again && !is_same {
-            state.announcers[index] = Announcer::CursorsRead(cursor);
+        if self.guards.log_is_reread && !is_same {
+            state.capturers[index] = Capturer::CursorsRead(cursor);
             return;
         }
         let Derived { steps, moved } = self.derive(cursor, value, log);
         if steps.iter().any(|step| step.evidence == Evidence::Unexplained) {
-            state.announcers[index] = Announcer::Doubtful(cursor, steps);
+            state.capturers[index] = Capturer::Doubtful(cursor, steps);
         } else if steps.is_empty() {
             // `store::announce::move_places`: only where the cursor has not moved meanwhile.
-            if let Some(place) = moved
+            if let Some(offset) = moved
                 && state.database.cursor.seq == cursor.seq
             {
-                state.database.cursor.place = place;
+                state.database.cursor.offset = offset;
             }
-            self.end(state, index, Outcome::Told);
+            self.end(state, index, Outcome::CommittedEvent);
         } else {
             self.prepared(state, index, cursor, steps);
         }
@@ -175,17 +176,17 @@ impl Announce {
     fn derive(&self, cursor: Cursor, value: Value, log: Option<&LogFile>) -> Derived {
         let lines = log.map(|log| log.lines.as_slice());
         let mut derived = derive(cursor, value, lines);
-        if !self.guards.place_stays
+        if !self.guards.offset_stays
             && let (Some(lines), Some(newest)) = (lines, derived.steps.last_mut())
         {
             let count = u8::try_from(lines.len()).unwrap_or(u8::MAX);
-            newest.place = Place { lines: count, line: lines.last().copied(), birth: lines.first().copied() };
+            newest.offset = Offset { lines: count, line: lines.last().copied(), birth: lines.first().copied() };
         }
         derived
     }
 
     fn prepared(&self, state: &mut State, index: usize, cursor: Cursor, steps: Vec<Step>) {
-        state.announcers[index] = Announcer::Prepared(cursor, steps, state.disk.mark);
+        state.capturers[index] = Capturer::Prepared(cursor, steps, state.disk.mark);
     }
 
     /// The capture transaction. Returns `None` if another capture won the race.
@@ -225,11 +226,11 @@ impl Announce {
             if self.bounds.restores > 0 {
                 let sequence = u8::try_from(state.database.events.len()).unwrap_or(u8::MAX);
                 let number = (state.database.epoch, sequence);
-                state.told.insert(Told { number, step: (step.before, step.after) });
+                state.committed.insert(CommittedEvent { number, step: (step.before, step.after) });
             }
         }
-        let told = u8::try_from(steps.len()).unwrap_or(u8::MAX);
-        state.database.cursor = Cursor { value: last.after, place: last.place, seq: read.seq + told };
-        Some(HighWater { sequence: last_sequence + told, epoch: state.database.epoch })
+        let committed = u8::try_from(steps.len()).unwrap_or(u8::MAX);
+        state.database.cursor = Cursor { value: last.after, offset: last.offset, seq: read.seq + committed };
+        Some(HighWater { sequence: last_sequence + committed, epoch: state.database.epoch })
     }
 }

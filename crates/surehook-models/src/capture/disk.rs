@@ -16,7 +16,7 @@ pub struct Line {
 
 /// A position in a reflog. Mirrors `capture::reflog::Place`, in lines instead of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Place {
+pub struct Offset {
     /// The number of preceding lines.
     pub lines: u8,
     /// The line that ends here.

@@ -1,11 +1,11 @@
-//! Windows over sockets: the concurrency that a receiver bears is found, a silent one is left in peace and comes back by itself.
+//! Adaptive concurrency, the circuit breaker and rate limits, against a real receiver.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{Outbox, SOON};
+use crate::common::Outbox;
 use surehook_testkit::receiver::{Answer, Receiver};
 
 /// Texts of the form key/number arrive in the order of their numbers, first arrivals counted.
@@ -20,26 +20,32 @@ fn assert_in_order(receiver: &Receiver) {
     }
 }
 
+/// Enqueues `events` events in each of 100 lanes, with bodies of the form key/number.
+async fn fill_lanes(outbox: &Outbox, events: i32) {
+    let sql =
+        "SELECT count(outbox_enqueue('Happened', key::text, convert_to(format('%s/%s', key, $1::integer), 'UTF8')))
+                 FROM generate_series(0, 99) AS key";
+    for number in 1..=events {
+        outbox.sql.execute(sql, &[&number]).await.unwrap();
+    }
+}
+
 #[tokio::test]
-async fn the_circuit_of_a_silent_endpoint_opens_probes_and_closes_by_itself() {
+async fn circuit_opens_for_an_unavailable_endpoint_and_closes_after_a_probe() {
     let outbox = Outbox::new().await;
     let is_up = Arc::new(AtomicBool::new(false));
     let up = Arc::clone(&is_up);
     let receiver =
         Receiver::start(move |_| if up.load(Ordering::SeqCst) { Answer::status(200) } else { Answer::Reset }).await;
     outbox.endpoint("ci", &receiver.url("/"), "retry_max_delay_ms = 60000, max_unanswered = 3").await;
-    for number in 1..=3 {
-        for key in 0..100 {
-            outbox.tell_quietly(&format!("{key}"), format!("{key}/{number}").as_bytes()).await;
-        }
-    }
+    fill_lanes(&outbox, 3).await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_windows WHERE circuit = 'open' AND next_probe_at IS NOT NULL").await;
     // Whoever asks now sees one probe at a time and nothing else: of the hundred lanes most were never tried.
     let tried = receiver.requests().len();
     assert!((50..=70).contains(&tried), "{tried} requests went out before the circuit opened");
     // What is told meanwhile waits with the rest.
-    outbox.tell("100", "100/1").await;
+    outbox.record_event("100", "100/1").await;
     is_up.store(true, Ordering::SeqCst);
     surehook_testkit::eventually(Duration::from_secs(100), async || {
         // Those that were tried wait for their own time, which is not what this test is about.
@@ -56,15 +62,11 @@ async fn the_circuit_of_a_silent_endpoint_opens_probes_and_closes_by_itself() {
 }
 
 #[tokio::test]
-async fn the_window_finds_the_concurrency_of_a_slow_receiver() {
+async fn concurrency_limit_grows_for_a_slow_receiver() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(50))).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
-    for number in 1..=20 {
-        for key in 0..100 {
-            outbox.tell_quietly(&format!("{key}"), format!("{key}/{number}").as_bytes()).await;
-        }
-    }
+    fill_lanes(&outbox, 20).await;
     let worker = outbox.worker();
     outbox.until("SELECT coalesce(max(in_flight_limit), 0) > 32 FROM outbox_windows").await;
     outbox.drained().await;
@@ -75,32 +77,36 @@ async fn the_window_finds_the_concurrency_of_a_slow_receiver() {
 }
 
 #[tokio::test]
-async fn a_limit_per_second_is_kept() {
+async fn rate_limit_spaces_out_requests() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "rate_max_per_s = 10").await;
     for key in 0..15 {
-        outbox.tell_quietly(&format!("{key}"), b"x").await;
+        outbox.record_without_wake(&format!("{key}"), b"x").await;
     }
     let began = Instant::now();
     let worker = outbox.worker();
     receiver.wait_for(15).await;
     assert!(began.elapsed() >= Duration::from_millis(1400), "15 requests took {:?}", began.elapsed());
-    tokio::time::timeout(SOON, outbox.drained()).await.unwrap();
+    outbox.drained().await;
     worker.stop().await;
 }
 
 #[tokio::test]
-async fn large_bodies_are_not_read_ahead_without_end() {
+async fn large_bodies_are_delivered_once_and_in_order() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     for number in 1..=12u8 {
-        outbox.tell_quietly("a", &vec![number; 200_000]).await;
+        outbox.record_without_wake("a", &vec![number; 200_000]).await;
     }
     let worker = outbox.worker();
     outbox.drained().await;
     worker.stop().await;
-    let told: Vec<(u8, usize)> = receiver.requests().iter().map(|r| (r.body[0], r.body.len())).collect();
-    assert_eq!(told, (1..=12).map(|number| (number, 200_000)).collect::<Vec<_>>(), "all of them, once and in order");
+    let received: Vec<(u8, usize)> = receiver.requests().iter().map(|r| (r.body[0], r.body.len())).collect();
+    assert_eq!(
+        received,
+        (1..=12).map(|number| (number, 200_000)).collect::<Vec<_>>(),
+        "all of them, once and in order"
+    );
 }

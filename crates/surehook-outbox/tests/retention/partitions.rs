@@ -1,4 +1,4 @@
-//! Which weeks go and which stay.
+//! The choice of partitions to drop.
 
 use std::cell::Cell;
 
@@ -6,28 +6,41 @@ use surehook_outbox::Database;
 use surehook_outbox::store::operate::{DeliveryFilter, DeliveryStatus, list_deliveries};
 use uuid::Uuid;
 
-use super::aged::Made;
-use super::locks::enqueue_unblocked;
+use super::fixture::DeliveryState;
 use crate::common::Outbox;
 
 #[tokio::test]
-async fn of_every_state_only_what_has_ended_goes() {
+async fn only_partitions_of_finished_deliveries_are_dropped() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    let staying = [Made::Pending, Made::Retrying, Made::InFlight, Made::Blocked, Made::Dead, Made::Replaying];
-    let going = [Made::Published, Made::Skipped, Made::Cancelled, Made::Settled, Made::Replaced, Made::Dismissed];
+    let staying = [
+        DeliveryState::Pending,
+        DeliveryState::Retrying,
+        DeliveryState::InFlight,
+        DeliveryState::Blocked,
+        DeliveryState::Dead,
+        DeliveryState::Replaying,
+    ];
+    let going = [
+        DeliveryState::Published,
+        DeliveryState::Skipped,
+        DeliveryState::Cancelled,
+        DeliveryState::Settled,
+        DeliveryState::Replaced,
+        DeliveryState::Dismissed,
+    ];
     let mut kept: Vec<(i32, Uuid, String)> = Vec::new();
     for (ago, made) in (52..).zip(staying) {
-        for made in [made, Made::Published] {
-            let delivery = outbox.made(ci, made, ago).await;
+        for made in [made, DeliveryState::Published] {
+            let delivery = outbox.add_delivery(ci, made, ago).await;
             kept.push((ago, delivery, outbox.status_of(delivery).await.unwrap()));
         }
     }
     let mut gone = Vec::new();
     for (ago, made) in (62..).zip(going) {
-        gone.push(outbox.made(ci, made, ago).await);
+        gone.push(outbox.add_delivery(ci, made, ago).await);
     }
-    let lately = outbox.made(ci, Made::Published, 2).await;
+    let lately = outbox.add_delivery(ci, DeliveryState::Published, 2).await;
     let before = outbox.count("SELECT count(*) FROM outbox_attempts").await;
     assert!(outbox.lag_s().await > 300.0 * 86_400.0);
 
@@ -35,7 +48,7 @@ async fn of_every_state_only_what_has_ended_goes() {
     assert_eq!((turn.dropped.len(), turn.busy.len(), turn.pinned), (24, 0, 6), "{turn:?}");
     let mut weeks: Vec<i32> = kept.iter().map(|(ago, ..)| *ago).collect();
     weeks.dedup();
-    assert_eq!(outbox.weeks().await, [&[2], &weeks[..]].concat());
+    assert_eq!(outbox.partitions().await, [&[2], &weeks[..]].concat());
     for (_, delivery, status) in &kept {
         assert_eq!(outbox.status_of(*delivery).await.as_ref(), Some(status), "shown as before");
     }
@@ -57,12 +70,12 @@ async fn of_every_state_only_what_has_ended_goes() {
 }
 
 #[tokio::test]
-async fn what_was_held_goes_when_it_has_been_settled_for_long_enough() {
+async fn pinned_partition_is_dropped_a_retention_period_after_its_last_delivery() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    let pending = outbox.made(ci, Made::Pending, 20).await;
+    let pending = outbox.add_delivery(ci, DeliveryState::Pending, 20).await;
     outbox.turn().await;
-    assert_eq!(outbox.weeks().await, [20]);
+    assert_eq!(outbox.partitions().await, [20]);
     // It arrives now, after months: who looks for it still finds it.
     outbox
         .sql
@@ -74,7 +87,7 @@ async fn what_was_held_goes_when_it_has_been_settled_for_long_enough() {
         .await
         .unwrap();
     outbox.turn().await;
-    assert_eq!((outbox.weeks().await, outbox.pins().await), (vec![20], vec!["ended_lately ci".to_owned()]));
+    assert_eq!((outbox.partitions().await, outbox.pins().await), (vec![20], vec!["ended_lately ci".to_owned()]));
     assert_eq!(outbox.status_of(pending).await.as_deref(), Some("published"));
     // A month later.
     outbox
@@ -86,50 +99,50 @@ async fn what_was_held_goes_when_it_has_been_settled_for_long_enough() {
         .await
         .unwrap();
     outbox.turn().await;
-    assert_eq!((outbox.weeks().await, outbox.pins().await), (vec![], vec![]));
+    assert_eq!((outbox.partitions().await, outbox.pins().await), (vec![], vec![]));
     assert_eq!(outbox.status_of(pending).await, None);
 }
 
 #[tokio::test]
-async fn attempts_stay_as_long_as_the_deliveries_that_they_ended() {
+async fn attempts_are_kept_as_long_as_their_deliveries() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let other = outbox.endpoint("other", "http://127.0.0.1:9/", "aggregate_id = 'nothing'").await;
-    outbox.made(ci, Made::Dead, 20).await;
-    let published = outbox.made(ci, Made::Published, 20).await;
+    outbox.add_delivery(ci, DeliveryState::Dead, 20).await;
+    let published = outbox.add_delivery(ci, DeliveryState::Published, 20).await;
     for ago in [18, 19] {
-        outbox.made(ci, Made::Published, ago).await;
+        outbox.add_delivery(ci, DeliveryState::Published, ago).await;
     }
     let week_later = "UPDATE outbox_attempts SET created_at = created_at + interval '7 days' WHERE delivery_id = $1";
     outbox.sql.execute(week_later, &[&published]).await.unwrap();
     outbox.turn().await;
-    assert_eq!(outbox.weeks_of("outbox_deliveries").await, [20]);
-    assert_eq!(outbox.weeks_of("outbox_attempts").await, [19, 20], "how it ended is told by the week after");
+    assert_eq!(outbox.partitions_of("outbox_deliveries").await, [20]);
+    assert_eq!(outbox.partitions_of("outbox_attempts").await, [19, 20], "how it ended is told by the week after");
     assert_eq!(outbox.status_of(published).await.as_deref(), Some("published"));
     assert_eq!(outbox.pins().await, ["older_week ci", "dead_letter ci"][..].iter().rev().copied().collect::<Vec<_>>());
     // The dead letter of an endpoint that is gone cannot be sent again; it lives by its own copy.
     let removed = "UPDATE endpoints SET state = 'removed' WHERE endpoint_id <> $1";
     outbox.sql.execute(removed, &[&other]).await.unwrap();
     outbox.turn().await;
-    assert_eq!(outbox.weeks().await, Vec::<i32>::new());
+    assert_eq!(outbox.partitions().await, Vec::<i32>::new());
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 1);
 }
 
 #[tokio::test]
-async fn an_old_event_stays_while_a_new_delivery_tells_it() {
+async fn old_event_is_kept_while_a_new_delivery_needs_it() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.made(ci, Made::Published, 20).await;
+    outbox.add_delivery(ci, DeliveryState::Published, 20).await;
     let appended = "
         INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, webhook_name, aggregate_id, created_at)
         SELECT lane_id, 2, gen_random_uuid(), event_id, event_created_at, webhook_name, aggregate_id, now() FROM outbox_deliveries;
         UPDATE outbox_lanes SET last_seq = 2, ready_at = now()";
     outbox.sql.batch_execute(appended).await.unwrap();
     outbox.turn().await;
-    assert_eq!((outbox.weeks().await, outbox.pins().await), (vec![20], vec!["undelivered ci".to_owned()]));
+    assert_eq!((outbox.partitions().await, outbox.pins().await), (vec![20], vec!["undelivered ci".to_owned()]));
     outbox.sql.batch_execute("UPDATE outbox_lanes SET done_seq = 2, ready_at = NULL").await.unwrap();
     outbox.turn().await;
-    assert_eq!(outbox.weeks().await, Vec::<i32>::new());
+    assert_eq!(outbox.partitions().await, Vec::<i32>::new());
 }
 
 /// A week with so many deliveries, all published, in as many lanes as that takes at `per_lane` each.
@@ -167,7 +180,7 @@ async fn rows_scanned(outbox: &Outbox) -> i64 {
 }
 
 #[tokio::test]
-async fn a_week_is_judged_without_being_read() {
+async fn retention_checks_a_partition_without_scanning_it() {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     for ago in [10, 11, 12] {
@@ -178,7 +191,7 @@ async fn a_week_is_judged_without_being_read() {
     outbox.database.close().await;
     let before = rows_scanned(&outbox).await;
     let database = Database::connect(outbox.test_database.url(), "outbox-test", 2).unwrap();
-    let turn = super::aged::turn(&database).await.unwrap();
+    let turn = super::fixture::turn(&database).await.unwrap();
     assert_eq!((turn.pinned, turn.dropped.len()), (1, 8), "{turn:?}");
     database.close().await;
     let read = rows_scanned(&outbox).await - before;
@@ -186,7 +199,7 @@ async fn a_week_is_judged_without_being_read() {
 }
 
 #[tokio::test]
-async fn what_was_skipped_is_listed_without_reading_what_was_not() {
+async fn listing_skipped_deliveries_does_not_scan_the_others() {
     if crate::common::is_pooled() {
         // The sessions of a pooler outlive their clients, and tell what they counted when they end.
         return;
@@ -194,7 +207,7 @@ async fn what_was_skipped_is_listed_without_reading_what_was_not() {
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     fill(&outbox, 10, 300, 40).await;
-    let skipped = outbox.made(ci, Made::Skipped, 1).await;
+    let skipped = outbox.add_delivery(ci, DeliveryState::Skipped, 1).await;
     outbox.database.close().await;
     let before = rows_scanned(&outbox).await;
     let database = Database::connect(outbox.test_database.url(), "outbox-test", 2).unwrap();
@@ -226,7 +239,7 @@ async fn deliveries_continue_while_five_million_are_removed() {
     let delivering = async {
         let mut delivered = 0;
         while !is_over.get() {
-            enqueue_unblocked(&outbox).await;
+            outbox.record_with_lock_timeout().await;
             outbox.drained().await;
             delivered += 1;
         }

@@ -3,7 +3,7 @@
 use stateright::Property;
 
 use super::state::{Database, Event, Power, Row, State, Worker};
-use super::{Answer, Delivery, Step, steps};
+use super::{Delivery, Response, Step, steps};
 
 /// Every finished delivery has arrived or is a dead letter.
 pub const NO_LOSS: &str = "a finished delivery arrived or is a dead letter";
@@ -79,7 +79,7 @@ fn is_in_hand(state: &State) -> bool {
         let Some(worker) = lane.owner.map(|owner| &state.workers[owner]) else { return true };
         let has_run = worker.runs.iter().any(|run| run.lane == number && run.epoch == lane.epoch && !run.lost);
         let has_report = worker.waiting[number].as_ref().is_some_and(|report| report.epoch == lane.epoch);
-        worker.power == Power::Dead || worker.doubt || worker.looked.is_some() || has_run || has_report
+        worker.power == Power::Dead || worker.orphan_scan || worker.looked.is_some() || has_run || has_report
     })
 }
 
@@ -121,9 +121,9 @@ fn rank(step: &Step) -> u8 {
         Step::Watch(..) => 0,
         Step::DeclareDead(_) => 1,
         Step::Record(..) => 2,
-        Step::Named(_) | Step::GiveBack(_) => 3,
-        Step::Send(_, _, Answer::Ok) => 4,
-        Step::IsClearToSend(..) => 5,
+        Step::OwnedLanes(_) | Step::GiveBack(_) => 3,
+        Step::Send(_, _, Response::Ok) => 4,
+        Step::MaySend(..) => 5,
         Step::Claim(..) => 6,
         Step::ClaimRound(_) => 7,
         _ => 8,

@@ -14,7 +14,7 @@ pub struct Bounds {
     /// Clients delete the ref too.
     pub deletions: bool,
     /// Capturing processes: the server, and optionally a command or a killed server's last transaction.
-    pub announcers: usize,
+    pub capturers: usize,
     /// Kills of the server, with or without its git processes.
     pub kills_of_server: u8,
     /// Kills of a git process.
@@ -34,7 +34,7 @@ impl Bounds {
         at_once: 2,
         values: 2,
         deletions: true,
-        announcers: 1,
+        capturers: 1,
         kills_of_server: 0,
         kills_of_git: 0,
         outages: 0,
@@ -49,15 +49,15 @@ pub struct Guards {
     /// `store::announce::advance_refs` moves a cursor only from where the steps begin.
     pub cursor_check: bool,
     /// The cursor stays at the entry that produced its value, and never passes later, skipped entries.
-    pub place_stays: bool,
+    pub offset_stays: bool,
     /// `snapshot::settle` reads the state of the log again after the ref.
-    pub log_looked_at_again: bool,
+    pub log_is_reread: bool,
     /// `Backend::note_push` captures a reflog before git deletes it.
-    pub deletion_told_first: bool,
+    pub capture_before_deletion: bool,
     /// `push_request::HeadError::BlindDeletion`: without the ref lock, a deletion that names no value is refused.
     pub deletion_names_value: bool,
     /// `trim::keep_from` does not trim a reflog that has uncaptured entries.
-    pub trim_only_told: bool,
+    pub trim_only_captured: bool,
     /// `Turns::take`: a capture satisfies only calls made before it started.
     pub turn_begins_after_call: bool,
     /// `accept_push` begins a new epoch where the high-water mark is ahead of the database.
@@ -78,11 +78,11 @@ impl Guards {
     /// All safeguards, as in the product.
     pub const ALL: Self = Self {
         cursor_check: true,
-        place_stays: true,
-        log_looked_at_again: true,
-        deletion_told_first: true,
+        offset_stays: true,
+        log_is_reread: true,
+        capture_before_deletion: true,
         deletion_names_value: true,
-        trim_only_told: true,
+        trim_only_captured: true,
         turn_begins_after_call: true,
         high_water: true,
         deletion_is_alone: true,
@@ -99,7 +99,7 @@ pub struct World {
     /// A recreated reflog gets the inode of the removed one.
     pub inodes_are_reused: bool,
     /// The reflog can change during every read, until the capture gives up without an error.
-    pub looks_run_out: bool,
+    pub rereads_run_out: bool,
     /// All pushes happen in the same second, by the same person.
     pub one_second: bool,
 }

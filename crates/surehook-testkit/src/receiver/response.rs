@@ -7,8 +7,9 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
+use tokio_util::sync::CancellationToken;
 
-use crate::wait::be_slow;
+use crate::wait::simulate_delay;
 
 /// The receiver's reaction to a recorded request.
 #[derive(Clone, Debug)]
@@ -46,6 +47,8 @@ pub enum Answer {
     Garbage,
     /// Waits, then gives the inner response.
     Delay(Duration, Box<Answer>),
+    /// Waits until the token is cancelled, then gives the inner response.
+    Held(CancellationToken, Box<Answer>),
     /// 302 to this URL.
     RedirectTo(String),
 }
@@ -85,16 +88,29 @@ impl Answer {
         Self::Delay(delay, Box::new(self))
     }
 
+    /// Holds this response back until `release` is cancelled.
+    #[must_use]
+    pub fn held_until(self, release: &CancellationToken) -> Self {
+        Self::Held(release.clone(), Box::new(self))
+    }
+
     pub(super) async fn perform(self, connection: &mut Connection) -> Result<(), Error> {
-        let mut answer = self;
-        while let Self::Delay(delay, next) = answer {
-            // A sender that has given up in the meantime is noticed, as a real server would.
-            tokio::select! {
-                () = be_slow(delay) => answer = *next,
-                () = gone(connection) => return connection.close().await,
-            }
+        let mut response = self;
+        // A sender that disconnects during the wait is noticed, as a real server would.
+        loop {
+            response = match response {
+                Self::Delay(delay, next) => tokio::select! {
+                    () = simulate_delay(delay) => *next,
+                    () = gone(connection) => return connection.close().await,
+                },
+                Self::Held(release, next) => tokio::select! {
+                    () = release.cancelled() => *next,
+                    () = gone(connection) => return connection.close().await,
+                },
+                _ => break,
+            };
         }
-        match answer {
+        match response {
             Self::Status { code, headers, body } => {
                 let mut bytes = head(code, &headers, Some(body.len()));
                 bytes.extend_from_slice(&body);
@@ -116,7 +132,7 @@ impl Answer {
             Self::Drip { interval } => {
                 connection.stream.write_all(&head(200, &[], Some(1 << 40))).await?;
                 loop {
-                    be_slow(interval).await;
+                    simulate_delay(interval).await;
                     connection.stream.write_all(b".").await?;
                 }
             }
@@ -140,7 +156,7 @@ impl Answer {
                 connection.stream.write_all(b"\x00\xffSSH-2.0-not the server that you look for\r\n\r\n").await?;
                 connection.close().await
             }
-            Self::Delay(..) => unreachable!("delays were taken off"),
+            Self::Delay(..) | Self::Held(..) => unreachable!("the loop above unwraps these"),
         }
     }
 }

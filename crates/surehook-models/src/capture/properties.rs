@@ -1,8 +1,8 @@
 //! The properties of the capture model.
 
-use super::run::Announcer;
-use super::{Action, Announce, State, Told};
-use crate::announce::push::{Phase, Turn, may_take_ref};
+use super::run::Capturer;
+use super::{Action, CaptureModel, CommittedEvent, State};
+use crate::capture::push::{Phase, Turn, may_take_ref};
 use stateright::Model;
 
 /// Events match the ref's actual updates.
@@ -16,20 +16,20 @@ pub const NUMBERS: &str = "sequence numbers are unique and gap-free within an ep
 /// Crashes and rollbacks keep the numbering.
 pub const ONE_EPOCH: &str = "only a restore starts a new epoch";
 /// Reached: an update was captured although the server was killed right after it.
-pub const MADE_GOOD: &str = "an update is captured after a kill";
+pub const CAPTURED_AFTER_KILL: &str = "an update is captured after a kill";
 /// Reached: a restore caused an update to be captured again.
-pub const TOLD_AGAIN: &str = "a restore captures an update again, in a new epoch";
+pub const CAPTURED_AGAIN: &str = "a restore captures an update again, in a new epoch";
 /// A push that reports success has its event.
 pub const VERDICT: &str = "no push succeeds before its event commits";
 /// Reached: every push succeeded and was captured.
-pub const ALL_TOLD: &str = "all pushes succeed and are captured";
+pub const ALL_CAPTURED: &str = "all pushes succeed and are captured";
 
 /// Steps that a recovery may take; far more than it needs.
 const RECOVERY_STEPS_MAX: usize = 200;
 
 /// Whether the events are a prefix of the history. After a restore, updates can be repeated or combined, so each event
 /// only needs two real values in the right order.
-pub fn nothing_is_invented(model: &Announce, state: &State) -> bool {
+pub fn nothing_is_invented(model: &CaptureModel, state: &State) -> bool {
     let (events, history) = (&state.database.events, &state.history);
     if model.bounds.restores == 0 {
         return history.starts_with(events);
@@ -41,12 +41,12 @@ pub fn nothing_is_invented(model: &Announce, state: &State) -> bool {
 }
 
 /// Whether every update has been captured.
-pub fn is_all_told(model: &Announce, state: &State) -> bool {
+pub fn is_all_captured(model: &CaptureModel, state: &State) -> bool {
     if model.bounds.restores == 0 {
         return state.database.events == state.history;
     }
     state.database.cursor.value == state.disk.value
-        && state.history.iter().all(|step| state.told.iter().any(|told| told.step == *step))
+        && state.history.iter().all(|step| state.committed.iter().any(|committed| committed.step == *step))
 }
 
 /// Whether every update is eventually captured, given no further faults or pushes.
@@ -54,13 +54,13 @@ pub fn is_all_told(model: &Announce, state: &State) -> bool {
 /// One schedule is enough, because the states of all other schedules are checked too, and no fault-free schedule can
 /// loop. Pushes always progress and end. The disk is then constant, so a new capture either records the rest or loses
 /// the race to one that did. The only fairness assumption is that a capture starts, which the scan ensures.
-pub fn nothing_is_lost(model: &Announce, state: &State) -> bool {
+pub fn nothing_is_lost(model: &CaptureModel, state: &State) -> bool {
     let mut state = state.clone();
     let mut idle_runs = 0;
     for _ in 0..RECOVERY_STEPS_MAX {
         let action = match fair_step(&state) {
             Some(action) => action,
-            None if is_all_told(model, &state) => return true,
+            None if is_all_captured(model, &state) => return true,
             None if idle_runs == 3 => return false,
             None => {
                 idle_runs += 1;
@@ -77,15 +77,15 @@ pub fn nothing_is_lost(model: &Announce, state: &State) -> bool {
 
 /// The next step of a running push or capture.
 fn fair_step(state: &State) -> Option<Action> {
-    for (index, announcer) in state.announcers.iter().enumerate() {
-        match announcer {
-            Announcer::Idle => {}
-            Announcer::CursorsRead(_) => return Some(Action::ReadLog(index)),
-            Announcer::LogRead(..) => return Some(Action::ReadLoose(index)),
-            Announcer::RefRead(..) => return Some(Action::LogStamp(index)),
-            Announcer::Doubtful(..) => return Some(Action::Confirm(index)),
-            Announcer::Prepared(..) => return Some(Action::AcceptPush(index)),
-            Announcer::Committed(_) => return Some(Action::WriteHighWater(index)),
+    for (index, capturer) in state.capturers.iter().enumerate() {
+        match capturer {
+            Capturer::Idle => {}
+            Capturer::CursorsRead(_) => return Some(Action::ReadLog(index)),
+            Capturer::LogRead(..) => return Some(Action::ReadLoose(index)),
+            Capturer::RefRead(..) => return Some(Action::LogStamp(index)),
+            Capturer::Doubtful(..) => return Some(Action::Confirm(index)),
+            Capturer::Prepared(..) => return Some(Action::AcceptPush(index)),
+            Capturer::Committed(_) => return Some(Action::WriteHighWater(index)),
         }
     }
     for (index, push) in state.pushes.iter().enumerate() {
@@ -107,13 +107,14 @@ fn fair_step(state: &State) -> Option<Action> {
 }
 
 /// Whether each sequence number identifies one event, and each epoch has no gaps.
-pub fn numbers_are_given_once(_: &Announce, state: &State) -> bool {
-    let told: Vec<_> = state.told.iter().map(|told| told.number).collect();
-    told.windows(2).all(|pair| pair[0].0 != pair[1].0 || pair[0].1 + 1 == pair[1].1)
+pub fn numbers_are_given_once(_: &CaptureModel, state: &State) -> bool {
+    let committed: Vec<_> = state.committed.iter().map(|committed| committed.number).collect();
+    committed.windows(2).all(|pair| pair[0].0 != pair[1].0 || pair[0].1 + 1 == pair[1].1)
 }
 
 /// Whether everything is captured, and some update appeared in two epochs.
-pub fn is_told_again(model: &Announce, state: &State) -> bool {
-    let in_two_epochs = |one: &Told| state.told.iter().any(|two| one.step == two.step && one.number.0 != two.number.0);
-    state.told.iter().any(in_two_epochs) && is_all_told(model, state)
+pub fn is_captured_again(model: &CaptureModel, state: &State) -> bool {
+    let in_two_epochs =
+        |one: &CommittedEvent| state.committed.iter().any(|two| one.step == two.step && one.number.0 != two.number.0);
+    state.committed.iter().any(in_two_epochs) && is_all_captured(model, state)
 }

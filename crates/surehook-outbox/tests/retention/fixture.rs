@@ -1,4 +1,4 @@
-//! An outbox whose rows are made old: weeks of the past, and deliveries in every state moved into them.
+//! Fixtures for retention tests: past partitions with deliveries in every state.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::common::Outbox;
 
 /// How a delivery is made to stand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Made {
+pub(crate) enum DeliveryState {
     Pending,
     Retrying,
     InFlight,
@@ -52,10 +52,10 @@ impl Outbox {
     }
 
     /// One delivery in a lane of its own, of the week `ago` weeks before this one.
-    pub(crate) async fn made(&self, endpoint: Uuid, made: Made, ago: i32) -> Uuid {
+    pub(crate) async fn add_delivery(&self, endpoint: Uuid, made: DeliveryState, ago: i32) -> Uuid {
         self.week(ago).await;
         let key = Uuid::new_v4().to_string();
-        self.tell_quietly(&key, b"{}").await;
+        self.record_without_wake(&key, b"{}").await;
         let row = self
             .sql
             .query_one(
@@ -83,35 +83,37 @@ impl Outbox {
             )
         };
         let lane = |set: &str| format!("UPDATE outbox_lanes SET {set} WHERE ordering_key = 'KEY'");
-        let aged = self.age_of_all(ago);
+        let aged = self.backdate_sql(ago);
         let again = "INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, webhook_name, aggregate_id, replay, created_at)
                      SELECT lane_id, 2, delivery_id, event_id, event_created_at, webhook_name, aggregate_id, true, now() FROM outbox_deliveries WHERE delivery_id = 'ID'";
         let statements = match made {
-            Made::Pending => vec![aged],
-            Made::Retrying => vec![
+            DeliveryState::Pending => vec![aged],
+            DeliveryState::Retrying => vec![
                 end("NULL", "strike"),
                 lane("attempts = 1, strikes = 1, ready_at = now() + interval '1 hour', first_tried_at = now()"),
                 aged,
             ],
-            Made::InFlight => {
+            DeliveryState::InFlight => {
                 let held = "owner = gen_random_uuid(), leased_until = now() + interval '1 hour', ready_at = now() + interval '1 hour'";
                 vec![lane(held), aged]
             }
-            Made::Blocked => vec![end("'failed'", "strike"), letter("dead"), lane("ready_at = 'infinity'"), aged],
-            Made::Dead => vec![end("'failed'", "strike"), letter("dead"), done, aged],
-            Made::Replaying => {
+            DeliveryState::Blocked => {
+                vec![end("'failed'", "strike"), letter("dead"), lane("ready_at = 'infinity'"), aged]
+            }
+            DeliveryState::Dead => vec![end("'failed'", "strike"), letter("dead"), done, aged],
+            DeliveryState::Replaying => {
                 let append = lane("last_seq = 2, ready_at = now()");
                 vec![end("'failed'", "strike"), letter("replaying"), done, aged, again.into(), append]
             }
-            Made::Published => vec![end("'published'", "success"), done, aged],
-            Made::Skipped => vec![end("'skipped'", "not_sent"), done, aged],
-            Made::Cancelled => vec![done, aged],
-            Made::Settled => vec![end("'failed'", "strike"), letter("delivered"), done, aged],
-            Made::Replaced => {
+            DeliveryState::Published => vec![end("'published'", "success"), done, aged],
+            DeliveryState::Skipped => vec![end("'skipped'", "not_sent"), done, aged],
+            DeliveryState::Cancelled => vec![done, aged],
+            DeliveryState::Settled => vec![end("'failed'", "strike"), letter("delivered"), done, aged],
+            DeliveryState::Replaced => {
                 let replaced = "UPDATE outbox_dlq SET state = 'replaced', replaced_by = gen_random_uuid() WHERE delivery_id = 'ID'";
                 vec![end("'failed'", "strike"), letter("dead"), replaced.into(), done, aged]
             }
-            Made::Dismissed => vec![end("'failed'", "strike"), letter("dismissed"), done, aged],
+            DeliveryState::Dismissed => vec![end("'failed'", "strike"), letter("dismissed"), done, aged],
         };
         for statement in statements {
             let statement = statement.replace("KEY", &key).replace("ID", &delivery.to_string());
@@ -121,7 +123,7 @@ impl Outbox {
     }
 
     /// Moves all rows of a lane into that week.
-    fn age_of_all(&self, ago: i32) -> String {
+    fn backdate_sql(&self, ago: i32) -> String {
         let then = MIDDLE.replace("AGO", &ago.to_string());
         format!(
             "UPDATE outbox_events SET created_at = {then} WHERE ordering_key = 'KEY';
@@ -137,7 +139,7 @@ impl Outbox {
     }
 
     /// The weeks of the past that a table still has, as weeks before this one; this and the last one are always there.
-    pub(crate) async fn weeks_of(&self, parent: &str) -> Vec<i32> {
+    pub(crate) async fn partitions_of(&self, parent: &str) -> Vec<i32> {
         let rows = self
             .sql
             .query(
@@ -151,10 +153,10 @@ impl Outbox {
     }
 
     /// The same for all four tables, which must agree.
-    pub(crate) async fn weeks(&self) -> Vec<i32> {
-        let weeks = self.weeks_of("outbox_deliveries").await;
+    pub(crate) async fn partitions(&self) -> Vec<i32> {
+        let weeks = self.partitions_of("outbox_deliveries").await;
         for parent in PARENTS {
-            assert_eq!(self.weeks_of(parent).await, weeks, "{parent}");
+            assert_eq!(self.partitions_of(parent).await, weeks, "{parent}");
         }
         weeks
     }

@@ -1,16 +1,16 @@
-//! The database is not as it was left: rows are gone, or lie elsewhere, or are from the future, or are not taken.
+//! Rows that are missing, moved, dated in the future or rejected by the database.
 
 use crate::common::Outbox;
 use surehook_outbox::store::operate::{OnHead, skip};
 use surehook_testkit::receiver::{Answer, Receiver};
 
 #[tokio::test]
-async fn a_lost_row_is_buried_and_the_lane_goes_on() {
+async fn missing_row_is_dead_lettered_and_the_lane_continues() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     for body in ["one", "two", "three"] {
-        outbox.tell("a", body).await;
+        outbox.record_event("a", body).await;
     }
     outbox.sql.execute("DELETE FROM outbox_deliveries WHERE seq = 1", &[]).await.unwrap();
     outbox.sql.execute("DELETE FROM outbox_events WHERE payload = 'two'", &[]).await.unwrap();
@@ -26,12 +26,12 @@ async fn a_lost_row_is_buried_and_the_lane_goes_on() {
 
 /// The lane stops at it, and an operator lets it go: by the id under which it is listed, which no delivery has.
 #[tokio::test]
-async fn a_lost_row_that_blocks_its_lane_can_be_skipped() {
+async fn missing_row_that_blocks_its_lane_can_be_skipped() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "on_dead = 'block'").await;
     for body in ["one", "two"] {
-        outbox.tell("a", body).await;
+        outbox.record_event("a", body).await;
     }
     outbox.sql.execute("DELETE FROM outbox_deliveries WHERE seq = 1", &[]).await.unwrap();
     let worker = outbox.worker();
@@ -47,12 +47,12 @@ async fn a_lost_row_that_blocks_its_lane_can_be_skipped() {
 /// `VACUUM FULL` and a restore write the rows of a table anew: where one lay is then another, or none. Rows of an older schema
 /// do not say where their events lie.
 #[tokio::test]
-async fn events_that_do_not_lie_where_they_should_arrive_as_well() {
+async fn events_with_a_stale_ctid_are_delivered() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     for body in ["one", "two", "three", "four", "five"] {
-        outbox.tell("a", body).await;
+        outbox.record_event("a", body).await;
     }
     let in_place = "SELECT count(*) FROM outbox_deliveries AS d JOIN outbox_events AS e ON e.ctid = d.event_place AND e.event_id = d.event_id";
     assert_eq!(outbox.count(in_place).await, 5);
@@ -70,12 +70,12 @@ async fn events_that_do_not_lie_where_they_should_arrive_as_well() {
 }
 
 #[tokio::test]
-async fn what_was_recorded_before_the_clock_was_set_back_arrives() {
+async fn events_recorded_before_the_clock_was_set_back_are_delivered() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     for body in ["one", "two"] {
-        outbox.tell_quietly("a", body.as_bytes()).await;
+        outbox.record_without_wake("a", body.as_bytes()).await;
     }
     let ahead = "UPDATE outbox_events SET created_at = created_at + interval '3 hours';
                  UPDATE outbox_deliveries SET created_at = created_at + interval '3 hours', event_created_at = event_created_at + interval '3 hours';
@@ -89,7 +89,7 @@ async fn what_was_recorded_before_the_clock_was_set_back_arrives() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_recorded_of_one_delivery_holds_up_no_other() {
+async fn unrecordable_attempt_does_not_block_other_deliveries() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|request| Answer::status(if request.text() == "7" { 418 } else { 200 })).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1").await;
@@ -99,9 +99,9 @@ async fn what_cannot_be_recorded_of_one_delivery_holds_up_no_other() {
         .await
         .unwrap();
     for n in 0..40 {
-        outbox.tell_quietly(&format!("key-{n}"), n.to_string().as_bytes()).await;
+        outbox.record_without_wake(&format!("key-{n}"), n.to_string().as_bytes()).await;
     }
-    outbox.tell_quietly("key-7", b"behind it").await;
+    outbox.record_without_wake("key-7", b"behind it").await;
     let worker = outbox.worker();
     outbox.drained().await;
     worker.stop().await;
