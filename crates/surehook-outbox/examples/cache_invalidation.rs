@@ -5,9 +5,10 @@
 
 use std::collections::HashMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use surehook_outbox::{Event, Message, Outbox, Session, publish};
 
 /// Prices by article.
@@ -16,16 +17,16 @@ struct Cache(Arc<Mutex<HashMap<String, i64>>>);
 
 impl Cache {
     async fn price(&self, session: &Session, article: &str) -> Result<i64, Box<dyn Error>> {
-        if let Some(euros) = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(article) {
+        if let Some(euros) = self.0.lock().get(article) {
             return Ok(*euros);
         }
         let euros = session.query_one("SELECT euros FROM prices WHERE article = $1", &[&article]).await?.get(0);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(article.to_owned(), euros);
+        self.0.lock().insert(article.to_owned(), euros);
         Ok(euros)
     }
 
     fn evict(&self, article: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(article);
+        self.0.lock().remove(article);
     }
 }
 

@@ -10,7 +10,7 @@ use std::error::Error;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::store::SETTINGS;
-use surehook_outbox::store::claim::{Quota, Reading, claim, scene};
+use surehook_outbox::store::claim::{Quota, Reading, claim, poll_endpoints};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, Session};
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
@@ -164,7 +164,7 @@ impl Claimer {
         session.batch_execute(READ_ALL).await?;
         session.batch_execute(SETTINGS).await?;
         let after = Timestamp::UNIX_EPOCH;
-        let endpoints = scene(&session, &[]).await?.endpoints;
+        let endpoints = poll_endpoints(&session, &[]).await?.endpoints;
         let quota = |target: Uuid, version| Quota { endpoint_id: target, version, lanes: LANES_OF_AN_ENDPOINT, after };
         let quotas = endpoints.iter().map(|seen| quota(seen.target.endpoint_id, seen.version)).collect();
         Ok(Self { name, session, quotas })

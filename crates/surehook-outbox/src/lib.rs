@@ -1,29 +1,45 @@
 #![doc = include_str!("../README.md")]
 
+// The hidden modules and re-exports are released and stay supported, except for `crash` and `internal`.
+#[doc(hidden)]
 pub mod admin;
 mod client;
 mod compat;
 #[doc(hidden)]
 pub mod crash;
 mod error;
+#[doc(hidden)]
 pub mod http;
+#[doc(hidden)]
+pub mod internal;
+#[doc(hidden)]
 pub mod maintenance;
+#[doc(hidden)]
 pub mod model;
+#[doc(hidden)]
 pub mod store;
+#[doc(hidden)]
 pub mod supervision;
 mod tls;
+#[doc(hidden)]
 pub mod worker;
 
 pub use client::{
     EndpointBuilder, Error, Event, Outbox, OutboxBuilder, TransactionRef, WorkerBuilder, WorkerHandle, publish,
 };
-pub use compat::*;
-pub use error::error_chain;
-pub use model::endpoint::Scope;
-pub use store::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many};
-pub use store::{Database, DatabaseError, Pooler, Session, Sessions, Sql, Transaction};
-pub use supervision::liveness::Pulse;
-pub use supervision::loops::Loops;
-pub use worker::subscriber::{HandlerError, Message, Subscribers};
-pub use worker::wake::Wake;
-pub use worker::{Handover, KeptWorker, Worker, WorkerSettings};
+#[doc(inline)]
+pub use {
+    model::endpoint::{Conflict, Endpoint, EndpointState, InvalidSetting, OnDead, Scope},
+    store::{Database, DatabaseError, Pooler, Session, Transaction},
+    worker::subscriber::{HandlerError, HandlerFuture, Message, Subscriber},
+};
+
+#[doc(hidden)]
+pub use {
+    compat::*,
+    error::error_chain,
+    store::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
+    store::{Sessions, Sql},
+    supervision::{liveness::Liveness, loops::Loops},
+    worker::{Handover, SupervisedWorker, Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},
+};

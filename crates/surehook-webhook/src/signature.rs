@@ -107,7 +107,7 @@ mod tests {
     /// RFC 4231, test cases 1 to 4, 6 and 7: (key, data, HMAC-SHA-256). Calls `mac` directly, because some keys are not
     /// valid secrets.
     #[test]
-    fn hmac_is_that_of_rfc_4231() {
+    fn hmac_matches_rfc_4231_vectors() {
         let cases: [(Vec<u8>, &[u8], &str); 6] = [
             (vec![0x0b; 20], b"Hi There", "b0344c61d8db38535ca8afceaf0bf12b881dc200c9833da726e9376c2e32cff7"),
             (
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn x_signature_of_a_known_text() {
+    fn x_signature_matches_a_known_vector() {
         let secret = Secret::parse("Jefe").unwrap();
         let body = b"what do ya want for nothing?";
         let header = x_signature(&secret, body);
@@ -144,7 +144,7 @@ mod tests {
 
     /// The example of the specification's own reference implementations.
     #[test]
-    fn standard_signature_of_the_published_example() {
+    fn standard_signature_matches_the_published_example() {
         let secret = Secret::parse("whsec_C2FVsBQIhrscChlQIMV+b5sSYspob7oD").unwrap();
         let body = br#"{"email":"test@example.com","username":"test_user"}"#;
         let header = standard_signature(&secret, "msg_27UH4WbU6Z5A5EzD8u03UvzRbpk", 1_649_367_553, body);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_forms_are_refused() {
+    fn malformed_signatures_are_rejected() {
         let secret = Secret::parse("s").unwrap();
         let good = x_signature(&secret, b"body");
         for bad in [
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn either_entry_of_a_list_will_do() {
+    fn any_valid_signature_in_a_list_is_accepted() {
         let (old, new) = (Secret::parse("old").unwrap(), Secret::parse("new").unwrap());
         let header = format!("v2,x {} v1a,xyz", standard_signatures([&old, &new], "id", 5, b"body"));
         for secret in [&old, &new] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use surehook_outbox::http::Sender;
 use surehook_outbox::model::delivery::Delivery;
-use surehook_outbox::model::retry::{Answer, Conflict, Policy};
+use surehook_outbox::model::retry::{AttemptResponse, Conflict, Policy};
 use surehook_outbox::model::target::Target;
 use surehook_testkit::postgres::{self, Client};
 use surehook_webhook::secret::Secret;
@@ -38,7 +38,7 @@ pub(crate) async fn work(url: &str, deadline: Duration) -> Result<()> {
         for row in transaction.query(claim, &[]).await? {
             let target = target(row.get("url"), deadline)?;
             let sent = sender.send(&target, &delivery(), row.get::<_, String>("body").into(), 0).await;
-            let record = if matches!(sent.answer, Answer::Status(200..=299, _)) {
+            let record = if matches!(sent.answer, AttemptResponse::Status(200..=299, _)) {
                 "UPDATE queue SET status = 'published', attempts = attempts + 1 WHERE id = $1"
             } else {
                 "UPDATE queue SET attempts = attempts + 1, status = CASE WHEN attempts < 4 THEN 'pending' ELSE 'failed' END,

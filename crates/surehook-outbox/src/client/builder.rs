@@ -51,7 +51,7 @@ impl OutboxBuilder {
         Self { pool_size, ..self }
     }
 
-    /// Reads the [`MasterKeys`] for a database that `surehook key encrypt` has encrypted. Publishing needs no key.
+    /// Reads the key file for a database that `surehook key encrypt` has encrypted. Publishing needs no key.
     pub fn master_key_file(self, path: impl Into<PathBuf>) -> Self {
         Self { master_key_file: Some(path.into()), ..self }
     }

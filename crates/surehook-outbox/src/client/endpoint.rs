@@ -9,7 +9,7 @@ use crate::store::Database;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
-/// [`Outbox::subscriber`](crate::Outbox::subscriber). [`endpoints::set`] offers the less common ones.
+/// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.
 #[derive(Clone)]
 #[must_use = "call `save` to store the endpoint"]
 #[non_exhaustive]

@@ -14,7 +14,7 @@ pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
 use crate::model::endpoint::SUBSCRIBER_SCHEME;
-use crate::store::{Database, migrate, upkeep};
+use crate::store::{Database, maintenance, migrate};
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
 ///
@@ -68,10 +68,10 @@ impl Outbox {
     /// The number of unfinished deliveries, plus committed events that no worker has picked up yet. Dead letters do not
     /// count.
     pub async fn pending(&self) -> Result<u64, Error> {
-        Ok(upkeep::gauges(&self.database.session().await?).await?.pending.unsigned_abs())
+        Ok(maintenance::gauges(&self.database.session().await?).await?.pending.unsigned_abs())
     }
 
-    /// The connection pool, for your own transactions and for the functions in [`store`](crate::store).
+    /// The connection pool, for your own transactions.
     pub fn database(&self) -> &Database {
         &self.database
     }

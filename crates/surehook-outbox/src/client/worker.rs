@@ -11,10 +11,10 @@ use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
 use crate::store::{Database, encryption, endpoints};
 use crate::supervision::liveness;
-use crate::supervision::loops::{Loops, Pulse};
+use crate::supervision::loops::{LoopProgress, Loops};
 use crate::worker::subscriber::Subscriber;
 use crate::worker::wake::Wake;
-use crate::worker::{KeptWorker, WorkerSettings, notifications};
+use crate::worker::{SupervisedWorker, WorkerSettings, notifications};
 
 /// A maintenance loop is restarted if one of its steps takes longer than this.
 const STALLED_AFTER: Duration = Duration::from_secs(300);
@@ -77,7 +77,7 @@ impl WorkerBuilder {
         let (wake, loops) = (Wake::default(), Loops::default());
         let handle = WorkerHandle {
             liveness: settings.pulse.clone(),
-            worker: KeptWorker::start(database.clone(), settings, wake.clone(), loops.clone()),
+            worker: SupervisedWorker::start(database.clone(), settings, wake.clone(), loops.clone()),
             loops,
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -87,8 +87,8 @@ impl WorkerBuilder {
             notifications::run(database, wake.clone(), None, stop)
         });
         if let Some(settings) = retention {
-            handle.supervise("retention", &database, move |database, pulse, stop| {
-                retention::run(database, settings, stop, move || pulse.works())
+            handle.supervise("retention", &database, move |database, progress, stop| {
+                retention::run(database, settings, stop, move || progress.mark_busy())
             });
         }
         handle.tasks.close();
@@ -114,7 +114,7 @@ impl WorkerBuilder {
     }
 }
 
-/// Controls a running [`Worker`](crate::Worker), which is replaced if it fails, and the loops that create partitions, apply
+/// Controls a running worker, which is replaced if it fails, and the loops that create partitions, apply
 /// retention and relay notifications.
 ///
 /// Dropping the handle abandons the requests in flight, which are then sent again by the next worker.
@@ -122,8 +122,8 @@ impl WorkerBuilder {
 #[must_use = "dropping the handle stops the worker"]
 #[non_exhaustive]
 pub struct WorkerHandle {
-    worker: KeptWorker,
-    liveness: liveness::Pulse,
+    worker: SupervisedWorker,
+    liveness: liveness::Liveness,
     loops: Loops,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -149,11 +149,11 @@ impl WorkerHandle {
         &self,
         name: &'static str,
         database: &Database,
-        run: impl Fn(Database, Pulse, CancellationToken) -> Run + Send + Sync + 'static,
+        run: impl Fn(Database, LoopProgress, CancellationToken) -> Run + Send + Sync + 'static,
     ) {
         let (loops, database, stop) = (self.loops.clone(), database.clone(), self.stop.clone());
         self.tasks.spawn(async move {
-            let begin = |pulse| run(database.clone(), pulse, stop.clone());
+            let begin = |progress| run(database.clone(), progress, stop.clone());
             let overdue = async {
                 stop.cancelled().await;
                 tokio::time::sleep(STOP_TIMEOUT).await;

@@ -129,6 +129,11 @@ async fn connect(uri: &Uri, ranges: Option<&AddressRanges>) -> Result<TcpStream,
     race(host, addresses, TcpStream::connect).await
 }
 
+/// Resolves a host for a client that connects by itself. Fails unless it has addresses and all of them are public.
+pub async fn resolve_public(host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
+    permitted(host, resolve(host, port).await, Some(&AddressRanges::default()))
+}
+
 fn host_and_port(uri: &Uri) -> Result<(&str, u16), ConnectError> {
     let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
     Ok((uri.host().ok_or(ConnectError::NoHost)?, port))
@@ -149,7 +154,7 @@ fn permitted(
     if let Some(private) = ranges.and_then(|ranges| addresses.iter().find(|address| !ranges.permits(address.ip()))) {
         return Err(ConnectError::NotPublic { host: host.to_owned(), address: private.ip() });
     }
-    Ok(addresses)
+    if addresses.is_empty() { Err(ConnectError::NoAddress(host.to_owned())) } else { Ok(addresses) }
 }
 
 /// Returns the first successful connection to any of the addresses.
@@ -221,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_look_up_that_brings_nothing_is_not_taken_for_a_private_address() {
+    async fn failed_lookup_is_reported_as_a_resolution_error() {
         for allow_private in [false, true] {
             for (found, words) in [
                 (Err(Error::other("server failure")), "server failure"),
@@ -235,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_cannot_be_reached_hides_no_other() {
+    async fn unreachable_address_falls_back_to_the_next() {
         let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
         not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let refusing = not_listening.local_addr().unwrap();

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{Sender, Sent};
 use crate::model::delivery::Delivery;
-use crate::model::retry::{Answer, Conflict, Policy};
+use crate::model::retry::{AttemptResponse, Conflict, Policy};
 use crate::model::target::Target;
 use crate::model::{credentials, mask};
 
@@ -78,7 +78,7 @@ impl Sender {
         };
         let (mut sent, details) = self.attempt(&target, &delivery, Bytes::from(body), now.as_second()).await;
         if sent.status_code == Some(409) && (details.is_duplicate || details.was_resent) {
-            sent.answer = Answer::Status(200, None);
+            sent.answer = AttemptResponse::Status(200, None);
         }
         sent
     }

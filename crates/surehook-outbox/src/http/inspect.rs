@@ -56,7 +56,7 @@ impl Sender {
         let (sent, details) = self.attempt(target, delivery, body, now_s).await;
         let may_have_arrived = delivery.replay || details.is_duplicate || details.was_resent;
         let head = Head { may_have_arrived, ..Head::default() };
-        let verdict = retry::judge_for(target, head, sent.answer, || 0.0);
+        let verdict = retry::evaluate_for(target, head, sent.answer, || 0.0);
         let redactor = target.redactor(delivery);
         let response_headers =
             displayed(&details.headers).into_iter().map(|(name, value)| (name, redactor.text(value)));

@@ -3,7 +3,7 @@
 //! It follows no redirects, ignores proxy variables, decompresses nothing, and reads at most [`RESPONSE_BYTES_MAX`]
 //! bytes of a response.
 
-mod connect;
+pub(crate) mod connect;
 pub mod direct;
 mod inspect;
 mod pool;
@@ -23,7 +23,7 @@ use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 use self::pool::{Connection, ExchangeError, Pool};
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
-use crate::model::retry::{Answer, parse_retry_after};
+use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
 
 pub use crate::compat::in_http::*;
@@ -52,7 +52,7 @@ pub struct Sender {
 #[derive(Clone, Debug)]
 pub struct Sent {
     /// The input to the retry policy.
-    pub answer: Answer,
+    pub answer: AttemptResponse,
     /// The HTTP status, if there was a response.
     pub status_code: Option<u16>,
     /// The error message; `None` for 2xx.
@@ -66,7 +66,7 @@ pub struct Sent {
 }
 
 impl Sent {
-    pub(crate) fn failed(answer: Answer, error: String, started: Instant) -> Self {
+    pub(crate) fn failed(answer: AttemptResponse, error: String, started: Instant) -> Self {
         Self {
             answer,
             status_code: None,
@@ -80,7 +80,7 @@ impl Sent {
     fn from_response(status: StatusCode, retry_after: Option<Duration>, body: Vec<u8>, started: Instant) -> Self {
         let (code, reason) = (status.as_u16(), status.canonical_reason().unwrap_or_default());
         Self {
-            answer: Answer::Status(code, retry_after),
+            answer: AttemptResponse::Status(code, retry_after),
             status_code: Some(code),
             error: (!status.is_success()).then(|| format!("HTTP {code} {reason}").trim_end().to_owned()),
             response_body: Some(body),
@@ -136,12 +136,12 @@ impl Sender {
         let (started, mut details) = (Instant::now(), Details::default());
         let route = match target.route() {
             Ok(route) => route,
-            Err(reason) => return (Sent::failed(Answer::Unsendable, reason, started), details),
+            Err(reason) => return (Sent::failed(AttemptResponse::Unsendable, reason, started), details),
         };
         let build = || route.request(delivery, body.clone(), now_s);
         let exchange = self.pool.exchange(&route.origin, build, started + target.timeout, &mut details.was_resent);
         let (response, mut connection) = match exchange.await {
-            Ok(answered) => answered,
+            Ok(response) => response,
             Err(error) => return (failure(error, target.timeout, started, &mut details), details),
         };
         let (head, body) = response.into_parts();
@@ -166,7 +166,7 @@ impl Sender {
 
 fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &mut Details) -> Sent {
     let (sent, message) = match error {
-        ExchangeError::Unsendable(reason) => return Sent::failed(Answer::Unsendable, reason, started),
+        ExchangeError::Unsendable(reason) => return Sent::failed(AttemptResponse::Unsendable, reason, started),
         ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(error_chain(&*error))),
         ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
         ExchangeError::Broken(error) => (true, error_chain(&*error)),
@@ -180,7 +180,7 @@ fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &
             return Sent::from_response(status, None, Vec::new(), started);
         }
     };
-    Sent::failed(Answer::Silence { sent }, message, started)
+    Sent::failed(AttemptResponse::Silence { sent }, message, started)
 }
 
 fn with_tls_advice(message: String) -> String {

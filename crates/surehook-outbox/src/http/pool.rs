@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout_at;
 use tower::Service;
@@ -72,7 +73,7 @@ struct Idle {
 
 impl std::fmt::Debug for Pool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pool").field("origins", &self.idle().len()).finish_non_exhaustive()
+        f.debug_struct("Pool").field("origins", &self.idle.lock().len()).finish_non_exhaustive()
     }
 }
 
@@ -112,7 +113,7 @@ impl Pool {
         if !connection.is_ready().await {
             return;
         }
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         match idle.get_mut(origin) {
             Some(kept) if kept.len() >= IDLE_PER_ORIGIN_MAX => {}
             Some(kept) => kept.push(Idle { connection, since: Instant::now() }),
@@ -124,7 +125,7 @@ impl Pool {
 
     /// Closes expired idle connections.
     pub(super) fn close_idle(&self) {
-        self.idle().retain(|_, kept| {
+        self.idle.lock().retain(|_, kept| {
             kept.retain(|idle| idle.since.elapsed() < IDLE_MAX);
             !kept.is_empty()
         });
@@ -133,7 +134,7 @@ impl Pool {
     /// Takes the most recently used connection that is still open.
     async fn take(&self, origin: &Origin) -> Option<Box<Connection>> {
         loop {
-            let mut idle = self.idle().get_mut(origin)?.pop()?;
+            let mut idle = self.idle.lock().get_mut(origin)?.pop()?;
             if idle.since.elapsed() < IDLE_MAX && idle.connection.is_ready().await {
                 return Some(idle.connection);
             }
@@ -157,7 +158,7 @@ impl Pool {
 
     fn tls_for(&self, origin: &Origin) -> Result<Arc<rustls::ClientConfig>, String> {
         let Some(pem) = &origin.ca_certificates else { return Ok(Arc::clone(&self.tls)) };
-        let mut configs = self.custom_tls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut configs = self.custom_tls.lock();
         if let Some(config) = configs.get(pem) {
             return Ok(Arc::clone(config));
         }
@@ -167,10 +168,6 @@ impl Pool {
         let config = Arc::new(tls::client_config_with(tls::parse_certificates(pem)?));
         configs.insert(Arc::clone(pem), Arc::clone(&config));
         Ok(config)
-    }
-
-    fn idle(&self) -> MutexGuard<'_, HashMap<Origin, Vec<Idle>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

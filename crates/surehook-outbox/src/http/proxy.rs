@@ -1,11 +1,12 @@
 //! Tunnels connections through an explicitly configured HTTP proxy.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use http::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use parking_lot::RwLock;
 use tokio::net::TcpStream;
 use tower::ServiceExt as _;
 use url::Url;
@@ -37,13 +38,13 @@ impl Proxy {
 
     /// Uses this proxy for every webhook connection that this process opens from now on.
     pub fn install(self) {
-        *INSTALLED.write().unwrap_or_else(PoisonError::into_inner) = Some(self);
+        *INSTALLED.write() = Some(self);
     }
 }
 
 /// The proxy through which `destination` must be reached, if any.
 pub(super) fn select(destination: &Uri) -> Option<Intercept> {
-    INSTALLED.read().unwrap_or_else(PoisonError::into_inner).as_ref()?.0.intercept(destination)
+    INSTALLED.read().as_ref()?.0.intercept(destination)
 }
 
 /// Opens a tunnel to `authority`, which is `HOST:PORT`.

@@ -9,8 +9,8 @@ pub(super) fn location(status: StatusCode, headers: &HeaderMap) -> Option<String
     let value = headers.get(header::LOCATION).filter(|_| status.is_redirection())?;
     let text = String::from_utf8_lossy(value.as_bytes());
     let (url, rest) = text.split_at(text.find(['?', '#']).unwrap_or(text.len()));
-    let shown = without_credentials(url) + if rest.starts_with('?') { "?***" } else { "" };
-    Some(shown.chars().filter(|c| !c.is_control()).take(LOCATION_CHARS_MAX).collect())
+    let masked = without_credentials(url) + if rest.starts_with('?') { "?***" } else { "" };
+    Some(masked.chars().filter(|c| !c.is_control()).take(LOCATION_CHARS_MAX).collect())
 }
 
 /// Unlike an endpoint's URL, a location may lack the scheme.
@@ -27,14 +27,14 @@ mod tests {
     #[test]
     fn locations_are_masked_and_bounded() {
         let long = "a".repeat(600);
-        for (received, shown) in [
+        for (received, masked) in [
             ("https://user:pw@example.com/@a?token=1#b", "https://example.com/@a?***"),
             ("//user:pw@example.com/", "//example.com/"),
             ("/hook/#a?b", "/hook/"),
             (&long, &long[..500]),
         ] {
             let headers = HeaderMap::from_iter([(header::LOCATION, received.parse().unwrap())]);
-            assert_eq!(location(StatusCode::MOVED_PERMANENTLY, &headers).as_deref(), Some(shown));
+            assert_eq!(location(StatusCode::MOVED_PERMANENTLY, &headers).as_deref(), Some(masked));
             assert_eq!(location(StatusCode::CREATED, &headers), None);
         }
     }

@@ -2,10 +2,11 @@
 
 use std::io::{IoSlice, Result};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Enough of a response to hold its version and status.
@@ -23,34 +24,30 @@ struct State {
 
 impl Traffic {
     pub(super) fn begin_exchange(&self) {
-        self.state().response_prefix.clear();
+        self.0.lock().response_prefix.clear();
     }
 
     pub(super) fn has_response_begun(&self) -> bool {
-        !self.state().response_prefix.is_empty()
+        !self.0.lock().response_prefix.is_empty()
     }
 
     /// Whether the operating system has taken the whole request. hyper writes until it is done or blocked.
     pub(super) fn is_request_written(&self) -> bool {
-        !self.state().is_write_blocked
+        !self.0.lock().is_write_blocked
     }
 
     /// The final status that the response starts with, however malformed the rest is.
     pub(super) fn status(&self) -> Option<StatusCode> {
-        let state = self.state();
+        let state = self.0.lock();
         let line = state.response_prefix.split(|byte| *byte == b'\n').next()?;
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         words.next()?.get(..5).filter(|protocol| protocol.eq_ignore_ascii_case(b"HTTP/"))?;
         StatusCode::from_bytes(words.next()?).ok().filter(|status| !status.is_informational())
     }
 
-    fn note_write<T>(&self, poll: Poll<T>) -> Poll<T> {
-        self.state().is_write_blocked = poll.is_pending();
+    fn record_write<T>(&self, poll: Poll<T>) -> Poll<T> {
+        self.0.lock().is_write_blocked = poll.is_pending();
         poll
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -64,7 +61,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<Result<()>> {
         let before = buffer.filled().len();
         std::task::ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        let prefix = &mut self.traffic.state().response_prefix;
+        let prefix = &mut self.traffic.0.lock().response_prefix;
         let room = PREFIX_BYTES_MAX - prefix.len();
         prefix.extend(buffer.filled()[before..].iter().take(room));
         Poll::Ready(Ok(()))
@@ -74,7 +71,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.traffic.note_write(poll)
+        self.traffic.record_write(poll)
     }
 
     fn poll_write_vectored(
@@ -83,7 +80,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        self.traffic.note_write(poll)
+        self.traffic.record_write(poll)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -92,7 +89,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_flush(cx);
-        self.traffic.note_write(poll)
+        self.traffic.record_write(poll)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {

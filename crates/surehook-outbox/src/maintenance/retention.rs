@@ -8,11 +8,12 @@ use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+pub use crate::compat::in_retention_loop::*;
 use crate::error::error_chain;
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
-use crate::store::retention::{self, Horizons, Partition, Taken, Week};
+use crate::store::retention::{self, Horizons, LeaseOutcome, Partition, PartitionRange};
 use crate::store::{Database, DatabaseError, Session};
 
 /// How long rows are kept, and how often retention runs.
@@ -34,7 +35,7 @@ impl Default for RetentionSettings {
 
 /// The result of one retention run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Turn {
+pub struct RunSummary {
     /// Another run was in progress, so this one did nothing.
     pub held_by_other: bool,
     /// Partitions that were dropped.
@@ -54,7 +55,7 @@ const TRIES: usize = 3;
 const BETWEEN_TRIES: Duration = Duration::from_secs(1);
 /// Rows per statement.
 const LANES_PAGE: i64 = 5_000;
-const LETTERS_PAGE: i64 = 1_000;
+const DEAD_LETTERS_PAGE: i64 = 1_000;
 /// A pause that leaves the database time for other work.
 const BETWEEN_PAGES: Duration = Duration::from_millis(10);
 /// How often a run renews its lease.
@@ -70,10 +71,10 @@ pub async fn run(
 ) {
     while !stop.is_cancelled() {
         progress();
-        let wait = match turn(&database, settings, &stop, &progress).await {
-            Ok(turn) => {
-                report(&turn);
-                if turn.busy.is_empty() { settings.every } else { settings.every.min(RETRY_AFTER) }
+        let wait = match run_once(&database, settings, &stop, &progress).await {
+            Ok(summary) => {
+                report(&summary);
+                if summary.busy.is_empty() { settings.every } else { settings.every.min(RETRY_AFTER) }
             }
             Err(error) => {
                 tracing::warn!(error = %error_chain(&error), "retention failed; retrying");
@@ -96,37 +97,37 @@ async fn pause(wait: Duration, stop: &CancellationToken, progress: &impl Fn()) {
     }
 }
 
-fn report(turn: &Turn) {
-    if !turn.dropped.is_empty() {
-        tracing::info!(partitions = turn.dropped.join(", "), "dropped expired partitions");
+fn report(summary: &RunSummary) {
+    if !summary.dropped.is_empty() {
+        tracing::info!(partitions = summary.dropped.join(", "), "dropped expired partitions");
     }
-    if !turn.busy.is_empty() {
-        let partitions = turn.busy.join(", ");
+    if !summary.busy.is_empty() {
+        let partitions = summary.busy.join(", ");
         tracing::info!(partitions, "partition detach is blocked by an open transaction");
     }
 }
 
 /// Runs retention once, ending early if stopped. After an error, completed steps remain and the next run continues.
-pub async fn turn(
+pub async fn run_once(
     database: &Database,
     settings: RetentionSettings,
     stop: &CancellationToken,
     progress: &(impl Fn() + Sync),
-) -> Result<Turn, DatabaseError> {
+) -> Result<RunSummary, DatabaseError> {
     let id = Uuid::new_v4();
     let mut session = database.session().await?;
-    if retention::hold(&session, id).await? == Taken::HeldByOther {
-        return Ok(Turn { held_by_other: true, ..Turn::default() });
+    if retention::hold(&session, id).await? == LeaseOutcome::HeldByOther {
+        return Ok(RunSummary { held_by_other: true, ..RunSummary::default() });
     }
-    let mut run = Run { id, stop, progress, renewed: Instant::now(), settings, turn: Turn::default() };
+    let mut run = Run { id, stop, progress, renewed: Instant::now(), settings, summary: RunSummary::default() };
     let result = run.work(&mut session).await;
-    let finished = matches!(result, Ok(Proceed::Yes)) && run.turn.busy.is_empty();
+    let finished = matches!(result, Ok(Proceed::Yes)) && run.summary.busy.is_empty();
     let message = result.as_ref().err().map(|error| error_chain(error));
     // This also fails if the connection broke, so the first error takes precedence.
     let released = retention::release(&session, id, settings.published_days, finished, message.as_deref()).await;
     result?;
     released?;
-    Ok(run.turn)
+    Ok(run.summary)
 }
 
 /// Whether a run continues. It ends when it is stopped or loses its lease.
@@ -152,7 +153,7 @@ struct Run<'a, Progress> {
     progress: &'a Progress,
     renewed: Instant,
     settings: RetentionSettings,
-    turn: Turn,
+    summary: RunSummary,
 }
 
 /// Returns from the function if the run was interrupted.
@@ -168,12 +169,12 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
     async fn work(&mut self, session: &mut Session) -> Result<Proceed, DatabaseError> {
         let horizons =
             retention::horizons(session, self.settings.published_days, self.settings.attempt_bodies_days).await?;
-        let half_gone = removal::half_gone(session).await?;
-        if !half_gone.is_empty() {
+        let unfinished = removal::unfinished(session).await?;
+        if !unfinished.is_empty() {
             rows::lanes_are_due(session).await?;
         }
         let mut busy = Vec::new();
-        for (partition, parent) in half_gone {
+        for (partition, parent) in unfinished {
             match self.remove(session, &partition).await? {
                 Removed::Stopped => return Ok(Proceed::No),
                 Removed::Gone => {}
@@ -196,25 +197,25 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         mut busy: Vec<String>,
     ) -> Result<Proceed, DatabaseError> {
         let partitions = retention::partitions(session, horizons.weeks).await?;
-        let mut weeks: Vec<Week> = partitions.iter().map(|partition| partition.week).collect();
+        let mut weeks: Vec<PartitionRange> = partitions.iter().map(|partition| partition.week).collect();
         weeks.dedup();
         let Some(found) = self.pins(session, &weeks, horizons.published).await? else { return Ok(Proceed::No) };
-        pins::note(session, &found).await?;
-        self.turn.pinned = weeks.iter().filter(|week| found.hold_attempts(**week)).count();
+        pins::save(session, &found).await?;
+        self.summary.pinned = weeks.iter().filter(|week| found.hold_attempts(**week)).count();
         let stays = |p: &Partition| {
             if p.parent == "outbox_attempts" { found.hold_attempts(p.week) } else { found.hold(p.week) }
         };
         let (staying, leaving): (Vec<_>, Vec<_>) = partitions.iter().partition(|partition| stays(partition));
-        removal::take_back(session, &staying).await?;
+        removal::unmark(session, &staying).await?;
         let leaving = removal::decide(session, &leaving).await?;
-        removal::forget_gone(session, horizons.weeks).await?;
+        removal::forget_dropped(session, horizons.weeks).await?;
         for week in weeks {
             let mut of_week: Vec<&Partition> = leaving.iter().copied().filter(|p| p.week == week).collect();
             of_week.sort_by_key(|partition| removal_order(&partition.parent));
             for partition in of_week {
                 // The week's remaining partitions must stay too, because this one depends on them.
                 if busy.contains(&partition.parent) {
-                    self.turn.busy.push(partition.name.clone());
+                    self.summary.busy.push(partition.name.clone());
                     break;
                 }
                 if partition.parent == "outbox_deliveries" {
@@ -237,7 +238,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
     async fn pins(
         &mut self,
         session: &Session,
-        weeks: &[Week],
+        weeks: &[PartitionRange],
         ended_since: Timestamp,
     ) -> Result<Option<Pins>, DatabaseError> {
         let mut found = Pins::default();
@@ -253,7 +254,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
             }
         }
         let mut after = Uuid::nil();
-        while let Some(until) = pins::letters_page(session, after, LETTERS_PAGE).await? {
+        while let Some(until) = pins::letters_page(session, after, DEAD_LETTERS_PAGE).await? {
             found.add(pins::by_letters(session, (after, until), weeks).await?);
             after = until;
             if self.checkpoint(session).await? == Proceed::No {
@@ -262,13 +263,14 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         }
         found.add(pins::by_older_events(session, weeks).await?);
         found.add(pins::by_backfills(session, weeks).await?);
-        let (staying, leaving): (Vec<Week>, Vec<Week>) = weeks.iter().partition(|week| found.hold(**week));
+        let (staying, leaving): (Vec<PartitionRange>, Vec<PartitionRange>) =
+            weeks.iter().partition(|week| found.hold(**week));
         let mut after = 0;
         while !staying.is_empty()
             && !leaving.is_empty()
             && let Some(until) = pins::lanes_page(session, after, LANES_PAGE).await?
         {
-            found.add(pins::by_older_weeks(session, (after, until), &leaving, &staying).await?);
+            found.add(pins::by_older_partitions(session, (after, until), &leaving, &staying).await?);
             after = until;
             if self.checkpoint(session).await? == Proceed::No {
                 return Ok(None);
@@ -287,7 +289,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
             match removal::step(session, partition).await? {
                 Stepped::On => {}
                 Stepped::Gone => {
-                    self.turn.dropped.push(partition.to_owned());
+                    self.summary.dropped.push(partition.to_owned());
                     return Ok(Removed::Gone);
                 }
                 Stepped::Busy if tries + 1 < TRIES => {
@@ -295,7 +297,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
                     pause(BETWEEN_TRIES, self.stop, self.progress).await;
                 }
                 Stepped::Busy => {
-                    self.turn.busy.push(partition.to_owned());
+                    self.summary.busy.push(partition.to_owned());
                     return Ok(Removed::Busy);
                 }
             }
@@ -306,12 +308,12 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
     async fn lanes(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
         let Some(mut after) = rows::lanes_after(session).await? else { return Ok(Proceed::Yes) };
         while let Some(until) = pins::lanes_page(session, after, LANES_PAGE).await? {
-            self.turn.rows += rows::remove_empty_lanes(session, (after, until), horizons.published).await?;
-            rows::lanes_walked(session, Some(until)).await?;
+            self.summary.rows += rows::remove_empty_lanes(session, (after, until), horizons.published).await?;
+            rows::save_lane_cursor(session, Some(until)).await?;
             after = until;
             return_if_interrupted!(self, session);
         }
-        rows::lanes_walked(session, None).await?;
+        rows::save_lane_cursor(session, None).await?;
         Ok(Proceed::Yes)
     }
 
@@ -320,20 +322,20 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         loop {
             let keys = rows::remove_keys(session, horizons.published).await?;
             let letters = rows::remove_settled_letters(session, horizons.published).await?;
-            self.turn.rows += keys.removed() + letters.removed();
+            self.summary.rows += keys.removed() + letters.removed();
             if matches!((keys, letters), (Page::Last(_), Page::Last(_))) {
                 break;
             }
             return_if_interrupted!(self, session);
         }
-        self.turn.rows += rows::remove_workers(session).await?;
-        for (partition, ends_at, blocks) in rows::with_answers(session, horizons.answers).await? {
+        self.summary.rows += rows::remove_workers(session).await?;
+        for (partition, ends_at, blocks) in rows::with_responses(session, horizons.answers).await? {
             let mut block = 0;
             while block < blocks {
-                block = rows::remove_answers(session, &partition, block).await?;
+                block = rows::remove_responses(session, &partition, block).await?;
                 return_if_interrupted!(self, session);
             }
-            rows::answers_removed(session, &partition, ends_at).await?;
+            rows::mark_responses_removed(session, &partition, ends_at).await?;
         }
         Ok(Proceed::Yes)
     }
@@ -346,7 +348,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         }
         tokio::time::sleep(BETWEEN_PAGES).await;
         if self.renewed.elapsed() >= RENEW_EVERY {
-            if retention::hold(session, self.id).await? == Taken::HeldByOther {
+            if retention::hold(session, self.id).await? == LeaseOutcome::HeldByOther {
                 return Ok(Proceed::No);
             }
             self.renewed = Instant::now();

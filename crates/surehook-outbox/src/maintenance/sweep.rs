@@ -6,20 +6,20 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::error_chain;
-use crate::store::{Database, DatabaseError, repeats, upkeep, windows};
-use crate::supervision::loops::Pulse;
+use crate::store::{Database, DatabaseError, concurrency, maintenance, repeats};
+use crate::supervision::loops::LoopProgress;
 
 /// How often it runs.
 const EVERY: Duration = Duration::from_secs(60);
 
 /// Sweeps every minute until stopped. A failure is logged and retried.
-pub async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
+pub async fn run(database: Database, progress: LoopProgress, stop: CancellationToken) {
     while !stop.is_cancelled() {
-        pulse.works();
+        progress.mark_busy();
         if let Err(error) = sweep(&database).await {
             tracing::warn!(error = %error_chain(&error), "the sweep failed; retrying in a minute");
         }
-        pulse.rests();
+        progress.mark_idle();
         tokio::select! {
             () = tokio::time::sleep(EVERY) => {}
             () = stop.cancelled() => {}
@@ -30,21 +30,21 @@ pub async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
 /// Sweeps once.
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     let session = database.session().await?;
-    let created = upkeep::ensure_partitions(&session).await?;
+    let created = maintenance::ensure_partitions(&session).await?;
     if created > 0 {
         tracing::info!(partitions = created, "created upcoming partitions");
     }
     repeats::detect_restore(&session).await?;
-    windows::sweep(&session).await?;
-    upkeep::forget_lost_workers(&session).await?;
-    let rescheduled = upkeep::mend_times(&session).await?;
+    concurrency::sweep(&session).await?;
+    maintenance::forget_lost_workers(&session).await?;
+    let rescheduled = maintenance::fix_ready_times(&session).await?;
     if rescheduled > 0 {
         tracing::warn!(
             lanes = rescheduled,
             "rescheduled lanes that were due too far in the future; the database clock may have been set back"
         );
     }
-    let cancelled = upkeep::cancel_removed(&session, None).await?.deliveries;
+    let cancelled = maintenance::cancel_removed(&session, None).await?.deliveries;
     if cancelled > 0 {
         tracing::info!(deliveries = cancelled, "cancelled pending deliveries to removed endpoints");
     }

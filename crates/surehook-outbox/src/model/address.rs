@@ -58,7 +58,7 @@ mod tests {
     use super::is_public;
 
     #[test]
-    fn public_and_not_public_addresses() {
+    fn only_globally_routable_addresses_are_public() {
         let public = [
             "1.1.1.1",
             "8.8.8.8",

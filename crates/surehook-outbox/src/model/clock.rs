@@ -1,9 +1,10 @@
 //! Estimates database time from its last reading and the monotonic clock. Never reads the wall clock.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use parking_lot::RwLock;
 
 /// An estimate of the database's clock. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -14,8 +15,7 @@ pub struct DatabaseClock {
 impl DatabaseClock {
     /// Records a fresh reading of the database's clock.
     pub fn set(&self, database_time: Timestamp) {
-        *self.last_reading.write().unwrap_or_else(std::sync::PoisonError::into_inner) =
-            Some((database_time, Instant::now()));
+        *self.last_reading.write() = Some((database_time, Instant::now()));
     }
 
     /// The current database time, or the Unix epoch before the first reading.
@@ -25,7 +25,7 @@ impl DatabaseClock {
 
     /// Database time at an instant of this process.
     pub fn at(&self, instant: Instant) -> Timestamp {
-        match *self.last_reading.read().unwrap_or_else(std::sync::PoisonError::into_inner) {
+        match *self.last_reading.read() {
             Some((time, seen)) => {
                 let shift = match instant.checked_duration_since(seen) {
                     Some(ahead) => time.checked_add(ahead),

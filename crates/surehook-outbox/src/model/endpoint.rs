@@ -11,6 +11,7 @@ use surehook_webhook::secret::Secret;
 use url::{Host, Url};
 use uuid::Uuid;
 
+use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
 use crate::model::sql_enum::impl_sql_enum;
 use crate::model::target::NATIVE;
@@ -149,9 +150,9 @@ pub struct EndpointChange {
 impl EndpointChange {
     /// Copies the given values into `endpoint` without validating them.
     pub fn apply(self, endpoint: &mut Endpoint) {
-        fn set<T>(place: &mut T, value: Option<T>) {
+        fn set<T>(field: &mut T, value: Option<T>) {
             if let Some(value) = value {
-                *place = value;
+                *field = value;
             }
         }
         if let Some(scope) = self.scope {
@@ -265,17 +266,17 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
 fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
     let url = url.trim();
-    let shown = mask::url(&credentials::redact(url));
+    let masked = mask::url(&credentials::redact(url));
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
         return Err(fault("it contains white space or control characters".into()));
     }
-    let parsed = Url::parse(url).map_err(|error| fault(format!("{shown:?} is not a valid URL: {error}")))?;
+    let parsed = Url::parse(url).map_err(|error| fault(format!("{masked:?} is not a valid URL: {error}")))?;
     if let Some(name) = subscriber_name(url) {
         check_name(name).map_err(|error| fault(format!("subscriber {}", error.problem)))?;
         return Ok(parsed);
     }
     if !matches!(parsed.scheme(), "http" | "https") {
-        return Err(fault(format!("{shown:?} must begin with http:// or https://")));
+        return Err(fault(format!("{masked:?} must begin with http:// or https://")));
     }
     if parsed.fragment().is_some() {
         return Err(fault("it contains a fragment (#…), which is never sent".into()));
@@ -287,7 +288,7 @@ fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<U
         return Err(fault("it is longer than 2048 bytes".into()));
     }
     let private = match parsed.host() {
-        None => return Err(fault(format!("{shown:?} has no host"))),
+        None => return Err(fault(format!("{masked:?} has no host"))),
         Some(Host::Ipv4(address)) => (!ranges.permits(address.into())).then(|| address.to_string()),
         Some(Host::Ipv6(address)) => (!ranges.permits(address.into())).then(|| address.to_string()),
         Some(Host::Domain(name)) => {
@@ -305,10 +306,9 @@ fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<U
     }
 }
 
-pub(crate) fn generate_secret() -> Result<SecretString, String> {
-    let mut bytes = [0_u8; 32];
-    getrandom::fill(&mut bytes).map_err(|error| format!("cannot generate a random secret: {error}"))?;
-    Ok(Secret::generate(bytes).expose_text().into())
+pub(crate) fn new_secret_text() -> Result<SecretString, String> {
+    let secret = generate_secret().map_err(|error| format!("cannot generate a random secret: {error}"))?;
+    Ok(secret.expose_text().into())
 }
 
 fn check_secret(setting: &'static str, secret: &SecretString) -> Result<(), InvalidSetting> {

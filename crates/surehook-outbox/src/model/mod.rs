@@ -9,6 +9,7 @@ pub mod endpoint;
 pub mod mask;
 pub mod pace;
 pub(crate) mod path_keys;
+pub(crate) mod random;
 pub mod ranges;
 pub mod retry;
 pub mod routing;

@@ -25,7 +25,7 @@ mod tests {
     }
 
     #[test]
-    fn each_item_takes_its_share_of_a_second() {
+    fn items_are_spaced_evenly_at_the_rate() {
         assert_eq!(next(at_us(0), at_us(0), 1, 10), at_us(100_000));
         assert_eq!(next(at_us(0), at_us(0), 50, 10), at_us(5_000_000));
         assert_eq!(next(at_us(0), at_us(300), 0, 10), at_us(0), "skipped items take no time");
@@ -38,7 +38,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_stretch_of_time_sees_more_than_the_rate(
+        fn rate_is_not_exceeded_in_any_interval(
             rate in 1..1000_i32,
             steps in prop::collection::vec((0..2_000_000_i64, 0..5_i64), 1..200),
         ) {

@@ -25,8 +25,7 @@ impl PathKeys {
     }
 
     pub(crate) fn add(&mut self, now: Timestamp) -> Result<(), String> {
-        let mut key = [0; 32];
-        getrandom::fill(&mut key).map_err(|error| format!("cannot generate a key: {error}"))?;
+        let key = super::random::random_key().map_err(|error| format!("cannot generate a key: {error}"))?;
         self.0.insert(now.as_microsecond().max(self.newest() + 1), key);
         Ok(())
     }

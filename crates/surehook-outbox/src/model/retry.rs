@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+pub use crate::compat::in_retry::*;
 use crate::model::target::{PAGERDUTY, Target};
 
 /// The longest wait that a `Retry-After` can ask for.
@@ -74,7 +75,7 @@ pub struct Head {
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AttemptResponse {
     /// An HTTP status and the `Retry-After` delay.
     Status(u16, Option<Duration>),
     /// No request was made, because the stored URL or a header is not valid in HTTP.
@@ -89,7 +90,7 @@ pub enum Answer {
 /// The classification of an attempt, stored in `outbox_attempts.outcome`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
-pub enum Outcome {
+pub enum AttemptOutcome {
     /// 2xx.
     Success,
     /// A 409 that indicates a duplicate.
@@ -106,7 +107,7 @@ pub enum Outcome {
     NotSent,
 }
 
-impl Outcome {
+impl AttemptOutcome {
     /// The value stored in the database.
     pub fn as_str(self) -> &'static str {
         self.into()
@@ -153,7 +154,7 @@ pub enum Next {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// The classification of the attempt.
-    pub outcome: Outcome,
+    pub outcome: AttemptOutcome,
     /// The updated history. `age` and `others_got_through` are unchanged.
     pub head: Head,
     /// The next step for the delivery.
@@ -161,25 +162,30 @@ pub struct Verdict {
 }
 
 /// Applies the policy to one attempt. `jitter` returns a random number in `0.0..1.0` and is called only for a retry.
-pub fn judge(policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
-    judge_as(classify(policy, &head, answer), policy, head, answer, jitter)
+pub fn evaluate(policy: &Policy, head: Head, answer: AttemptResponse, jitter: impl FnOnce() -> f64) -> Verdict {
+    evaluate_as(classify(policy, &head, answer), policy, head, answer, jitter)
 }
 
-/// [`judge`] with the statuses that mean something else at this endpoint.
-pub(crate) fn judge_for(target: &Target, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
+/// [`evaluate`] with the statuses that mean something else at this endpoint.
+pub(crate) fn evaluate_for(
+    target: &Target,
+    head: Head,
+    answer: AttemptResponse,
+    jitter: impl FnOnce() -> f64,
+) -> Verdict {
     let policy = &target.policy;
     match answer {
-        Answer::Status(status, _) if target.options().accept_statuses.contains(&status) => {
-            judge_as(Outcome::Success, policy, head, answer, jitter)
+        AttemptResponse::Status(status, _) if target.options().accept_statuses.contains(&status) => {
+            evaluate_as(AttemptOutcome::Success, policy, head, answer, jitter)
         }
         // PagerDuty asks clients to retry every 5xx and never a 400.
-        Answer::Status(500..=599, _) if target.format == PAGERDUTY => {
-            judge_as(Outcome::Busy, policy, head, answer, jitter)
+        AttemptResponse::Status(500..=599, _) if target.format == PAGERDUTY => {
+            evaluate_as(AttemptOutcome::Busy, policy, head, answer, jitter)
         }
-        Answer::Status(400, _) if target.format == PAGERDUTY => {
-            judge(&Policy { max_attempts: 1, ..*policy }, head, answer, jitter)
+        AttemptResponse::Status(400, _) if target.format == PAGERDUTY => {
+            evaluate(&Policy { max_attempts: 1, ..*policy }, head, answer, jitter)
         }
-        _ => judge(policy, head, answer, jitter),
+        _ => evaluate(policy, head, answer, jitter),
     }
 }
 
@@ -189,14 +195,14 @@ pub(crate) fn judge_for(target: &Target, head: Head, answer: Answer, jitter: imp
 pub(crate) fn quick_delay(
     policy: &Policy,
     verdict: &Verdict,
-    answer: Answer,
+    answer: AttemptResponse,
     jitter: impl FnOnce() -> f64,
 ) -> Option<Duration> {
     let Next::Retry(usual) = verdict.next else { return None };
     let is_transient = match answer {
-        Answer::Silence { sent } => sent,
-        Answer::Status(429, _) | Answer::Status(_, Some(_)) | Answer::Unsendable => false,
-        Answer::Status(_, None) => verdict.outcome == Outcome::Busy,
+        AttemptResponse::Silence { sent } => sent,
+        AttemptResponse::Status(429, _) | AttemptResponse::Status(_, Some(_)) | AttemptResponse::Unsendable => false,
+        AttemptResponse::Status(_, None) => verdict.outcome == AttemptOutcome::Busy,
     };
     let earlier_attempts = verdict.head.attempts.saturating_sub(1);
     // Where every failure counts towards a dead letter, quick retries would use up the allowance.
@@ -204,34 +210,40 @@ pub(crate) fn quick_delay(
         .then(|| (QUICK_DELAY * 2u32.pow(earlier_attempts)).mul_f64(1.0 + jitter()).min(usual))
 }
 
-fn judge_as(outcome: Outcome, policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
+fn evaluate_as(
+    outcome: AttemptOutcome,
+    policy: &Policy,
+    head: Head,
+    answer: AttemptResponse,
+    jitter: impl FnOnce() -> f64,
+) -> Verdict {
     let head = Head { attempts: head.attempts + 1, ..head };
     match outcome {
-        Outcome::Success | Outcome::Conflict => Verdict { outcome, head, next: Next::Published },
-        Outcome::Gone => Verdict { outcome, head, next: Next::PauseEndpoint },
-        Outcome::Strike => judge_rejection(policy, head, answer, jitter),
-        Outcome::Unanswered | Outcome::Busy | Outcome::NotSent => {
-            judge_transient(policy, head, answer, outcome, jitter)
+        AttemptOutcome::Success | AttemptOutcome::Conflict => Verdict { outcome, head, next: Next::Published },
+        AttemptOutcome::Gone => Verdict { outcome, head, next: Next::PauseEndpoint },
+        AttemptOutcome::Strike => evaluate_rejection(policy, head, answer, jitter),
+        AttemptOutcome::Unanswered | AttemptOutcome::Busy | AttemptOutcome::NotSent => {
+            evaluate_transient(policy, head, answer, outcome, jitter)
         }
     }
 }
 
-fn classify(policy: &Policy, head: &Head, answer: Answer) -> Outcome {
+fn classify(policy: &Policy, head: &Head, answer: AttemptResponse) -> AttemptOutcome {
     match answer {
-        Answer::Silence { .. } => Outcome::Unanswered,
-        Answer::Status(200..=299, _) => Outcome::Success,
-        Answer::Status(409, _) => match policy.conflict {
-            Conflict::Success => Outcome::Conflict,
-            Conflict::SuccessIfMayHaveArrived if head.may_have_arrived => Outcome::Conflict,
-            Conflict::SuccessIfMayHaveArrived | Conflict::Strike => Outcome::Strike,
+        AttemptResponse::Silence { .. } => AttemptOutcome::Unanswered,
+        AttemptResponse::Status(200..=299, _) => AttemptOutcome::Success,
+        AttemptResponse::Status(409, _) => match policy.conflict {
+            Conflict::Success => AttemptOutcome::Conflict,
+            Conflict::SuccessIfMayHaveArrived if head.may_have_arrived => AttemptOutcome::Conflict,
+            Conflict::SuccessIfMayHaveArrived | Conflict::Strike => AttemptOutcome::Strike,
         },
-        Answer::Status(410, _) => Outcome::Gone,
-        Answer::Status(408 | 429 | 502..=504 | 520..=524 | 530, _) => Outcome::Busy,
-        Answer::Status(..) | Answer::Unsendable => Outcome::Strike,
+        AttemptResponse::Status(410, _) => AttemptOutcome::Gone,
+        AttemptResponse::Status(408 | 429 | 502..=504 | 520..=524 | 530, _) => AttemptOutcome::Busy,
+        AttemptResponse::Status(..) | AttemptResponse::Unsendable => AttemptOutcome::Strike,
     }
 }
 
-fn judge_rejection(policy: &Policy, head: Head, answer: Answer, jitter: impl FnOnce() -> f64) -> Verdict {
+fn evaluate_rejection(policy: &Policy, head: Head, answer: AttemptResponse, jitter: impl FnOnce() -> f64) -> Verdict {
     let head = Head { strikes: head.strikes + 1, ..head };
     let next = if head.strikes >= policy.max_attempts {
         Next::Dead(DeathReason::MaxAttempts)
@@ -241,22 +253,22 @@ fn judge_rejection(policy: &Policy, head: Head, answer: Answer, jitter: impl FnO
         let index = usize::try_from(head.strikes - 1).unwrap_or(usize::MAX).min(REJECTION_DELAYS_S.len() - 1);
         Next::Retry(delay(policy, Duration::from_secs(REJECTION_DELAYS_S[index]), answer, jitter()))
     };
-    Verdict { outcome: Outcome::Strike, head, next }
+    Verdict { outcome: AttemptOutcome::Strike, head, next }
 }
 
-fn judge_transient(
+fn evaluate_transient(
     policy: &Policy,
     head: Head,
-    answer: Answer,
-    outcome: Outcome,
+    answer: AttemptResponse,
+    outcome: AttemptOutcome,
     jitter: impl FnOnce() -> f64,
 ) -> Verdict {
     let counts = policy.count_every_silence || head.others_got_through;
     let may_have_arrived = match answer {
-        Answer::Silence { sent } => sent,
+        AttemptResponse::Silence { sent } => sent,
         // A gateway error does not reveal whether the receiver processed the request.
-        Answer::Status(code, _) => matches!(code, 502 | 504 | 520 | 524),
-        Answer::Unsendable => false,
+        AttemptResponse::Status(code, _) => matches!(code, 502 | 504 | 520 | 524),
+        AttemptResponse::Unsendable => false,
     };
     let head = Head {
         unanswered: head.unanswered + u32::from(counts),
@@ -282,15 +294,15 @@ fn too_old(policy: &Policy, head: &Head) -> bool {
 
 /// The last quarter of the delay is jitter, so that deliveries that failed together do not retry together.
 /// `Retry-After` is a lower bound, with up to a tenth added as jitter. See [`SPREAD_MIN`] for short delays.
-fn delay(policy: &Policy, wanted: Duration, answer: Answer, jitter: f64) -> Duration {
+fn delay(policy: &Policy, wanted: Duration, answer: AttemptResponse, jitter: f64) -> Duration {
     let jitter = jitter.clamp(0.0, 1.0);
     let wanted = wanted.min(policy.retry_max_delay);
     let fixed = wanted.mul_f64(0.75);
     let spread = (wanted - fixed).max(SPREAD_MIN).min(policy.retry_max_delay - fixed);
     let own = fixed + spread.mul_f64(jitter);
-    let Answer::Status(_, Some(asked)) = answer else { return own };
-    let asked = asked.min(RETRY_AFTER_MAX);
-    own.max(asked + asked.mul_f64(0.1).max(SPREAD_MIN).mul_f64(jitter))
+    let AttemptResponse::Status(_, Some(requested)) = answer else { return own };
+    let requested = requested.min(RETRY_AFTER_MAX);
+    own.max(requested + requested.mul_f64(0.1).max(SPREAD_MIN).mul_f64(jitter))
 }
 
 /// Parses `Retry-After`: seconds, or an HTTP date relative to the Unix time `now_s`. Returns `None` for a value that is

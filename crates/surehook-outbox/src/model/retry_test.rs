@@ -11,10 +11,10 @@ const POLICY: Policy = Policy {
     retry_max_delay: Duration::from_secs(300),
     conflict: Conflict::Success,
 };
-const SILENCE: Answer = Answer::Silence { sent: true };
+const NO_RESPONSE: AttemptResponse = AttemptResponse::Silence { sent: true };
 
-fn status(code: u16) -> Answer {
-    Answer::Status(code, None)
+fn status(code: u16) -> AttemptResponse {
+    AttemptResponse::Status(code, None)
 }
 
 fn head(strikes: u32, unanswered: u32, others_got_through: bool) -> Head {
@@ -36,13 +36,13 @@ fn each_response_has_its_outcome_and_delay() {
     let dead = Next::Dead;
     // (what it shows, policy, head, answer, outcome, next at jitter 0)
     let table = [
-        ("2xx is delivered", POLICY, head(0, 0, false), status(204), Outcome::Success, Next::Published),
+        ("2xx is delivered", POLICY, head(0, 0, false), status(204), AttemptOutcome::Success, Next::Published),
         (
             "409 from a native receiver is delivered",
             POLICY,
             head(0, 0, false),
             status(409),
-            Outcome::Conflict,
+            AttemptOutcome::Conflict,
             Next::Published,
         ),
         (
@@ -50,45 +50,80 @@ fn each_response_has_its_outcome_and_delay() {
             foreign,
             head(0, 0, false),
             status(409),
-            Outcome::Strike,
+            AttemptOutcome::Strike,
             retry_s(3.75),
         ),
-        ("409 from another receiver after timeout", foreign, arrived, status(409), Outcome::Conflict, Next::Published),
-        ("409 where it is a rejection", strict, arrived, status(409), Outcome::Strike, retry_s(3.75)),
-        ("410 pauses", POLICY, head(0, 0, false), status(410), Outcome::Gone, Next::PauseEndpoint),
-        ("first rejection", POLICY, head(0, 0, false), status(500), Outcome::Strike, retry_s(3.75)),
-        ("second rejection", POLICY, head(1, 0, false), status(404), Outcome::Strike, retry_s(22.5)),
-        ("third rejection", POLICY, head(2, 0, false), status(400), Outcome::Strike, retry_s(90.0)),
-        ("fourth rejection", POLICY, head(3, 0, false), status(401), Outcome::Strike, retry_s(225.0)),
-        ("fifth rejection", POLICY, head(4, 0, false), status(500), Outcome::Strike, dead(DeathReason::MaxAttempts)),
+        (
+            "409 from another receiver after timeout",
+            foreign,
+            arrived,
+            status(409),
+            AttemptOutcome::Conflict,
+            Next::Published,
+        ),
+        ("409 where it is a rejection", strict, arrived, status(409), AttemptOutcome::Strike, retry_s(3.75)),
+        ("410 pauses", POLICY, head(0, 0, false), status(410), AttemptOutcome::Gone, Next::PauseEndpoint),
+        ("first rejection", POLICY, head(0, 0, false), status(500), AttemptOutcome::Strike, retry_s(3.75)),
+        ("second rejection", POLICY, head(1, 0, false), status(404), AttemptOutcome::Strike, retry_s(22.5)),
+        ("third rejection", POLICY, head(2, 0, false), status(400), AttemptOutcome::Strike, retry_s(90.0)),
+        ("fourth rejection", POLICY, head(3, 0, false), status(401), AttemptOutcome::Strike, retry_s(225.0)),
+        (
+            "fifth rejection",
+            POLICY,
+            head(4, 0, false),
+            status(500),
+            AttemptOutcome::Strike,
+            dead(DeathReason::MaxAttempts),
+        ),
         (
             "a redirect is a rejection",
             POLICY,
             head(4, 0, false),
             status(301),
-            Outcome::Strike,
+            AttemptOutcome::Strike,
             dead(DeathReason::MaxAttempts),
         ),
-        ("413 is a rejection", POLICY, head(4, 0, false), status(413), Outcome::Strike, dead(DeathReason::MaxAttempts)),
-        ("busy is not a rejection", POLICY, head(4, 0, false), status(503), Outcome::Busy, retry_s(0.75)),
-        ("429 is not a rejection", POLICY, head(4, 0, false), status(429), Outcome::Busy, retry_s(0.75)),
-        ("first timeout", POLICY, head(0, 0, false), SILENCE, Outcome::Unanswered, retry_s(0.75)),
-        ("timeout waits longer each time", POLICY, head(0, 5, false), SILENCE, Outcome::Unanswered, retry_s(24.0)),
-        ("timeout waits a minute at most", POLICY, head(0, 15, false), SILENCE, Outcome::Unanswered, retry_s(45.0)),
+        (
+            "413 is a rejection",
+            POLICY,
+            head(4, 0, false),
+            status(413),
+            AttemptOutcome::Strike,
+            dead(DeathReason::MaxAttempts),
+        ),
+        ("busy is not a rejection", POLICY, head(4, 0, false), status(503), AttemptOutcome::Busy, retry_s(0.75)),
+        ("429 is not a rejection", POLICY, head(4, 0, false), status(429), AttemptOutcome::Busy, retry_s(0.75)),
+        ("first timeout", POLICY, head(0, 0, false), NO_RESPONSE, AttemptOutcome::Unanswered, retry_s(0.75)),
+        (
+            "timeout waits longer each time",
+            POLICY,
+            head(0, 5, false),
+            NO_RESPONSE,
+            AttemptOutcome::Unanswered,
+            retry_s(24.0),
+        ),
+        (
+            "timeout waits a minute at most",
+            POLICY,
+            head(0, 15, false),
+            NO_RESPONSE,
+            AttemptOutcome::Unanswered,
+            retry_s(45.0),
+        ),
         (
             "twentieth timeout while others succeed",
             POLICY,
             head(0, 19, true),
-            SILENCE,
-            Outcome::Unanswered,
+            NO_RESPONSE,
+            AttemptOutcome::Unanswered,
             dead(DeathReason::MaxUnanswered),
         ),
         (
             "textbook: fifth timeout dead-letters",
             textbook,
             head(0, 4, false),
-            SILENCE,
-            Outcome::Unanswered,
+            NO_RESPONSE,
+            AttemptOutcome::Unanswered,
             dead(DeathReason::MaxUnanswered),
         ),
         (
@@ -96,24 +131,31 @@ fn each_response_has_its_outcome_and_delay() {
             textbook,
             head(0, 4, false),
             status(502),
-            Outcome::Busy,
+            AttemptOutcome::Busy,
             dead(DeathReason::MaxUnanswered),
         ),
-        ("too old while others succeed", POLICY, old, SILENCE, Outcome::Unanswered, dead(DeathReason::MaxAge)),
-        ("old, in an outage", POLICY, old_in_outage, SILENCE, Outcome::Unanswered, retry_s(1.5)),
+        (
+            "too old while others succeed",
+            POLICY,
+            old,
+            NO_RESPONSE,
+            AttemptOutcome::Unanswered,
+            dead(DeathReason::MaxAge),
+        ),
+        ("old, in an outage", POLICY, old_in_outage, NO_RESPONSE, AttemptOutcome::Unanswered, retry_s(1.5)),
     ];
     for (what, policy, head, answer, outcome, next) in table {
-        let verdict = judge(&policy, head, answer, || 0.0);
+        let verdict = evaluate(&policy, head, answer, || 0.0);
         assert_eq!((verdict.outcome, verdict.next), (outcome, next), "{what}");
         assert_eq!(verdict.head.attempts, head.attempts + 1, "{what}: every request counts as an attempt");
     }
 }
 
 #[test]
-fn an_outage_of_any_length_dead_letters_nothing() {
+fn outage_of_any_length_creates_no_dead_letter() {
     let mut head = Head::default();
     for _ in 0..10_000 {
-        let verdict = judge(&POLICY, Head { age: Duration::from_secs(1 << 30), ..head }, SILENCE, || 0.5);
+        let verdict = evaluate(&POLICY, Head { age: Duration::from_secs(1 << 30), ..head }, NO_RESPONSE, || 0.5);
         assert!(matches!(verdict.next, Next::Retry(_)), "{verdict:?}");
         head = verdict.head;
     }
@@ -122,20 +164,20 @@ fn an_outage_of_any_length_dead_letters_nothing() {
 }
 
 #[test]
-fn a_gateway_error_may_hide_an_arrival_and_a_refused_connection_does_not() {
+fn gateway_error_marks_a_possible_duplicate_but_refused_connection_does_not() {
     for (answer, arrived) in [
         (status(502), true),
         (status(504), true),
         (status(503), false),
         (status(429), false),
-        (Answer::Silence { sent: false }, false),
+        (AttemptResponse::Silence { sent: false }, false),
     ] {
-        assert_eq!(judge(&POLICY, Head::default(), answer, || 0.0).head.may_have_arrived, arrived, "{answer:?}");
+        assert_eq!(evaluate(&POLICY, Head::default(), answer, || 0.0).head.may_have_arrived, arrived, "{answer:?}");
     }
 }
 
 #[test]
-fn retry_after_is_read_or_ignored() {
+fn retry_after_is_parsed_if_valid_and_ignored_otherwise() {
     let now_s = 1_800_000_000;
     let seconds = |n| Some(Duration::from_secs(n));
     for (value, expected) in [
@@ -159,19 +201,19 @@ fn retry_after_is_read_or_ignored() {
 
 #[test]
 fn jitter_spreads_simultaneous_retries() {
-    let asks = |seconds| Answer::Status(429, Some(Duration::from_secs(seconds)));
-    for answer in [SILENCE, status(500), status(503), asks(1), asks(5), asks(120)] {
+    let retry_after = |seconds| AttemptResponse::Status(429, Some(Duration::from_secs(seconds)));
+    for answer in [NO_RESPONSE, status(500), status(503), retry_after(1), retry_after(5), retry_after(120)] {
         for before in [head(0, 0, false), head(0, 1, false), head(1, 4, false)] {
-            let mut crowd: Vec<Duration> = (0..1000u32)
-                .map(|i| match judge(&POLICY, before, answer, || f64::from(i) / 999.0).next {
+            let mut delays: Vec<Duration> = (0..1000u32)
+                .map(|i| match evaluate(&POLICY, before, answer, || f64::from(i) / 999.0).next {
                     Next::Retry(delay) => delay,
                     other => panic!("{other:?}"),
                 })
                 .collect();
-            crowd.sort_unstable();
-            let all = crowd[999] - crowd[0];
+            delays.sort_unstable();
+            let all = delays[999] - delays[0];
             assert!(all >= Duration::from_secs(1), "{answer:?} after {before:?}: all within {all:?}");
-            let densest = crowd.windows(200).map(|some| some[199] - some[0]).min().unwrap();
+            let densest = delays.windows(200).map(|some| some[199] - some[0]).min().unwrap();
             assert!(densest >= Duration::from_millis(100), "{answer:?} after {before:?}: 200 within {densest:?}");
         }
     }
@@ -179,18 +221,18 @@ fn jitter_spreads_simultaneous_retries() {
 
 proptest! {
     #[test]
-    fn never_earlier_than_asked_never_later_than_the_cap(
-        strikes in 0u32..4, silences in 0u32..200, asked in 0u64..100_000, cap_ms in 10u64..1_000_000, code in 300u16..600, jitter in 0.0f64..1.0
+    fn retry_delay_is_between_retry_after_and_the_cap(
+        strikes in 0u32..4, transient_failures in 0u32..200, requested in 0u64..100_000, cap_ms in 10u64..1_000_000, code in 300u16..600, jitter in 0.0f64..1.0
     ) {
         let policy = Policy { retry_max_delay: Duration::from_millis(cap_ms), ..POLICY };
-        let asked = Duration::from_secs(asked);
-        let before = Head { attempts: strikes + silences, strikes, ..Head::default() };
-        if let Next::Retry(delay) = judge(&policy, before, Answer::Status(code, Some(asked)), || jitter).next {
-            let asked = asked.min(RETRY_AFTER_MAX);
-            prop_assert!(delay >= asked);
-            prop_assert!(delay <= policy.retry_max_delay.max(asked + asked.mul_f64(0.1).max(SPREAD_MIN)));
+        let requested = Duration::from_secs(requested);
+        let before = Head { attempts: strikes + transient_failures, strikes, ..Head::default() };
+        if let Next::Retry(delay) = evaluate(&policy, before, AttemptResponse::Status(code, Some(requested)), || jitter).next {
+            let requested = requested.min(RETRY_AFTER_MAX);
+            prop_assert!(delay >= requested);
+            prop_assert!(delay <= policy.retry_max_delay.max(requested + requested.mul_f64(0.1).max(SPREAD_MIN)));
         }
-        if let Next::Retry(delay) = judge(&policy, before, Answer::Silence { sent: false }, || jitter).next {
+        if let Next::Retry(delay) = evaluate(&policy, before, AttemptResponse::Silence { sent: false }, || jitter).next {
             prop_assert!(delay <= policy.retry_max_delay && delay > Duration::ZERO);
         }
     }

@@ -9,7 +9,7 @@ use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, READ, READ_ANYWHERE, READ_NATIVE, SCENE};
+pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
 use super::encryption::EndpointSecrets;
 use super::encryption::template::TemplateSecrets;
 use super::{DatabaseError, Session, Sql, column};
@@ -55,16 +55,16 @@ pub struct ClaimedLane {
 
 /// The result of polling for work.
 #[derive(Debug)]
-pub struct Scene {
+pub struct DueEndpoints {
     /// The database's time; None if there is no endpoint.
     pub now: Option<Timestamp>,
     /// The endpoints.
-    pub endpoints: Vec<EndpointSeen>,
+    pub endpoints: Vec<ActiveEndpoint>,
 }
 
-/// One endpoint in a [`Scene`].
+/// One endpoint in a [`DueEndpoints`].
 #[derive(Debug)]
-pub struct EndpointSeen {
+pub struct ActiveEndpoint {
     /// Where to send.
     pub target: Target,
     /// When its settings last changed. Claims must present this version.
@@ -76,21 +76,21 @@ pub struct EndpointSeen {
 }
 
 /// Returns the active endpoints that have work or are listed in `known`.
-pub async fn scene(session: &Session, known: &[Uuid]) -> Result<Scene, DatabaseError> {
-    let (scene, decrypted) = readable_scene(session, known).await?;
-    decrypted.map(|()| scene)
+pub async fn poll_endpoints(session: &Session, known: &[Uuid]) -> Result<DueEndpoints, DatabaseError> {
+    let (poll_endpoints, decrypted) = poll_readable_endpoints(session, known).await?;
+    decrypted.map(|()| poll_endpoints)
 }
 
-/// Like [`scene`], but omits the endpoints that cannot be decrypted, and returns one of their errors separately.
-pub(crate) async fn readable_scene(
+/// Like [`poll_endpoints`], but omits the endpoints that cannot be decrypted, and returns one of their errors separately.
+pub(crate) async fn poll_readable_endpoints(
     session: &Session,
     known: &[Uuid],
-) -> Result<(Scene, Result<(), DatabaseError>), DatabaseError> {
-    let rows = session.query(SCENE, &[&known]).await?;
+) -> Result<(DueEndpoints, Result<(), DatabaseError>), DatabaseError> {
+    let rows = session.query(POLL_ENDPOINTS, &[&known]).await?;
     let (mut endpoints, mut decrypted) = (Vec::with_capacity(rows.len()), Ok(()));
     for row in &rows {
         match target(session, row) {
-            Ok(target) => endpoints.push(EndpointSeen {
+            Ok(target) => endpoints.push(ActiveEndpoint {
                 target,
                 version: row.get("updated_at"),
                 due_since: row.get("due_since"),
@@ -99,7 +99,7 @@ pub(crate) async fn readable_scene(
             Err(error) => decrypted = Err(error),
         }
     }
-    Ok((Scene { now: rows.first().map(|row| row.get("now")), endpoints }, decrypted))
+    Ok((DueEndpoints { now: rows.first().map(|row| row.get("now")), endpoints }, decrypted))
 }
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
@@ -143,7 +143,7 @@ pub struct Claimed {
 
 /// Claims due lanes for `worker` until their leases expire, except lanes suspected of crashing workers.
 ///
-/// After an error the claim may still have committed. [`named`](super::workers::named) finds such lanes.
+/// After an error the claim may still have committed. [`owned_lanes`](super::workers::owned_lanes) finds such lanes.
 pub async fn claim(
     session: &Session,
     worker: Uuid,

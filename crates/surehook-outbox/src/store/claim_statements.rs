@@ -50,7 +50,7 @@ pub(super) const TARGET: &str = concat!(
 
 /// Selects the active endpoints that have work or are listed in `$1`, with their due times. It uses a loose index scan,
 /// so its cost grows with the number of endpoints that have work.
-pub const SCENE: &str = concat!("
+pub const POLL_ENDPOINTS: &str = concat!("
     WITH RECURSIVE busy AS (
         (SELECT endpoint_id FROM outbox_lanes WHERE ready_at IS NOT NULL ORDER BY endpoint_id LIMIT 1)
         UNION ALL

@@ -30,7 +30,7 @@ const WORKER_SESSIONS: usize = 5;
 pub struct Sessions {
     shared_max: usize,
     worker_max: usize,
-    answers_within: Duration,
+    response_timeout: Duration,
 }
 
 impl Sessions {
@@ -40,21 +40,21 @@ impl Sessions {
         Self {
             shared_max: sessions_max.saturating_sub(worker_max).max(1),
             worker_max,
-            answers_within: RESPONSE_TIMEOUT,
+            response_timeout: RESPONSE_TIMEOUT,
         }
     }
 
     /// Sets how long a worker's connection may be without traffic before it is closed. The default is 30 s. Heartbeats
     /// run twice a second, and the LISTEN connection is pinged when idle.
-    pub fn answering_within(self, answers_within: Duration) -> Self {
-        Self { answers_within, ..self }
+    pub fn answering_within(self, response_timeout: Duration) -> Self {
+        Self { response_timeout, ..self }
     }
 }
 
 /// Allows this many connections, plus up to five if a worker is started.
 impl From<usize> for Sessions {
     fn from(sessions_max: usize) -> Self {
-        Self { shared_max: sessions_max, worker_max: WORKER_SESSIONS, answers_within: RESPONSE_TIMEOUT }
+        Self { shared_max: sessions_max, worker_max: WORKER_SESSIONS, response_timeout: RESPONSE_TIMEOUT }
     }
 }
 
@@ -66,7 +66,7 @@ pub struct Database {
     workers: Pool,
     connections: Connections,
     /// How long to wait for an expected response.
-    answers_within: Duration,
+    response_timeout: Duration,
     /// Set behind a pooler in transaction mode.
     types: Option<ParameterTypes>,
     /// Set once the check for an undeclared transaction pooler has passed.
@@ -81,6 +81,7 @@ impl Database {
     ///
     /// `url` is a libpq URL or keyword/value string. As in libpq, only `sslmode=verify-full` checks both the certificate
     /// and the host name. To use `PG*` variables and `~/.pgpass` too, call [`Database::connect_with`].
+    #[doc(hidden)]
     pub fn connect(
         url: &str,
         application_name: &str,
@@ -91,6 +92,7 @@ impl Database {
 
     /// Like [`Database::connect`], through a pooler. In transaction mode it uses no named prepared statements or other
     /// session state.
+    #[doc(hidden)]
     pub fn connect_through(
         pooler: Pooler,
         url: &str,
@@ -102,24 +104,25 @@ impl Database {
 
     /// Creates the pool from settings, such as those of [`ConnectionSettings::with_environment`]. Connects lazily.
     /// `application_name` applies unless the settings have one.
+    #[doc(hidden)]
     pub fn connect_with(
         pooler: Pooler,
         settings: ConnectionSettings,
         application_name: &str,
         sessions_max: impl Into<Sessions>,
     ) -> Result<Self, DatabaseError> {
-        let Sessions { shared_max, worker_max, answers_within } = sessions_max.into();
+        let Sessions { shared_max, worker_max, response_timeout } = sessions_max.into();
         let types = (pooler == Pooler::Transaction).then(|| ParameterTypes::new(settings.schema()));
         let connections = Connections::new(Connector::new(settings, application_name));
-        let builder = |size, silent_max| {
-            Pool::builder(Manager { connections: connections.clone(), silent_max })
+        let builder = |size, idle_max| {
+            Pool::builder(Manager { connections: connections.clone(), idle_max })
                 .max_size(size)
                 .runtime(deadpool::Runtime::Tokio1)
                 .wait_timeout(Some(WAIT_TIMEOUT))
         };
         let pool = builder(shared_max, None).build()?;
         // The one used last is taken first: its plans are made, and what it reads is near its processor.
-        let mut workers = builder(worker_max, Some(answers_within)).queue_mode(QueueMode::Lifo);
+        let mut workers = builder(worker_max, Some(response_timeout)).queue_mode(QueueMode::Lifo);
         // What is set behind a pooler would stay in its sessions; and statements without a name are planned each time.
         if pooler == Pooler::None {
             workers = workers.post_create(Hook::async_fn(plans::begin)).post_recycle(Hook::async_fn(plans::renew));
@@ -128,7 +131,7 @@ impl Database {
             pool,
             workers: workers.build()?,
             connections,
-            answers_within,
+            response_timeout,
             types,
             pooler_checked: Arc::default(),
             quota: None,
@@ -143,6 +146,7 @@ impl Database {
     }
 
     /// The settings that it connects with.
+    #[doc(hidden)]
     pub fn settings(&self) -> &ConnectionSettings {
         self.connections.connector.settings()
     }
@@ -208,25 +212,25 @@ impl Database {
     async fn take(&self, from: &Pool) -> Result<Session, DatabaseError> {
         let mut object = from.get().await.map_err(pool::error)?;
         if self.types.is_none() {
-            object = pool::configure(object, self.settings().schema(), self.answers_within).await?;
+            object = pool::configure(object, self.settings().schema(), self.response_timeout).await?;
         }
         Ok(Session::new(object, self.types.clone()).with_keys(self.settings().master_keys().cloned()))
     }
 
     /// How long to wait for an expected response.
-    pub(super) fn answers_within(&self) -> Duration {
-        self.answers_within
+    pub(super) fn response_timeout(&self) -> Duration {
+        self.response_timeout
     }
 
     /// Opens a connection outside the pool, for work that needs session state. `purpose` is appended to the application
     /// name. `on_message` receives asynchronous messages and is dropped when the connection closes, which happens when
-    /// the client is dropped or after [`Database::answers_within`] without traffic.
-    pub(super) async fn connect_alone(
+    /// the client is dropped or after [`Database::response_timeout`] without traffic.
+    pub(super) async fn connect_dedicated(
         &self,
         purpose: &str,
         on_message: impl FnMut(AsyncMessage) + Send + 'static,
     ) -> Result<Client, DatabaseError> {
-        let opened = self.connections.open(purpose, Some(self.answers_within), on_message).await;
+        let opened = self.connections.open(purpose, Some(self.response_timeout), on_message).await;
         let client = opened.map_err(|error| pool::error(PoolError::Backend(error)))?;
         if let (Some(schema), Pooler::None) = (self.settings().schema(), self.pooler()) {
             client.batch_execute(&set_search_path("SESSION", Some(schema))).await?;

@@ -9,13 +9,13 @@ use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use super::encryption::{Cipher, EndpointSecrets};
+use super::maintenance::{self, Cancelled};
 use super::options::{self, DeliveryOptionsChange};
-use super::upkeep::{self, Cancelled};
 use super::{Database, DatabaseError, Sql};
 use crate::model::credentials;
 use crate::model::endpoint::{
     Conflict, Endpoint, EndpointChange, EndpointState, InvalidSetting, OnDead, Scope, check_with_ranges,
-    generate_secret,
+    new_secret_text,
 };
 use crate::model::ranges::AddressRanges;
 use crate::model::target::NATIVE;
@@ -113,7 +113,7 @@ pub async fn add_with_options(
 }
 
 async fn insert(client: &impl Sql, new: NewEndpoint, ranges: &AddressRanges) -> Result<Endpoint, EndpointError> {
-    let secret = new.secret.map_or_else(generate_secret, Ok).map_err(DatabaseError::Unsuitable)?;
+    let secret = new.secret.map_or_else(new_secret_text, Ok).map_err(DatabaseError::Unsuitable)?;
     let now = client.query_one("SELECT clock_timestamp()", &[]).await?.get(0);
     let endpoint = Endpoint {
         endpoint_id: Uuid::new_v4(),
@@ -253,7 +253,7 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<Removed, En
     // If this fails, the sweep cancels them later.
     let mut cancelled = 0;
     for _ in 0..CANCEL_RETRIES.0 {
-        match upkeep::cancel_removed(&session, Some(found.endpoint_id)).await {
+        match maintenance::cancel_removed(&session, Some(found.endpoint_id)).await {
             Ok(Cancelled { deliveries, all }) => {
                 cancelled += deliveries;
                 if all {

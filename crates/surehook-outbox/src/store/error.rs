@@ -93,7 +93,7 @@ impl DatabaseError {
     }
 
     /// Whether the server rejected the statement's values, so that a retry cannot succeed.
-    pub fn is_about_values(&self) -> bool {
+    pub fn is_data_error(&self) -> bool {
         // A missing partition is also a violation, but of no named constraint, and is temporary.
         self.sqlstate()
             .is_some_and(|state| state.starts_with("22") || (state.starts_with("23") && self.constraint().is_some()))
@@ -117,8 +117,8 @@ impl DatabaseError {
     }
 
     /// Whether the error indicates an undeclared transaction pooler. To fix it, pass [`super::Pooler::Transaction`] to
-    /// [`super::Database::connect_through`], or connect to PostgreSQL directly.
-    pub fn is_of_an_unknown_pooler(&self) -> bool {
+    /// [`OutboxBuilder::pooler`](crate::OutboxBuilder::pooler), or connect to PostgreSQL directly.
+    pub fn is_undeclared_pooler(&self) -> bool {
         match self {
             Self::UnknownPooler => true,
             Self::Statement(error) => error.as_db_error().is_some_and(indicates_pooler),
@@ -127,10 +127,10 @@ impl DatabaseError {
     }
 
     /// Whether the database was unavailable, so that the same call may succeed later.
-    pub fn is_away(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         match self {
             Self::Session(_) => true,
-            Self::Statement(_) if self.is_of_an_unknown_pooler() => false,
+            Self::Statement(_) if self.is_undeclared_pooler() => false,
             Self::Statement(error) => match error.code() {
                 None => true,
                 Some(code) => matches!(&code.code()[..2], "57" | "08" | "53"),

@@ -9,49 +9,50 @@ use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::sync::CancellationToken;
 
 use super::{Database, DatabaseError, Session};
+pub use crate::compat::in_listen::*;
 
 const NOTIFY: &str = "NOTIFY surehook_work";
 /// Notifications are useless after a crash, so this connection does not wait for the disk.
 const LISTEN: &str = "SET synchronous_commit = off; LISTEN surehook_work";
 
 /// Notifies current listeners that there may be work. Runs in its own transaction.
-pub async fn tell(session: &Session) -> Result<(), DatabaseError> {
+pub async fn notify(session: &Session) -> Result<(), DatabaseError> {
     session.batch_execute(NOTIFY).await
 }
 
 /// The sending half of a LISTEN connection. Dropping it closes the connection.
 #[derive(Debug)]
-pub struct Speaking {
+pub struct NotificationSender {
     client: Client,
     ping_interval: Duration,
 }
 
 /// The receiving half of a LISTEN connection.
 #[derive(Debug)]
-pub struct Hearing {
+pub struct NotificationReceiver {
     notifications: Arc<Notify>,
     ended: CancellationToken,
 }
 
 /// An event on a LISTEN connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum ListenEvent {
     /// Another process sent one or more notifications.
     News,
     /// The connection has ended.
     End,
 }
 
-/// Starts listening. Notifications from other connections are received until [`Heard::End`].
-pub async fn listen(database: &Database) -> Result<(Speaking, Hearing), DatabaseError> {
+/// Starts listening. Notifications from other connections are received until [`ListenEvent::End`].
+pub async fn listen(database: &Database) -> Result<(NotificationSender, NotificationReceiver), DatabaseError> {
     let notifications = Arc::new(Notify::new());
     let ended = CancellationToken::new();
-    let (notifier, at_the_end) = (Arc::clone(&notifications), ended.clone().drop_guard());
+    let (notifier, end_guard) = (Arc::clone(&notifications), ended.clone().drop_guard());
     // The process id is set before LISTEN runs, and so before the first notification.
     let own = Arc::new(std::sync::OnceLock::new());
     let known = Arc::clone(&own);
-    let client = database.connect_alone("news", move |message| {
-        let _until_the_end = &at_the_end;
+    let client = database.connect_dedicated("news", move |message| {
+        let _end_guard = &end_guard;
         if let AsyncMessage::Notification(notification) = message
             && known.get() != Some(&notification.process_id())
         {
@@ -62,16 +63,19 @@ pub async fn listen(database: &Database) -> Result<(Speaking, Hearing), Database
     let process_id: i32 = client.query_one("SELECT pg_backend_pid()", &[]).await?.get(0);
     let _ = own.set(process_id);
     client.batch_execute(LISTEN).await?;
-    Ok((Speaking { client, ping_interval: database.answers_within() / 2 }, Hearing { notifications, ended }))
+    Ok((
+        NotificationSender { client, ping_interval: database.response_timeout() / 2 },
+        NotificationReceiver { notifications, ended },
+    ))
 }
 
-impl Speaking {
-    /// Like [`tell`]. The connection ignores its own notifications.
+impl NotificationSender {
+    /// Like [`notify`]. The connection ignores its own notifications.
     pub async fn tell(&self) -> Result<(), DatabaseError> {
         Ok(self.client.batch_execute(NOTIFY).await?)
     }
 
-    /// Waits for the ping interval, then pings the server. [`Heard::End`] follows if it does not respond. Cancel safe.
+    /// Waits for the ping interval, then pings the server. [`ListenEvent::End`] follows if it does not respond. Cancel safe.
     pub async fn ask(&self) {
         tokio::time::sleep(self.ping_interval).await;
         // A failure closes the connection, which the receiving half reports.
@@ -79,12 +83,12 @@ impl Speaking {
     }
 }
 
-impl Hearing {
+impl NotificationReceiver {
     /// Waits for the next event. Cancel safe.
-    pub async fn next(&self) -> Heard {
+    pub async fn next(&self) -> ListenEvent {
         tokio::select! {
-            () = self.notifications.notified() => Heard::News,
-            () = self.ended.cancelled() => Heard::End,
+            () = self.notifications.notified() => ListenEvent::News,
+            () = self.ended.cancelled() => ListenEvent::End,
         }
     }
 }

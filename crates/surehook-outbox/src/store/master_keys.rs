@@ -2,11 +2,12 @@
 
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305};
+use parking_lot::Mutex;
 use secrecy::SecretString;
 use sha2::{Digest as _, Sha256};
 
@@ -41,8 +42,7 @@ impl MasterKeys {
 
     /// Generates a key. Returns its id, and its text for a key file.
     pub fn generate() -> io::Result<(String, SecretString)> {
-        let mut bytes = [0; KEY_BYTES];
-        getrandom::fill(&mut bytes).map_err(|error| io::Error::other(error.to_string()))?;
+        let bytes = crate::model::random::random_key().map_err(|error| io::Error::other(error.to_string()))?;
         Ok((Key::new(bytes).id, STANDARD.encode(bytes).into()))
     }
 
@@ -53,21 +53,17 @@ impl MasterKeys {
 
     /// The keys' fingerprints, the newest last. They are not secret.
     pub fn ids(&self) -> Vec<String> {
-        self.keys().iter().map(|key| key.id.clone()).collect()
+        self.0.keys.lock().iter().map(|key| key.id.clone()).collect()
     }
 
     pub(super) fn find(&self, id: &str) -> io::Result<Option<Key>> {
-        let loaded = || self.keys().iter().find(|key| key.id == id).cloned();
+        let loaded = || self.0.keys.lock().iter().find(|key| key.id == id).cloned();
         // Reading a pipe again would block.
         if loaded().is_none() && self.path().is_file() {
             let keys = read_file(self.path())?;
-            *self.keys() = keys;
+            *self.0.keys.lock() = keys;
         }
         Ok(loaded())
-    }
-
-    fn keys(&self) -> MutexGuard<'_, Vec<Key>> {
-        self.0.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -118,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_however_it_was_saved() {
+    fn key_file_variants_parse_to_the_same_key() {
         let (key, id) = (STANDARD.encode([0xfb; KEY_BYTES]), Key::new([0xfb; KEY_BYTES]).id);
         let url_safe = key.replace('+', "-").replace('/', "_").replace('=', "");
         for text in [format!("\u{feff}{key}\r\n"), format!("# clé\r\r\t\"{key}\"\u{a0} # new\n\n"), url_safe, key] {

@@ -4,6 +4,7 @@
 pub mod audience;
 pub mod claim;
 mod claim_statements;
+pub mod concurrency;
 mod connection;
 pub(crate) mod contention;
 pub mod database;
@@ -17,6 +18,7 @@ mod guarantees;
 pub mod history;
 pub mod jobs;
 pub mod listen;
+pub mod maintenance;
 mod master_keys;
 pub mod migrate;
 pub mod monitor;
@@ -36,10 +38,9 @@ mod schema;
 pub mod session;
 pub(crate) mod staged;
 pub mod undelivered;
-pub mod upkeep;
-pub mod windows;
 pub mod workers;
 
+pub use crate::compat::in_store::*;
 pub use connection::{ConnectionSettings, SettingsError};
 pub use database::{Database, DatabaseError, Sessions};
 pub use master_keys::MasterKeys;

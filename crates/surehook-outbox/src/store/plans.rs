@@ -31,7 +31,7 @@ pub(super) fn renew<'a>(connection: &'a mut Connection, metrics: &Metrics) -> Bo
     let taken_before = metrics.recycled.map_or(Duration::ZERO, |recycled| recycled.duration_since(metrics.created));
     let now = Instant::now().duration_since(metrics.created);
     Box::pin(async move {
-        if are_outgrown(taken_before, now) {
+        if are_stale(taken_before, now) {
             execute(connection, "DISCARD PLANS").await?;
         }
         Ok(())
@@ -44,7 +44,7 @@ async fn execute(connection: &Connection, sql: &str) -> HookResult {
 
 /// Whether replanning falls due between two connection ages: at 1, 2, 4, 8 and 16 seconds, then every 16. At a steady
 /// rate, a table at most doubles in between, or grows by 16 seconds of rows.
-pub(super) fn are_outgrown(before: Duration, now: Duration) -> bool {
+pub(super) fn are_stale(before: Duration, now: Duration) -> bool {
     let next_s = match before.as_secs() {
         0 => 1,
         seconds if seconds < PLAN_AGE_MAX_S => (seconds + 1).next_power_of_two(),
@@ -63,7 +63,7 @@ mod tests {
             let ages: Vec<u64> = (0..=until_s * 1000 / every_ms).map(|n| n * every_ms).collect();
             let due = ages
                 .windows(2)
-                .filter(|pair| are_outgrown(Duration::from_millis(pair[0]), Duration::from_millis(pair[1])));
+                .filter(|pair| are_stale(Duration::from_millis(pair[0]), Duration::from_millis(pair[1])));
             due.map(|pair| pair[1] / 1000).collect()
         };
         assert_eq!(times(10, 70), [1, 2, 4, 8, 16, 32, 48, 64]);

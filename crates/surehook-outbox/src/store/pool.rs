@@ -39,7 +39,7 @@ pub(super) struct Connection {
 pub(super) struct Manager {
     pub(super) connections: Connections,
     /// A connection is closed after this long without traffic.
-    pub(super) silent_max: Option<Duration>,
+    pub(super) idle_max: Option<Duration>,
 }
 
 impl managed::Manager for Manager {
@@ -47,14 +47,14 @@ impl managed::Manager for Manager {
     type Error = ConnectError;
 
     async fn create(&self) -> Result<Connection, ConnectError> {
-        let client = self.connections.open("", self.silent_max, |_| ()).await?;
+        let client = self.connections.open("", self.idle_max, |_| ()).await?;
         // The wrapper aborts its task when dropped. It gets an empty one, so that the connection can close cleanly.
         let task = self.connections.tasks.spawn(std::future::ready(()));
         Ok(Connection { client: ClientWrapper::new(client, task), configured_at: None })
     }
 
     async fn recycle(&self, connection: &mut Connection, metrics: &Metrics) -> RecycleResult<ConnectError> {
-        if connection.client.is_closed() || self.silent_max.is_some_and(|max| metrics.last_used() >= max / 2) {
+        if connection.client.is_closed() || self.idle_max.is_some_and(|max| metrics.last_used() >= max / 2) {
             return Err(RecycleError::message("closed, or about to be closed as idle"));
         }
         Ok(())
@@ -120,17 +120,17 @@ impl Connections {
         }
     }
 
-    /// Opens a connection and drives its I/O until it closes or has no traffic for `silent_max`. `on_message` receives
+    /// Opens a connection and drives its I/O until it closes or has no traffic for `idle_max`. `on_message` receives
     /// asynchronous messages.
     pub(super) async fn open(
         &self,
         purpose: &str,
-        silent_max: Option<Duration>,
+        idle_max: Option<Duration>,
         mut on_message: impl FnMut(AsyncMessage) + Send + 'static,
     ) -> Result<Client, ConnectError> {
         // Boxed, because this large future would otherwise be part of every future that takes a session.
         let (client, mut messages) = self.connector.connect(purpose).boxed().await?;
-        let mut idle_timer = silent_max.map(|max| (Box::pin(tokio::time::sleep(max)), max));
+        let mut idle_timer = idle_max.map(|max| (Box::pin(tokio::time::sleep(max)), max));
         let driver = async move {
             loop {
                 let next = std::future::poll_fn(|context| {

@@ -1,8 +1,9 @@
 //! Support for transaction poolers. Parameter types are looked up once, so that statements can run unnamed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
@@ -48,12 +49,12 @@ impl ParameterTypes {
         if params.is_empty() {
             return Ok(Vec::new());
         }
-        let known = self.lock().get(sql).cloned();
+        let known = self.cache.lock().get(sql).cloned();
         let types = match known {
             Some(types) => types,
             None => {
                 let types = query_types(client, self.schema.as_ref(), sql).await?;
-                let mut cache = self.lock();
+                let mut cache = self.cache.lock();
                 if cache.len() >= CACHED_MAX {
                     cache.clear();
                 }
@@ -66,11 +67,6 @@ impl ParameterTypes {
             return Err(unsuitable(&format!("a statement expects {wanted} parameters and was given {given}"), sql));
         }
         Ok(params.iter().copied().zip(types.iter().cloned()).collect())
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, TypeCache> {
-        // The map is always consistent, so poisoning is harmless.
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

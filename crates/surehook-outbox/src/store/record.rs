@@ -11,7 +11,7 @@ use super::{DatabaseError, Session, Sql, Transaction, column};
 use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
-use crate::model::retry::{DeathReason, Head, Outcome};
+use crate::model::retry::{AttemptOutcome, DeathReason, Head};
 
 /// When a released lane becomes due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub struct Attempt {
     /// The idempotency key.
     pub delivery_id: Uuid,
     /// The classification of the result.
-    pub outcome: Outcome,
+    pub outcome: AttemptOutcome,
     /// Set on the row that ends the delivery.
     pub ends: Option<Ends>,
     /// The HTTP status.

@@ -18,13 +18,13 @@ pub async fn note_restored(transaction: &impl Sql, aggregate_id: &str, events: i
 /// Records that the database was just restored. Workers detect this themselves, except for a backup made by version
 /// 0.1.0, which has no identity to compare.
 pub async fn note_database_restored(database: &Database) -> Result<(), DatabaseError> {
-    database.session().await?.execute(NOTE_RESTORE, &[&true]).await?;
+    database.session().await?.execute(RECORD_RESTORE, &[&true]).await?;
     Ok(())
 }
 
 /// Notes the time if the database was restored or has failed over since the last call.
 pub(crate) async fn detect_restore(session: &Session) -> Result<(), DatabaseError> {
-    if session.execute(NOTE_RESTORE, &[&false]).await? > 0 {
+    if session.execute(RECORD_RESTORE, &[&false]).await? > 0 {
         tracing::info!("the database was restored or has failed over; receivers may see duplicates");
     }
     Ok(())
@@ -40,7 +40,7 @@ pub(crate) enum Evidence {
     MayHaveArrived,
 }
 
-const NOTE_RESTORE: &str = "
+const RECORD_RESTORE: &str = "
     UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
      WHERE $1 OR identity <> outbox_database_identity()";
 

@@ -45,12 +45,12 @@ pub struct Transaction<'a> {
 pub trait Sql: sealed::Spoken + Sync {
     /// Returns all rows.
     fn query(&self, sql: &str, params: Params<'_>) -> impl Future<Output = Result<Vec<Row>, DatabaseError>> + Send {
-        async move { self.line().query(sql, params).await }
+        async move { self.executor().query(sql, params).await }
     }
 
     /// Returns exactly one row, or fails.
     fn query_one(&self, sql: &str, params: Params<'_>) -> impl Future<Output = Result<Row, DatabaseError>> + Send {
-        async move { self.line().query_one(sql, params).await }
+        async move { self.executor().query_one(sql, params).await }
     }
 
     /// Returns at most one row, or fails.
@@ -59,12 +59,12 @@ pub trait Sql: sealed::Spoken + Sync {
         sql: &str,
         params: Params<'_>,
     ) -> impl Future<Output = Result<Option<Row>, DatabaseError>> + Send {
-        async move { self.line().query_opt(sql, params).await }
+        async move { self.executor().query_opt(sql, params).await }
     }
 
     /// Runs a statement and returns the number of affected rows.
     fn execute(&self, sql: &str, params: Params<'_>) -> impl Future<Output = Result<u64, DatabaseError>> + Send {
-        async move { self.line().execute(sql, params).await }
+        async move { self.executor().execute(sql, params).await }
     }
 }
 
@@ -76,10 +76,10 @@ pub(super) fn master_keys(client: &impl Sql) -> Option<&MasterKeys> {
 }
 
 mod sealed {
-    use super::{Line, MasterKeys};
+    use super::{Executor, MasterKeys};
 
     pub trait Spoken {
-        fn line(&self) -> Line<'_>;
+        fn executor(&self) -> Executor<'_>;
 
         fn master_keys(&self) -> Option<&MasterKeys> {
             None
@@ -134,10 +134,10 @@ impl sealed::Spoken for Session {
         self.keys.as_ref()
     }
 
-    fn line(&self) -> Line<'_> {
+    fn executor(&self) -> Executor<'_> {
         let client = &self.object.client;
         let autocommit = self.is_pooled().then_some(&self.autocommit);
-        Line { client, preparation: Preparation::of(self.types.as_ref(), &client.statement_cache), autocommit }
+        Executor { client, preparation: Preparation::of(self.types.as_ref(), &client.statement_cache), autocommit }
     }
 }
 
@@ -146,8 +146,8 @@ impl sealed::Spoken for Transaction<'_> {
         self.keys
     }
 
-    fn line(&self) -> Line<'_> {
-        Line {
+    fn executor(&self) -> Executor<'_> {
+        Executor {
             client: self.driver.client(),
             preparation: Preparation::of(self.types, &self.driver.statement_cache),
             autocommit: None,
@@ -156,20 +156,24 @@ impl sealed::Spoken for Transaction<'_> {
 }
 
 impl sealed::Spoken for Client {
-    fn line(&self) -> Line<'_> {
-        Line { client: self, preparation: Preparation::PreparedEachTime, autocommit: None }
+    fn executor(&self) -> Executor<'_> {
+        Executor { client: self, preparation: Preparation::PreparedEachTime, autocommit: None }
     }
 }
 
 impl sealed::Spoken for tokio_postgres::Transaction<'_> {
-    fn line(&self) -> Line<'_> {
-        Line { client: self.client(), preparation: Preparation::PreparedEachTime, autocommit: None }
+    fn executor(&self) -> Executor<'_> {
+        Executor { client: self.client(), preparation: Preparation::PreparedEachTime, autocommit: None }
     }
 }
 
 impl sealed::Spoken for deadpool_postgres::Transaction<'_> {
-    fn line(&self) -> Line<'_> {
-        Line { client: self.client(), preparation: Preparation::PreparedOnce(&self.statement_cache), autocommit: None }
+    fn executor(&self) -> Executor<'_> {
+        Executor {
+            client: self.client(),
+            preparation: Preparation::PreparedOnce(&self.statement_cache),
+            autocommit: None,
+        }
     }
 }
 
@@ -179,28 +183,28 @@ macro_rules! statement_methods {
         impl $executor {
             /// Returns all rows.
             pub async fn query(&self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-                sealed::Spoken::line(self).query(sql, params).await
+                sealed::Spoken::executor(self).query(sql, params).await
             }
 
             /// Returns exactly one row, or fails.
             pub async fn query_one(&self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
-                sealed::Spoken::line(self).query_one(sql, params).await
+                sealed::Spoken::executor(self).query_one(sql, params).await
             }
 
             /// Returns at most one row, or fails.
             pub async fn query_opt(&self, sql: &str, params: Params<'_>) -> Result<Option<Row>, DatabaseError> {
-                sealed::Spoken::line(self).query_opt(sql, params).await
+                sealed::Spoken::executor(self).query_opt(sql, params).await
             }
 
             /// Runs a statement and returns the number of affected rows.
             pub async fn execute(&self, sql: &str, params: Params<'_>) -> Result<u64, DatabaseError> {
-                sealed::Spoken::line(self).execute(sql, params).await
+                sealed::Spoken::executor(self).execute(sql, params).await
             }
 
             /// Identifies the server process by its pid and the server's start time, without a prepared statement.
             pub(super) async fn server_process(&self) -> Result<Option<String>, DatabaseError> {
                 let query = "SELECT pg_backend_pid()::text || ' ' || pg_postmaster_start_time()::text";
-                let response = sealed::Spoken::line(self).client.simple_query(query).await?;
+                let response = sealed::Spoken::executor(self).client.simple_query(query).await?;
                 Ok(response.iter().find_map(|message| match message {
                     SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
                     _ => None,
@@ -209,8 +213,8 @@ macro_rules! statement_methods {
 
             /// Runs several statements without parameters in one message.
             pub async fn batch_execute(&self, sql: &str) -> Result<(), DatabaseError> {
-                let line = sealed::Spoken::line(self);
-                line.run(sql, line.client.batch_execute(sql).boxed()).await
+                let executor = sealed::Spoken::executor(self);
+                executor.run(sql, executor.client.batch_execute(sql).boxed()).await
             }
         }
     };
@@ -221,7 +225,7 @@ statement_methods!(Transaction<'_>);
 
 /// A connection and its way of preparing statements.
 #[derive(Clone, Copy)]
-pub struct Line<'a> {
+pub struct Executor<'a> {
     client: &'a Client,
     preparation: Preparation<'a>,
     /// Set outside a transaction behind a pooler.
@@ -245,22 +249,22 @@ impl<'a> Preparation<'a> {
 }
 
 macro_rules! dispatch {
-    ($line:ident, $sql:ident, $params:ident, $named:ident, $unnamed:ident) => {
-        match $line.preparation {
+    ($executor:ident, $sql:ident, $params:ident, $named:ident, $unnamed:ident) => {
+        match $executor.preparation {
             Preparation::PreparedOnce(cache) => {
-                let statement = prepared($line.client, cache, $sql).await?;
-                checked(cache, $sql, $line.client.$named(&statement, $params).await)
+                let statement = prepared($executor.client, cache, $sql).await?;
+                checked(cache, $sql, $executor.client.$named(&statement, $params).await)
             }
-            Preparation::PreparedEachTime => Ok($line.client.$named($sql, $params).await?),
+            Preparation::PreparedEachTime => Ok($executor.client.$named($sql, $params).await?),
             Preparation::Unnamed(types) => {
-                let typed = types.add_to($line.client, $sql, $params).await?;
-                $line.run($sql, $line.client.$unnamed($sql, &typed).boxed()).await
+                let typed = types.add_to($executor.client, $sql, $params).await?;
+                $executor.run($sql, $executor.client.$unnamed($sql, &typed).boxed()).await
             }
         }
     };
 }
 
-impl Line<'_> {
+impl Executor<'_> {
     async fn run<T: Send>(
         self,
         sql: &str,

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{Database, DatabaseError, Session, column};
+pub use crate::compat::in_workers::*;
 
 /// Another worker's counter, as read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +134,11 @@ pub async fn free_lane(session: &Session, worker: Uuid, lane_id: i64, epoch: i64
 }
 
 /// The ids and epochs of the lanes that this worker owns. Without `among`, it scans every lane that has work.
-pub async fn named(session: &Session, worker: Uuid, among: Option<&[i64]>) -> Result<Vec<(i64, i64)>, DatabaseError> {
+pub async fn owned_lanes(
+    session: &Session,
+    worker: Uuid,
+    among: Option<&[i64]>,
+) -> Result<Vec<(i64, i64)>, DatabaseError> {
     let rows = match among {
         Some(lanes) => {
             let sql = "SELECT lane_id, epoch FROM outbox_lanes WHERE owner = $1 AND lane_id = ANY ($2)";

@@ -3,15 +3,17 @@
 //! A panic ends only its task, so the process would otherwise look healthy while doing nothing. Each loop marks the
 //! start and end of an iteration, and an iteration that takes too long counts as a stall.
 
+pub use crate::compat::in_loops::*;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -27,27 +29,27 @@ const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// Tracks the current iteration of a loop. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Pulse {
+pub struct LoopProgress {
     created: Instant,
     /// One more than the iteration's start in milliseconds since `created`; 0 while idle.
     began: Arc<AtomicU64>,
 }
 
-impl Default for Pulse {
+impl Default for LoopProgress {
     fn default() -> Self {
         Self { created: Instant::now(), began: Arc::default() }
     }
 }
 
-impl Pulse {
+impl LoopProgress {
     /// Marks the start of an iteration.
-    pub fn works(&self) {
+    pub fn mark_busy(&self) {
         let now = u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX - 1);
         self.began.store(now + 1, Ordering::Relaxed);
     }
 
     /// Marks the loop as idle, which has no time limit.
-    pub fn rests(&self) {
+    pub fn mark_idle(&self) {
         self.began.store(0, Ordering::Relaxed);
     }
 
@@ -106,26 +108,26 @@ impl Loops {
 
     /// The loops that are currently down, with the cause, sorted by name.
     pub fn down(&self) -> Vec<(&'static str, String)> {
-        self.lock().iter().map(|(name, fault)| (*name, fault.clone())).collect()
+        self.down.lock().iter().map(|(name, fault)| (*name, fault.clone())).collect()
     }
 
     /// Reports a loop that failed and will be restarted.
     pub(crate) fn report_failure(&self, name: &'static str, fault: &Fault) {
         tracing::error!(loop_name = name, %fault, "background loop failed; restarting it (this is a bug; please report it)");
-        self.lock().insert(name, fault.to_string());
+        self.down.lock().insert(name, fault.to_string());
         if let Some(observer) = &self.observer {
             observer(name);
         }
     }
 
     /// Marks a loop as down.
-    pub(crate) fn mark_down(&self, name: &'static str, why: String) {
-        self.lock().insert(name, why);
+    pub(crate) fn mark_down(&self, name: &'static str, cause: String) {
+        self.down.lock().insert(name, cause);
     }
 
     /// Marks a loop as running.
     pub(crate) fn mark_running(&self, name: &'static str) {
-        self.lock().remove(name);
+        self.down.lock().remove(name);
     }
 
     /// Runs the future that `begin` returns, and restarts it if it panics, returns, or spends more than `still_after`
@@ -136,22 +138,22 @@ impl Loops {
         name: &'static str,
         still_after: Option<Duration>,
         stop: CancellationToken,
-        begin: impl Fn(Pulse) -> Run,
+        begin: impl Fn(LoopProgress) -> Run,
     ) where
         Run: Future<Output = ()> + Send + 'static,
     {
         let mut backoff = Backoff::default();
         while !stop.is_cancelled() {
-            let pulse = Pulse::default();
+            let progress = LoopProgress::default();
             let mut task = JoinSet::new();
-            task.spawn(caught(begin(pulse.clone())));
+            task.spawn(caught(begin(progress.clone())));
             backoff.mark_started();
             self.mark_running(name);
             let fault = loop {
                 tokio::select! {
                     ended = task.join_next() => break ended.and_then(Result::ok).unwrap_or(Fault::Ended),
                     () = tokio::time::sleep(CHECK_EVERY) => {
-                        let busy_for = pulse.busy_for();
+                        let busy_for = progress.busy_for();
                         if still_after.is_some_and(|limit| busy_for > limit) && !stop.is_cancelled() {
                             break Fault::StandsStill(busy_for);
                         }
@@ -169,10 +171,6 @@ impl Loops {
             }
             backoff.wait(&stop).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, String>> {
-        self.down.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -226,29 +224,29 @@ mod tests {
 
     /// Supervises a loop that runs `fault` on its first two starts. Returns the reported names and the number of
     /// starts.
-    async fn supervise<Run>(still_after: Option<Duration>, fault: fn(Pulse) -> Run) -> (Vec<&'static str>, usize)
+    async fn supervise<Run>(still_after: Option<Duration>, fault: fn(LoopProgress) -> Run) -> (Vec<&'static str>, usize)
     where
         Run: Future<Output = ()> + Send + 'static,
     {
         let reported = Arc::new(Mutex::new(Vec::new()));
         let (seen, began) = (Arc::clone(&reported), Arc::new(AtomicUsize::new(0)));
-        let loops = Loops::new(Arc::new(move |name| seen.lock().unwrap().push(name)));
+        let loops = Loops::new(Arc::new(move |name| seen.lock().push(name)));
         let stop = CancellationToken::new();
         let (stopping, counted) = (stop.clone(), Arc::clone(&began));
         loops
-            .keep("tested", still_after, stop.clone(), |pulse| {
+            .keep("tested", still_after, stop.clone(), |progress| {
                 let nth = counted.fetch_add(1, Ordering::SeqCst);
                 let stop = stopping.clone();
                 async move {
                     if nth < 2 {
-                        return fault(pulse).await;
+                        return fault(progress).await;
                     }
                     stop.cancel();
                 }
             })
             .await;
         assert!(loops.down().is_empty());
-        let reported = reported.lock().unwrap().clone();
+        let reported = reported.lock().clone();
         (reported, began.load(Ordering::SeqCst))
     }
 
@@ -257,14 +255,14 @@ mod tests {
         assert_eq!(supervise(None, |_| async { panic!("no") }).await, (vec!["tested"; 2], 3));
         assert_eq!(supervise(None, |_| async {}).await, (vec!["tested"; 2], 3));
         let short = Some(Duration::from_millis(1));
-        let stalls = |pulse: Pulse| async move {
-            pulse.works();
+        let stalls = |progress: LoopProgress| async move {
+            progress.mark_busy();
             std::future::pending::<()>().await;
         };
         assert_eq!(supervise(short, stalls).await, (vec!["tested"; 2], 3));
-        let pulse = Pulse::default();
-        pulse.works();
-        pulse.rests();
-        assert_eq!(pulse.busy_for(), Duration::ZERO, "an idle loop never stalls");
+        let progress = LoopProgress::default();
+        progress.mark_busy();
+        progress.mark_idle();
+        assert_eq!(progress.busy_for(), Duration::ZERO, "an idle loop never stalls");
     }
 }

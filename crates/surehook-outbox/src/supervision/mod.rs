@@ -1,4 +1,5 @@
 //! Restarts background loops that fail, and reports those that stall.
 
 pub mod liveness;
+pub(crate) mod log_throttle;
 pub mod loops;

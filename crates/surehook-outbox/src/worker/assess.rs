@@ -9,7 +9,7 @@ use super::limiter::CircuitChange;
 use crate::error::error_chain;
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
-use crate::model::retry::{self, Answer, Conflict, Head, Next, Outcome, Verdict};
+use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Conflict, Head, Next, Verdict};
 use crate::model::target::Target;
 use crate::store::options::{self, TimeoutChange};
 use crate::store::repeats::{self, Evidence};
@@ -33,7 +33,7 @@ pub(super) struct Assessment<'a> {
 
 impl Assessment<'_> {
     /// Judges the attempt and adds the consequences to its error message.
-    pub(super) async fn judge(
+    pub(super) async fn evaluate(
         &self,
         mut head: Head,
         sent: &mut Sent,
@@ -42,14 +42,14 @@ impl Assessment<'_> {
     ) -> Verdict {
         let target = self.target;
         head.may_have_arrived |= details.was_resent || details.is_duplicate;
-        let mut verdict = retry::judge_for(target, head, sent.answer, jitter);
+        let mut verdict = retry::evaluate_for(target, head, sent.answer, jitter);
         let is_unexplained_conflict = sent.status_code == Some(409)
-            && verdict.outcome == Outcome::Strike
+            && verdict.outcome == AttemptOutcome::Strike
             && target.policy.conflict == Conflict::SuccessIfMayHaveArrived;
         if is_unexplained_conflict {
             // Boxed so that rare queries do not enlarge the task of every lane.
             if Box::pin(self.is_duplicate(verdict.next)).await {
-                verdict = retry::judge_for(target, Head { may_have_arrived: true, ..head }, sent.answer, jitter);
+                verdict = retry::evaluate_for(target, Head { may_have_arrived: true, ..head }, sent.answer, jitter);
             } else {
                 annotate(sent, "no earlier arrival of this delivery is known");
             }
@@ -72,12 +72,14 @@ impl Assessment<'_> {
     /// Reports the attempt to the endpoint's concurrency limiter and circuit breaker.
     pub(super) fn update_limiter(&self, verdict: &Verdict, sent: &Sent) {
         let feedback = match verdict.outcome {
-            Outcome::Success | Outcome::Conflict => Feedback::Success(sent.duration),
-            Outcome::Unanswered => Feedback::NoResponse(sent.duration),
-            Outcome::Busy => Feedback::Busy(sent.duration),
-            Outcome::Strike | Outcome::Gone if matches!(sent.answer, Answer::Status(..)) => Feedback::Rejection,
+            AttemptOutcome::Success | AttemptOutcome::Conflict => Feedback::Success(sent.duration),
+            AttemptOutcome::Unanswered => Feedback::NoResponse(sent.duration),
+            AttemptOutcome::Busy => Feedback::Busy(sent.duration),
+            AttemptOutcome::Strike | AttemptOutcome::Gone if matches!(sent.answer, AttemptResponse::Status(..)) => {
+                Feedback::Rejection
+            }
             // Nothing was sent.
-            Outcome::Strike | Outcome::Gone | Outcome::NotSent => return,
+            AttemptOutcome::Strike | AttemptOutcome::Gone | AttemptOutcome::NotSent => return,
         };
         let endpoint = &self.target.name;
         match self.shared.limiter.record(self.target, feedback) {
@@ -112,13 +114,13 @@ impl Assessment<'_> {
             None
         } else if details.timed_out_waiting {
             (timeout < TIMEOUT_MAX).then(|| TimeoutChange::Extend((timeout * 2).min(TIMEOUT_MAX)))
-        } else if timeout <= TIMEOUT_DEFAULT || !matches!(sent.answer, Answer::Status(..)) {
+        } else if timeout <= TIMEOUT_DEFAULT || !matches!(sent.answer, AttemptResponse::Status(..)) {
             None
         } else if sent.duration > TIMEOUT_DEFAULT {
             Some(TimeoutChange::Confirm)
         } else {
             // Only a retry shows that a request was lost rather than slow; other deliveries may be cheaper to handle.
-            (verdict.outcome == Outcome::Success && verdict.head.attempts > 1).then_some(TimeoutChange::Reset)
+            (verdict.outcome == AttemptOutcome::Success && verdict.head.attempts > 1).then_some(TimeoutChange::Reset)
         }
     }
 
@@ -127,7 +129,7 @@ impl Assessment<'_> {
         if let (Some(()), TimeoutChange::Extend(timeout)) = (self.bounded("adapt the timeout", query).await, change) {
             annotate(sent, &format!("timeout raised to {timeout:?}"));
         }
-        self.shared.poller.ask();
+        self.shared.poller.request_poll();
     }
 
     async fn session(&self) -> Result<Session, DatabaseError> {

@@ -1,7 +1,7 @@
 //! The claim loop: claims due lanes within their endpoints' concurrency limits, and starts a task for each.
 //!
 //! A wake-up claims immediately from the endpoints in the last [`Workload`], and requests a poll only if that finds
-//! nothing. A lane that two workers crashed with runs alone; see [`Suspicion`].
+//! nothing. A lane that two workers crashed with runs alone; see [`Isolation`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,21 +14,22 @@ use uuid::Uuid;
 
 use super::feed::{self, Feed};
 use super::fence::Generation;
+use super::isolation::{Isolation, LaneKind};
 use super::lane::HeldLane;
 use super::poller::{PolledEndpoint, Workload};
-use super::suspicion::{Suspicion, Turn};
 use super::{Shared, contended, orphans, recorder};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::target::NATIVE;
 use crate::store::claim::{self, ClaimedLane, Quota, Range, Reading};
 use crate::store::{DatabaseError, Session, contention};
+use crate::supervision::log_throttle::LogThrottle;
 
 /// The state of the claim loop.
 #[derive(Default)]
 struct State {
     lanes: JoinSet<()>,
-    suspicion: Suspicion,
+    isolation: Isolation,
     /// The result of the last poll.
     workload: Arc<Workload>,
     /// A watermark per endpoint: lanes due before it have been claimed. The poller finds late commits.
@@ -65,49 +66,48 @@ enum Round {
 pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: Feed) {
     let mut state = State::default();
     let mut workloads = shared.poller.follow();
-    let mut failures = 0u32;
+    let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("claims");
     let mut woken = false;
-    while !shared.stops.soft.is_cancelled() {
-        shared.watched.claims.works();
-        shared.pulses.claims.beat();
+    while !shared.stops.graceful.is_cancelled() {
+        shared.progress.claims.mark_busy();
+        shared.liveness.claims.beat();
         // Registered before claiming, so that work arriving meanwhile is not missed.
         let (notified, room) = (shared.wake.notified(), shared.limiter.room());
         let mut round = Round::Satisfied { lanes: 0 };
         let result = claim_round(&shared, &reports, &feed, &mut state, &workloads).await;
         match tracker.record_work(result, |round| matches!(round, Round::Again | Round::Satisfied { lanes: 1.. })) {
             Ok(found) => {
-                failures = 0;
+                log.reset();
                 round = found;
             }
             Err(error) => {
-                failures += 1;
-                if failures == 1 || failures.is_multiple_of(60) {
-                    tracing::warn!(error = %error_chain(&error), failures, "cannot claim work; retrying");
+                if log.record_failure() {
+                    tracing::warn!(error = %error_chain(&error), failures = log.failures(), "cannot claim work; retrying");
                 }
             }
         }
         // The wake-up may concern an endpoint that is not in the workload yet.
         if woken && round == (Round::Satisfied { lanes: 0 }) {
-            shared.poller.ask();
+            shared.poller.request_poll();
         }
-        shared.watched.claims.rests();
-        shared.pulses.claims.rest();
+        shared.progress.claims.mark_idle();
+        shared.liveness.claims.mark_idle();
         woken = tokio::select! {
             () = std::future::ready(()), if round == Round::Again => false,
-            () = notified, if failures == 0 => true,
-            Ok(()) = workloads.changed(), if failures == 0 => false,
+            () = notified, if log.failures() == 0 => true,
+            Ok(()) = workloads.changed(), if log.failures() == 0 => false,
             () = room, if round == Round::MoreIsDue => false,
-            () = one_lane_ends(&mut state), if !state.lanes.is_empty() && round == Round::MoreIsDue => false,
+            () = join_one_lane(&mut state), if !state.lanes.is_empty() && round == Round::MoreIsDue => false,
             () = tokio::time::sleep(shared.settings.poll) => false,
-            () = shared.stops.soft.cancelled() => false,
+            () = shared.stops.graceful.cancelled() => false,
         };
         while let Some(ended) = state.lanes.try_join_next() {
             log_join_error(ended);
         }
     }
     while !state.lanes.is_empty() {
-        one_lane_ends(&mut state).await;
+        join_one_lane(&mut state).await;
     }
     shared.handed.close();
     shared.handed.wait().await;
@@ -115,7 +115,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
     shared.stops.recorder.cancel();
 }
 
-async fn one_lane_ends(state: &mut State) {
+async fn join_one_lane(state: &mut State) {
     if let Some(ended) = state.lanes.join_next().await {
         log_join_error(ended);
     }
@@ -143,19 +143,19 @@ async fn claim_round(
     let (active, most) = (shared.limiter.active(), shared.settings.lanes_in_flight_max);
     let room = Capacity { for_all: most.saturating_sub(active), for_idle: (2 * most).saturating_sub(active.max(most)) };
     let is_full = room.for_idle == 0 || shared.is_buffer_full();
-    if is_full || (state.suspicion.is_alone() && !state.lanes.is_empty()) {
+    if is_full || (state.isolation.is_isolated() && !state.lanes.is_empty()) {
         return Ok(Round::MoreIsDue);
     }
-    shared.held.stay_alone(false);
+    shared.held.set_isolated(false);
     // Read before claiming: a takeover after this point also takes the lanes claimed now.
     let Some(generation) = shared.fence.generation() else { return Ok(Round::Satisfied { lanes: 0 }) };
     let session = shared.database.worker_session().await?;
     orphans::clear(shared, &session).await?;
     let claimer = Claimer { shared, reports, feed, workload: &workload, generation };
     let suspect_at = workload.endpoints.values().find(|known| known.has_suspect);
-    let turn = state.suspicion.turn(suspect_at.is_some(), Instant::now());
-    shared.held.make_room(turn == Turn::Suspect);
-    if turn == Turn::Suspect {
+    let kind = state.isolation.next_kind(suspect_at.is_some(), Instant::now());
+    shared.held.set_draining(kind == LaneKind::Suspect);
+    if kind == LaneKind::Suspect {
         let Some(known) = suspect_at.filter(|_| shared.limiter.active() == 0) else { return Ok(Round::MoreIsDue) };
         return claimer.take_suspect(state, &session, known).await;
     }
@@ -184,7 +184,7 @@ impl Claimer<'_> {
         if quotas.is_empty() {
             return Ok(if some_are_full { Round::MoreIsDue } else { Round::Satisfied { lanes: 0 } });
         }
-        let (claimed_at, asked_at) = (Instant::now(), self.shared.clock.now());
+        let (claimed_at, requested_at) = (Instant::now(), self.shared.clock.now());
         let reading = Reading {
             deliveries_max: self.shared.deliveries_per_read(),
             not_before: feed::recent(self.shared),
@@ -201,7 +201,7 @@ impl Claimer<'_> {
             is_more |= is_whole;
             self.shared.limiter.crowded(quota.endpoint_id, is_whole);
             if !is_whole && !some_changed {
-                state.after.insert(quota.endpoint_id, quota.after.max(asked_at - COMMITTED_WITHIN));
+                state.after.insert(quota.endpoint_id, quota.after.max(requested_at - COMMITTED_WITHIN));
             }
         }
         let lanes = claimed.len();
@@ -244,9 +244,9 @@ impl Claimer<'_> {
         session: &Session,
         known: &PolledEndpoint,
     ) -> Result<Round, DatabaseError> {
-        self.shared.held.stay_alone(true);
-        self.shared.held.make_room(false);
-        state.suspicion.begins(Instant::now());
+        self.shared.held.set_isolated(true);
+        self.shared.held.set_draining(false);
+        state.isolation.begin(Instant::now());
         let (claimed_at, endpoint_id) = (Instant::now(), known.target.endpoint_id);
         let not_before = feed::recent(self.shared);
         let mut claimed = claim::claim_suspect(session, self.shared.id, endpoint_id, known.version, not_before).await;
@@ -258,7 +258,7 @@ impl Claimer<'_> {
         }
         let claimed = claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
         // The workload is stale now: this worker or another holds the lane.
-        self.shared.poller.ask();
+        self.shared.poller.request_poll();
         let lanes = usize::from(claimed.is_some());
         self.begin(state, session, claimed.into_iter().collect(), claimed_at).await?;
         Ok(if lanes > 0 { Round::MoreIsDue } else { Round::Satisfied { lanes } })

@@ -128,7 +128,7 @@ impl Concurrency {
                 self.last_success = now;
                 let was_open = self.record_response(now);
                 // The limit grows only while it is being used.
-                if !was_open && in_flight * 2 > self.limit && self.is_as_fast_as_before(took, now) {
+                if !was_open && in_flight * 2 > self.limit && self.is_latency_stable(took, now) {
                     self.limit += 1;
                 }
             }
@@ -169,7 +169,7 @@ impl Concurrency {
         }
     }
 
-    fn is_as_fast_as_before(&mut self, took: Duration, now: Instant) -> bool {
+    fn is_latency_stable(&mut self, took: Duration, now: Instant) -> bool {
         let fastest = match self.fastest {
             Some((fastest, since)) if now.duration_since(since) < FASTEST_FOR => {
                 self.fastest = Some((fastest.min(took), since));

@@ -61,7 +61,7 @@ fn sporadic_failures_halve_the_limit_down_to_its_initial_value() {
 }
 
 #[test]
-fn the_circuit_opens_after_silence_probes_and_ramps_up() {
+fn transient_failures_open_the_circuit_and_a_successful_probe_closes_it() {
     let mut now = Instant::now();
     let mut concurrency = Concurrency::new(8, now);
     for _ in 0..7 {
@@ -112,7 +112,7 @@ fn the_rate_ramps_up_after_an_outage() {
 }
 
 #[test]
-fn a_flood_of_refused_connections_opens_it_at_once() {
+fn many_refused_connections_open_the_circuit_immediately() {
     let now = Instant::now();
     let mut concurrency = Concurrency::new(8, now);
     for _ in 0..50 {

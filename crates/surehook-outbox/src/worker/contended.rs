@@ -37,7 +37,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
         }
     };
     // If a claim is cut short here, the recorder gives its lanes back when it signs off.
-    shared.stops.soft.run_until_cancelled(work).await;
+    shared.stops.graceful.run_until_cancelled(work).await;
 }
 
 /// Queues for a lane under suspicion and claims it. After an error it may have been claimed.
@@ -46,8 +46,8 @@ pub(super) async fn claim_suspect(
     known: &PolledEndpoint,
     lanes: &[i64],
 ) -> Result<Option<ClaimedLane>, DatabaseError> {
-    let mut turn = shared.lock_wait.turn(&shared.database).await?;
-    let Some((transaction, _)) = turn.lock_one(lanes).await? else { return Ok(None) };
+    let mut permit = shared.lock_wait.acquire(&shared.database).await?;
+    let Some((transaction, _)) = permit.lock_one(lanes).await? else { return Ok(None) };
     let mut claimed = in_time(claim_of(&transaction, shared.id, &[quota(known, 1)], reading(shared), true)).await?;
     in_time(transaction.commit()).await?;
     Ok(claimed.lanes.pop())
@@ -70,14 +70,14 @@ async fn check(shared: &Shared, link: &WorkerLink, workload: &Workload) -> Resul
     let began = Instant::now();
     let lanes = contention::skipped_lanes(&shared.database.worker_session().await?, &endpoints, false).await?;
     // Under an old snapshot the search is slow, and must not occupy the server.
-    let rest = (began.elapsed() * 9).min(Duration::from_secs(10));
+    let pause = (began.elapsed() * 9).min(Duration::from_secs(10));
     let has_claimed = !lanes.is_empty() && claim(shared, link, workload, &lanes).await?;
-    Ok(if has_claimed { rest } else { rest.max(CHECK_EVERY) })
+    Ok(if has_claimed { pause } else { pause.max(CHECK_EVERY) })
 }
 
 async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &[i64]) -> Result<bool, DatabaseError> {
-    let mut turn = shared.lock_wait.turn(&shared.database).await?;
-    let Some((transaction, lane)) = turn.lock_one(lanes).await? else { return Ok(false) };
+    let mut permit = shared.lock_wait.acquire(&shared.database).await?;
+    let Some((transaction, lane)) = permit.lock_one(lanes).await? else { return Ok(false) };
     in_time(contention::expire_if_orphaned(&transaction, lane.lane_id)).await?;
     let is_due = in_time(contention::is_due(&transaction, lane.lane_id)).await?;
     let known = workload.endpoints.get(&lane.endpoint_id).filter(|_| is_due);

@@ -45,7 +45,7 @@ impl Feed {
 
     /// Requests a range of deliveries. The reply starts with the first of the range, unless that row is missing. The
     /// channel closes without a reply if the database is unavailable or the worker stops.
-    pub(super) fn ask(&self, range: Range) -> oneshot::Receiver<Vec<Delivery>> {
+    pub(super) fn request(&self, range: Range) -> oneshot::Receiver<Vec<Delivery>> {
         let (reply, answer) = oneshot::channel();
         // If the feed has ended, the lane sees the closed channel.
         let _ = self.0.send(ReadRequest { range, reply });
@@ -63,7 +63,7 @@ pub(super) fn channel() -> (Feed, mpsc::UnboundedReceiver<ReadRequest>) {
 pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiver<ReadRequest>) {
     let mut batch = Vec::with_capacity(BATCH_MAX);
     while requests.recv_many(&mut batch, BATCH_MAX).await > 0 {
-        shared.watched.feed.works();
+        shared.progress.feed.mark_busy();
         let (ranges, replies): (Vec<Range>, Vec<_>) = latest_per_lane(batch.drain(..)).unzip();
         match read(&shared, &ranges).await {
             Ok(mut found) => {
@@ -77,10 +77,10 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiv
                 tracing::debug!(error = %error_chain(&error), lanes = ranges.len(), "cannot prefetch deliveries");
             }
         }
-        shared.watched.feed.rests();
+        shared.progress.feed.mark_idle();
     }
     // If the claim loop failed, the fault must be attributed to it and not to the feed.
-    shared.stops.soft.cancelled().await;
+    shared.stops.graceful.cancelled().await;
 }
 
 /// Keeps the last request per lane. An earlier one belongs to a released claim, and the two would take each other's
@@ -88,8 +88,8 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiv
 fn latest_per_lane(
     requests: impl Iterator<Item = ReadRequest>,
 ) -> impl Iterator<Item = (Range, oneshot::Sender<Vec<Delivery>>)> {
-    let last: HashMap<i64, ReadRequest> = requests.map(|ask| (ask.range.lane_id, ask)).collect();
-    last.into_values().map(|ask| (ask.range, ask.reply))
+    let last: HashMap<i64, ReadRequest> = requests.map(|request| (request.range.lane_id, request)).collect();
+    last.into_values().map(|request| (request.range, request.reply))
 }
 
 async fn read(shared: &Shared, ranges: &[Range]) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
@@ -127,21 +127,21 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_lane_that_was_claimed_again_does_not_share_the_answer_with_its_earlier_claim() {
+    async fn reclaimed_lane_does_not_share_a_read_with_its_earlier_claim() {
         let (feed, mut requests) = channel();
-        let ask = |lane_id: i64, after_seq: i64| {
-            feed.ask(Range { lane_id, after_seq, until_seq: after_seq + 20, format: "native".into() })
+        let request = |lane_id: i64, after_seq: i64| {
+            feed.request(Range { lane_id, after_seq, until_seq: after_seq + 20, format: "native".into() })
         };
-        let (earlier, other, now) = (ask(7, 40), ask(8, 0), ask(7, 20));
+        let (earlier, other, now) = (request(7, 40), request(8, 0), request(7, 20));
         let mut batch = Vec::new();
         requests.recv_many(&mut batch, BATCH_MAX).await;
-        let mut asked = Vec::new();
+        let mut requested = Vec::new();
         for (range, reply) in latest_per_lane(batch.into_iter()) {
-            asked.push((range.lane_id, range.after_seq));
+            requested.push((range.lane_id, range.after_seq));
             reply.send(Vec::new()).unwrap();
         }
-        asked.sort_unstable();
-        assert_eq!(asked, [(7, 20), (8, 0)]);
+        requested.sort_unstable();
+        assert_eq!(requested, [(7, 20), (8, 0)]);
         assert!(now.await.is_ok() && other.await.is_ok());
         assert!(earlier.await.is_err(), "the earlier request gets no reply");
     }

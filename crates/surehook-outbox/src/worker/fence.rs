@@ -4,10 +4,10 @@
 //! safe for that long after *sending* a heartbeat that was acknowledged. The check needs only the monotonic clock, so
 //! it also protects a process that resumes after being suspended.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 
 /// The minimum time between two compared reads of a counter.
 pub(super) const PRESUMED_ALIVE: Duration = Duration::from_secs(3);
@@ -41,13 +41,13 @@ pub(super) enum FenceChange {
 impl Fence {
     /// The current generation, or `None` while this worker may have been declared dead.
     pub(super) fn generation(&self) -> Option<Generation> {
-        let state = self.state();
+        let state = self.0.lock();
         state.open_until.filter(|until| Instant::now() < *until).map(|_| Generation(state.generation))
     }
 
     /// Records an acknowledged heartbeat: when it was sent, the counter, and when the counter last started from zero.
     pub(super) fn record_heartbeat(&self, sent: Instant, count: i64, started_at: Timestamp) -> FenceChange {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let was_open = state.open_until.is_some_and(|until| Instant::now() < until);
         let has_restarted = state.started_at.replace(started_at).is_some_and(|known| known != started_at);
         let was_declared_dead = has_restarted || count <= state.count;
@@ -58,10 +58,6 @@ impl Fence {
             return FenceChange::WasDeclaredDead;
         }
         if was_open { FenceChange::Open } else { FenceChange::Opened }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

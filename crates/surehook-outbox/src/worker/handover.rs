@@ -93,7 +93,13 @@ impl WorkerLink {
     fn open_without_targets(&self) -> Option<Open> {
         let (shared, reports) = (self.shared.upgrade()?, self.reports.upgrade()?);
         let generation = shared.fence.generation()?;
-        shared.takes_more().then(|| Open { shared, reports, feed: self.feed.clone(), generation, targets: Vec::new() })
+        shared.has_capacity().then(|| Open {
+            shared,
+            reports,
+            feed: self.feed.clone(),
+            generation,
+            targets: Vec::new(),
+        })
     }
 }
 
@@ -140,14 +146,14 @@ impl Handover {
         }
         let Some(worker) = self.worker.take() else { return };
         for held in self.lanes.drain(..) {
-            if let Some(feed) = worker.feed.upgrade().filter(|_| worker.shared.takes_more()) {
+            if let Some(feed) = worker.feed.upgrade().filter(|_| worker.shared.has_capacity()) {
                 let (shared, target) = (Arc::clone(&worker.shared), Arc::clone(&held.target));
                 let lane = held.task(&shared, &worker.reports, &feed);
                 let task = async move {
                     let deadline = Instant::now() + target.timeout;
                     while waits_for_slot
                         && shared.limiter.is_over(&target)
-                        && shared.takes_more()
+                        && shared.has_capacity()
                         && Instant::now() < deadline
                     {
                         tokio::time::sleep(SLOT_POLL).await;

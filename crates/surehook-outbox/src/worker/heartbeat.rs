@@ -17,7 +17,7 @@ use super::Shared;
 use super::fence::{FenceChange, PRESUMED_ALIVE};
 use crate::error::error_chain;
 use crate::store::workers::{self, Heartbeat};
-use crate::store::{DatabaseError, windows};
+use crate::store::{DatabaseError, concurrency};
 use crate::supervision::liveness::Tracker;
 
 /// At this interval, a dead worker is detected within four seconds of its last heartbeat.
@@ -34,15 +34,15 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let _ended = shared.stops.heartbeat_ended.clone().drop_guard();
     let mut check_from = Instant::now();
     let mut tracker = shared.settings.pulse.track_failures("heartbeat");
-    shared.pulses.heartbeat.beat();
+    shared.liveness.heartbeat.beat();
     // Heartbeats continue during a graceful stop, until the lanes are released.
     while !shared.stops.recorder.is_cancelled() && !shared.stops.give_up.is_cancelled() {
-        shared.watched.heartbeat.works();
+        shared.progress.heartbeat.mark_busy();
         if let Err(error) = watch(&shared, &mut check_from, &mut tracker).await {
             tracing::debug!(error = %error_chain(&error), "heartbeat interrupted; discarding observations of other workers");
         }
-        if shared.watched.heartbeat.busy_for() < STALLED_AFTER {
-            shared.pulses.heartbeat.beat();
+        if shared.progress.heartbeat.busy_for() < STALLED_AFTER {
+            shared.liveness.heartbeat.beat();
         }
         check_from = Instant::now() + SETTLE;
         tokio::select! {
@@ -51,12 +51,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
             () = shared.stops.give_up.cancelled() => {}
         }
     }
-    shared.pulses.heartbeat.rest();
+    shared.liveness.heartbeat.mark_idle();
 }
 
 /// A loop of this worker that hangs, or whose statements the database keeps rejecting.
 fn stalled(shared: &Shared) -> Option<&'static str> {
-    let ages = [shared.pulses.claims.age(), shared.pulses.recorder.age()];
+    let ages = [shared.liveness.claims.age(), shared.liveness.recorder.age()];
     // A heartbeat that gets written has stopped failing.
     let failures = shared.settings.pulse.failures();
     let rejected = failures.iter().find(|failure| failure.is_rejection && failure.name != "heartbeat");
@@ -70,21 +70,21 @@ async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tra
     // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
     // Each worker's counter, and when that value was first seen.
-    let mut seen: HashMap<Uuid, (i64, Instant)> = HashMap::new();
+    let mut counters: HashMap<Uuid, (i64, Instant)> = HashMap::new();
     let mut last_beat = Instant::now();
     loop {
         let sent = Instant::now();
-        shared.watched.heartbeat.works();
+        shared.progress.heartbeat.mark_busy();
         let (count, started_at) = tracker
             .record(workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
-        shared.pulses.heartbeat.beat();
+        shared.liveness.heartbeat.beat();
         handle_fence_change(shared, shared.fence.record_heartbeat(sent, count, started_at));
         let (changed, forgotten) = shared.limiter.changed();
-        windows::write(&session, shared.id, &changed, &forgotten).await?;
+        concurrency::write(&session, shared.id, &changed, &forgotten).await?;
         shared.limiter.written(changed);
         shared.sender.close_idle();
         if last_beat.elapsed() > LATE {
-            seen.clear();
+            counters.clear();
         }
         last_beat = Instant::now();
         while taking_over.try_join_next().is_some() {}
@@ -92,13 +92,13 @@ async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tra
             // Taken before the read, so that the length of a stall is underestimated.
             let checked_at = Instant::now();
             let others = workers::others(&session, shared.id).await?;
-            seen.retain(|worker_id, _| others.iter().any(|other| other.worker_id == *worker_id));
+            counters.retain(|worker_id, _| others.iter().any(|other| other.worker_id == *worker_id));
             for other in others {
-                let observed = seen.entry(other.worker_id).or_insert_with(|| (other.count, Instant::now()));
+                let observed = counters.entry(other.worker_id).or_insert_with(|| (other.count, Instant::now()));
                 if observed.0 != other.count {
                     *observed = (other.count, Instant::now());
                 } else if checked_at.duration_since(observed.1) >= PRESUMED_ALIVE && taking_over.is_empty() {
-                    seen.remove(&other.worker_id);
+                    counters.remove(&other.worker_id);
                     taking_over.spawn(take_over(Arc::clone(shared), other));
                 }
             }

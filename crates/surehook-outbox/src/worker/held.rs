@@ -2,9 +2,11 @@
 //! suspect lane.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
+
+use parking_lot::Mutex;
 
 use crate::store::claim::ClaimedLane;
 
@@ -12,7 +14,7 @@ use crate::store::claim::ClaimedLane;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     lanes: Mutex<HashMap<i64, Arc<Lease>>>,
-    make_room: AtomicBool,
+    set_draining: AtomicBool,
     alone: AtomicBool,
     body_bytes: AtomicUsize,
 }
@@ -29,7 +31,7 @@ pub(super) struct Lease {
 impl Lease {
     /// When the lease expires.
     pub(super) fn lease_ends(&self) -> Instant {
-        *self.lease_ends.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.lease_ends.lock()
     }
 
     /// The sequence number of the newest known delivery.
@@ -45,7 +47,7 @@ impl Lease {
     /// Applies the result of the recorder's write.
     pub(super) fn renew(&self, last_seq: i64, lease_ends: Instant) {
         self.last_seq.fetch_max(last_seq, Ordering::AcqRel);
-        *self.lease_ends.lock().unwrap_or_else(PoisonError::into_inner) = lease_ends;
+        *self.lease_ends.lock() = lease_ends;
     }
 }
 
@@ -57,18 +59,18 @@ impl Held {
             last_seq: AtomicI64::new(lane.last_seq),
             lost: AtomicBool::new(false),
         });
-        self.lanes().insert(lane.lane_id, Arc::clone(&lease));
+        self.lanes.lock().insert(lane.lane_id, Arc::clone(&lease));
         lease
     }
 
     /// The lane as it was claimed under this epoch.
     pub(super) fn get(&self, lane_id: i64, epoch: i64) -> Option<Arc<Lease>> {
-        self.lanes().get(&lane_id).filter(|lease| lease.epoch == epoch).map(Arc::clone)
+        self.lanes.lock().get(&lane_id).filter(|lease| lease.epoch == epoch).map(Arc::clone)
     }
 
     /// Removes a released lane, unless it has been claimed again.
     pub(super) fn remove(&self, lane_id: i64, epoch: i64) {
-        let mut lanes = self.lanes();
+        let mut lanes = self.lanes.lock();
         if lanes.get(&lane_id).is_some_and(|lease| lease.epoch == epoch) {
             lanes.remove(&lane_id);
         }
@@ -84,27 +86,27 @@ impl Held {
 
     /// Removes a lane whose claim may not have committed, unless it has been claimed again.
     pub(super) fn forget(&self, lane_id: i64, lease: &Arc<Lease>) {
-        let mut lanes = self.lanes();
+        let mut lanes = self.lanes.lock();
         if lanes.get(&lane_id).is_some_and(|known| Arc::ptr_eq(known, lease)) {
             lanes.remove(&lane_id);
         }
     }
 
     /// Whether lanes must be released after their current request.
-    pub(super) fn makes_room(&self) -> bool {
-        self.make_room.load(Ordering::Relaxed)
+    pub(super) fn is_draining(&self) -> bool {
+        self.set_draining.load(Ordering::Relaxed)
     }
 
-    pub(super) fn make_room(&self, wanted: bool) {
-        self.make_room.store(wanted, Ordering::Relaxed);
+    pub(super) fn set_draining(&self, wanted: bool) {
+        self.set_draining.store(wanted, Ordering::Relaxed);
     }
 
     /// Whether a suspect lane is active, so that no other may start.
-    pub(super) fn is_alone(&self) -> bool {
+    pub(super) fn is_isolated(&self) -> bool {
         self.alone.load(Ordering::Relaxed)
     }
 
-    pub(super) fn stay_alone(&self, wanted: bool) {
+    pub(super) fn set_isolated(&self, wanted: bool) {
         self.alone.store(wanted, Ordering::Relaxed);
     }
 
@@ -119,9 +121,5 @@ impl Held {
 
     pub(super) fn take_body_bytes(&self, bytes: usize) {
         self.body_bytes.fetch_sub(bytes, Ordering::Relaxed);
-    }
-
-    fn lanes(&self) -> MutexGuard<'_, HashMap<i64, Arc<Lease>>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,9 +1,9 @@
 //! The limiter: tracks each endpoint's active lanes, [`Concurrency`] and request rate within this worker.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use uuid::Uuid;
@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::concurrency::{Circuit, Concurrency, Feedback};
 use crate::model::retry::QUICK_RETRIES;
 use crate::model::target::Target;
-use crate::store::windows::WindowState;
+use crate::store::concurrency::ConcurrencyState;
 
 /// The limits of an endpoint are reset after it has been idle for this long.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
@@ -46,7 +46,7 @@ struct Limits {
     used_at: Instant,
     succeeded_at: Option<Instant>,
     /// The state last written to the database.
-    written: Option<WindowState>,
+    written: Option<ConcurrencyState>,
 }
 
 impl Limiter {
@@ -57,7 +57,7 @@ impl Limiter {
     /// Records an endpoint's current URL. A new one closes the circuit, because the old one's failures say nothing about it.
     pub(super) fn track_url(&self, endpoint_id: Uuid, url: &str) {
         let now = Instant::now();
-        let mut endpoints = self.endpoints();
+        let mut endpoints = self.endpoints.lock();
         let limits = limits(&mut endpoints, self.start, endpoint_id, now);
         if limits.url.get_or_insert_with(|| url.to_owned()) != url {
             limits.previous_url = limits.url.replace(url.to_owned());
@@ -67,13 +67,13 @@ impl Limiter {
 
     /// Whether the endpoint has moved away from this URL.
     pub(super) fn has_moved(&self, endpoint_id: Uuid, url: &str) -> bool {
-        self.endpoints().get(&endpoint_id).is_some_and(|limits| limits.previous_url.as_deref() == Some(url))
+        self.endpoints.lock().get(&endpoint_id).is_some_and(|limits| limits.previous_url.as_deref() == Some(url))
     }
 
     /// How many more lanes of an endpoint may be claimed now.
     pub(super) fn free(&self, target: &Target) -> usize {
         let now = Instant::now();
-        let mut endpoints = self.endpoints();
+        let mut endpoints = self.endpoints.lock();
         let limits = limits(&mut endpoints, self.start, target.endpoint_id, now);
         // More lanes than this would only wait for the rate limit.
         let pace =
@@ -89,39 +89,40 @@ impl Limiter {
         let is_at_limit = |limits: &Limits| {
             limits.concurrency.circuit() == Circuit::Closed && limits.active == limits.concurrency.limit(limits.max)
         };
-        free.max(usize::from(self.endpoints().get(&target.endpoint_id).is_some_and(is_at_limit)))
+        free.max(usize::from(self.endpoints.lock().get(&target.endpoint_id).is_some_and(is_at_limit)))
     }
 
     /// Whether a lane can start immediately without overtaking one that is waiting.
     pub(super) fn has_spare_capacity(&self, target: &Target) -> bool {
         self.free(target) > 0
             && self
-                .endpoints()
+                .endpoints
+                .lock()
                 .get(&target.endpoint_id)
                 .is_some_and(|limits| !limits.crowded && limits.concurrency.circuit() == Circuit::Closed)
     }
 
     /// Records whether an endpoint has more due lanes than capacity.
     pub(super) fn crowded(&self, endpoint_id: Uuid, crowded: bool) {
-        if let Some(limits) = self.endpoints().get_mut(&endpoint_id) {
+        if let Some(limits) = self.endpoints.lock().get_mut(&endpoint_id) {
             limits.crowded = crowded;
         }
     }
 
     /// Whether lanes of an endpoint are waiting for capacity.
     pub(super) fn is_crowded(&self, endpoint_id: Uuid) -> bool {
-        self.endpoints().get(&endpoint_id).is_some_and(|limits| limits.crowded)
+        self.endpoints.lock().get(&endpoint_id).is_some_and(|limits| limits.crowded)
     }
 
     /// Whether an endpoint has no active lane.
     pub(super) fn is_idle(&self, endpoint_id: Uuid) -> bool {
-        self.endpoints().get(&endpoint_id).is_none_or(|limits| limits.active == 0)
+        self.endpoints.lock().get(&endpoint_id).is_none_or(|limits| limits.active == 0)
     }
 
     /// Counts a lane as active.
     pub(super) fn enter(&self, endpoint_id: Uuid) {
         let now = Instant::now();
-        let mut endpoints = self.endpoints();
+        let mut endpoints = self.endpoints.lock();
         let limits = limits(&mut endpoints, self.start, endpoint_id, now);
         limits.active += 1;
         limits.used_at = now;
@@ -131,7 +132,8 @@ impl Limiter {
     pub(super) fn used_within(&self, time: Duration) -> Vec<Uuid> {
         let now = Instant::now();
         let mut used: Vec<(Instant, Uuid)> = self
-            .endpoints()
+            .endpoints
+            .lock()
             .iter()
             .filter(|(_, limits)| now.duration_since(limits.used_at) < time)
             .map(|(endpoint_id, limits)| (limits.used_at, *endpoint_id))
@@ -142,13 +144,13 @@ impl Limiter {
 
     /// The number of active lanes across all endpoints.
     pub(super) fn active(&self) -> usize {
-        self.endpoints().values().map(|limits| limits.active).sum()
+        self.endpoints.lock().values().map(|limits| limits.active).sum()
     }
 
     /// Counts a lane as finished.
     pub(super) fn leave(&self, endpoint_id: Uuid) {
         let crowded = {
-            let mut endpoints = self.endpoints();
+            let mut endpoints = self.endpoints.lock();
             let Some(limits) = endpoints.get_mut(&endpoint_id) else { return };
             limits.active = limits.active.saturating_sub(1);
             limits.used_at = Instant::now();
@@ -161,7 +163,7 @@ impl Limiter {
 
     /// Whether the active lanes exceed the current limit. If so, the caller releases its lane.
     pub(super) fn is_over(&self, target: &Target) -> bool {
-        self.endpoints().get(&target.endpoint_id).is_some_and(|limits| {
+        self.endpoints.lock().get(&target.endpoint_id).is_some_and(|limits| {
             limits.concurrency.circuit() == Circuit::Closed && limits.active > limits.concurrency.limit(limits.max)
         })
     }
@@ -169,7 +171,7 @@ impl Limiter {
     /// Whether a delivery succeeded shortly before `at`, with few failures since. The failures of all lanes count, so an
     /// endpoint that goes down gets a few quick retries in total rather than a few per lane.
     pub(super) fn was_healthy(&self, endpoint_id: Uuid, at: Instant) -> bool {
-        self.endpoints().get(&endpoint_id).is_some_and(|limits| {
+        self.endpoints.lock().get(&endpoint_id).is_some_and(|limits| {
             limits.concurrency.consecutive_failures() < QUICK_RETRIES
                 && limits.succeeded_at.is_some_and(|success| at.saturating_duration_since(success) < HEALTHY_FOR)
         })
@@ -179,7 +181,7 @@ impl Limiter {
     pub(super) fn record(&self, target: &Target, feedback: Feedback) -> Option<CircuitChange> {
         let now = Instant::now();
         let (grown, change) = {
-            let mut endpoints = self.endpoints();
+            let mut endpoints = self.endpoints.lock();
             let limits = limits(&mut endpoints, self.start, target.endpoint_id, now);
             // Late failures of the old URL must not open the new one's circuit.
             if limits.previous_url.as_ref() == Some(&target.url) {
@@ -208,7 +210,7 @@ impl Limiter {
     /// Reserves the next send time under the rate limit. Returns `None` if the request need not wait.
     pub(super) fn pace(&self, target: &Target) -> Option<Instant> {
         let now = Instant::now();
-        let mut endpoints = self.endpoints();
+        let mut endpoints = self.endpoints.lock();
         let limits = limits(&mut endpoints, self.start, target.endpoint_id, now);
         let every = Duration::from_secs(1).checked_div(limits.rate_max_per_s(target, now)?)?;
         let at = limits.next_send.max(now.checked_sub(TIMER_SLACK).unwrap_or(now));
@@ -222,9 +224,9 @@ impl Limiter {
     }
 
     /// Evicts idle endpoints. Returns the states that changed since the last write, and the evicted endpoints.
-    pub(super) fn changed(&self) -> (Vec<WindowState>, Vec<Uuid>) {
+    pub(super) fn changed(&self) -> (Vec<ConcurrencyState>, Vec<Uuid>) {
         let now = Instant::now();
-        let mut endpoints = self.endpoints();
+        let mut endpoints = self.endpoints.lock();
         let mut forgotten = Vec::new();
         endpoints.retain(|endpoint_id, limits| {
             let idle = limits.active == 0 && now.duration_since(limits.used_at) > FORGET_AFTER;
@@ -244,17 +246,13 @@ impl Limiter {
     }
 
     /// Records that these states were written to the database.
-    pub(super) fn written(&self, states: Vec<WindowState>) {
-        let mut endpoints = self.endpoints();
+    pub(super) fn written(&self, states: Vec<ConcurrencyState>) {
+        let mut endpoints = self.endpoints.lock();
         for state in states {
             if let Some(limits) = endpoints.get_mut(&state.endpoint_id) {
                 limits.written = Some(state);
             }
         }
-    }
-
-    fn endpoints(&self) -> MutexGuard<'_, HashMap<Uuid, Limits>> {
-        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -289,14 +287,14 @@ fn limits(endpoints: &mut HashMap<Uuid, Limits>, start: usize, endpoint_id: Uuid
     })
 }
 
-fn state(endpoint_id: Uuid, limits: &Limits, now: Instant) -> WindowState {
+fn state(endpoint_id: Uuid, limits: &Limits, now: Instant) -> ConcurrencyState {
     let (open_for, probe_in) = match limits.concurrency.circuit() {
         Circuit::Closed => (None, None),
         Circuit::Open { since, probe_at, .. } => {
             (Some(now.duration_since(since)), Some(probe_at.saturating_duration_since(now)))
         }
     };
-    WindowState {
+    ConcurrencyState {
         endpoint_id,
         in_flight: limits.active,
         in_flight_limit: limits.concurrency.limit(limits.max),

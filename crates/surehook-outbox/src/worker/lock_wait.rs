@@ -2,36 +2,36 @@
 //!
 //! The connection comes from the general pool, so that waiting never delays claims or the heartbeat.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::store::contention::{LockedLane, wait_for_lane};
 use crate::store::operate::find_blocker;
 use crate::store::{Database, DatabaseError, Session, Transaction};
+use crate::supervision::log_throttle::LogThrottle;
 
-const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Connections of the general pool have no deadline of their own.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Gives out turns in the order of the requests. Holds the time of the last warning.
+/// Gives out turns in the order of the requests.
 #[derive(Debug, Default)]
-pub(super) struct LockWait(Mutex<Option<Instant>>);
+pub(super) struct LockWait(Mutex<LogThrottle>);
 
 /// The right to wait, and the connection to do it on.
-pub(super) struct Turn<'a> {
+pub(super) struct Permit<'a> {
     pub(super) session: Session,
-    warned_at: MutexGuard<'a, Option<Instant>>,
+    log: MutexGuard<'a, LogThrottle>,
 }
 
 impl LockWait {
-    pub(super) async fn turn(&self, database: &Database) -> Result<Turn<'_>, DatabaseError> {
-        let warned_at = self.0.lock().await;
-        Ok(Turn { session: database.session().await?, warned_at })
+    pub(super) async fn acquire(&self, database: &Database) -> Result<Permit<'_>, DatabaseError> {
+        let log = self.0.lock().await;
+        Ok(Permit { session: database.session().await?, log })
     }
 }
 
-impl Turn<'_> {
+impl Permit<'_> {
     /// Returns a transaction that has locked one of these lanes, or `None` if that took too long.
     pub(super) async fn lock_one(
         &mut self,
@@ -41,11 +41,14 @@ impl Turn<'_> {
         if let Some(lane) = in_time(wait_for_lane(&transaction, lanes)).await? {
             return Ok(Some((transaction, lane)));
         }
-        if self.warned_at.is_none_or(|at| at.elapsed() > WARN_EVERY)
+        if self.log.record_failure()
             && let Some(&lane_id) = lanes.first()
-            && let Some(blocker) = in_time(find_blocker(&transaction, lane_id)).await?
         {
-            *self.warned_at = Some(Instant::now());
+            let Some(blocker) = in_time(find_blocker(&transaction, lane_id)).await.inspect_err(|_| self.log.reset())?
+            else {
+                self.log.reset();
+                return Ok(None);
+            };
             tracing::warn!(
                 lane_id,
                 pid = blocker.pid,

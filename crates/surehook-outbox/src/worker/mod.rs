@@ -14,6 +14,7 @@ mod fence;
 mod handover;
 mod heartbeat;
 mod held;
+mod isolation;
 mod lane;
 mod limiter;
 mod lock_wait;
@@ -28,7 +29,6 @@ mod shared;
 mod signals;
 pub mod subscriber;
 mod supervisor;
-mod suspicion;
 pub mod wake;
 
 use std::future::Future;
@@ -40,11 +40,12 @@ use uuid::Uuid;
 
 pub use self::handover::Handover;
 use self::handover::WorkerLink;
-use self::progress::Watched;
-pub use self::settings::{AttemptSeen, Observer, WorkerSettings};
-use self::shared::{Pulses, Shared, Stops};
-pub use self::supervisor::KeptWorker;
+use self::progress::WorkerProgress;
+pub use self::settings::{ObservedAttempt, Observer, WorkerSettings};
+use self::shared::{Shared, Stops, WorkerLiveness};
+pub use self::supervisor::SupervisedWorker;
 use self::wake::Wake;
+pub use crate::compat::in_worker::*;
 use crate::store::Database;
 use crate::supervision::loops::{Fault, caught};
 
@@ -61,8 +62,8 @@ pub struct Worker {
     stops: Stops,
     grace: Duration,
     tasks: TaskTracker,
-    watched: Watched,
-    pulses: Pulses,
+    progress: WorkerProgress,
+    liveness: WorkerLiveness,
 }
 
 impl Worker {
@@ -70,12 +71,12 @@ impl Worker {
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake) -> Self {
         let shared = Arc::new(Shared::new(database, settings, Arc::clone(wake.signals())));
         let (reports, inbox) = recorder::channel();
-        let (feed, asks) = feed::channel();
+        let (feed, requests) = feed::channel();
         let tasks = TaskTracker::new();
         spawn(&tasks, &shared, "recorder", recorder::run(Arc::clone(&shared), inbox));
         spawn(&tasks, &shared, "heartbeat", heartbeat::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", poller::run(Arc::clone(&shared)));
-        spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), asks));
+        spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), requests));
         let link = WorkerLink::new(&shared, &reports, &feed);
         spawn(&tasks, &shared, "fan_out", Box::pin(fan_out::run(Arc::clone(&shared), link.clone())));
         spawn(&tasks, &shared, "claims", Box::pin(contended::run(Arc::clone(&shared), link.clone())));
@@ -88,15 +89,15 @@ impl Worker {
             stops: shared.stops.clone(),
             grace: shared.settings.grace,
             tasks,
-            watched: shared.watched.clone(),
-            pulses: shared.pulses.clone(),
+            progress: shared.progress.clone(),
+            liveness: shared.liveness.clone(),
         }
     }
 
     /// Stops gracefully: waits up to the grace period for requests in flight, abandons the rest without counting an
     /// attempt, records the results, releases all lanes and joins every task. May be called repeatedly or concurrently.
     pub async fn stop(&self) {
-        self.stops.soft.cancel();
+        self.stops.graceful.cancel();
         if tokio::time::timeout(self.grace, self.tasks.wait()).await.is_ok() {
             return;
         }
@@ -104,9 +105,9 @@ impl Worker {
     }
 
     /// Stops a worker after one of its loops has failed, abandoning requests in flight.
-    async fn end_broken(&self) {
-        self.stops.soft.cancel();
-        self.stops.hard.cancel();
+    async fn stop_after_fault(&self) {
+        self.stops.graceful.cancel();
+        self.stops.immediate.cancel();
         // The claim loop, which normally does this, may be the one that failed.
         self.stops.recorder.cancel();
         if tokio::time::timeout(Duration::from_secs(2), self.tasks.wait()).await.is_err() {
@@ -117,8 +118,8 @@ impl Worker {
 
     /// Stops without waiting for requests in flight.
     pub async fn stop_now(&self) {
-        self.stops.soft.cancel();
-        self.stops.hard.cancel();
+        self.stops.graceful.cancel();
+        self.stops.immediate.cancel();
         // Allow a few seconds to write the pending reports.
         if tokio::time::timeout(Duration::from_secs(5), self.tasks.wait()).await.is_err() {
             self.stops.give_up.cancel();
@@ -129,12 +130,12 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.stops.soft.cancel();
-        self.stops.hard.cancel();
+        self.stops.graceful.cancel();
+        self.stops.immediate.cancel();
         self.stops.give_up.cancel();
         // A failed loop cannot mark itself idle, and its replacement registers separately.
-        for beat in [&self.pulses.claims, &self.pulses.recorder, &self.pulses.heartbeat] {
-            beat.rest();
+        for beat in [&self.liveness.claims, &self.liveness.recorder, &self.liveness.heartbeat] {
+            beat.mark_idle();
         }
     }
 }
@@ -146,11 +147,11 @@ fn spawn(
     name: &'static str,
     task: impl Future<Output = ()> + Send + 'static,
 ) {
-    let (watched, stops) = (shared.watched.clone(), shared.stops.clone());
+    let (progress, stops) = (shared.progress.clone(), shared.stops.clone());
     tasks.spawn(async move {
         let fault = caught(task).await;
-        if fault != Fault::Ended || !stops.soft.is_cancelled() {
-            watched.note(name, fault);
+        if fault != Fault::Ended || !stops.graceful.is_cancelled() {
+            progress.record_fault(name, fault);
         }
     });
 }

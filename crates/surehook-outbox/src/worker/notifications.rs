@@ -10,8 +10,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::compat::in_notifications::*;
 use crate::error::error_chain;
-use crate::store::listen::{self, Heard, Hearing, Speaking};
+use crate::store::listen::{self, ListenEvent, NotificationReceiver, NotificationSender};
 use crate::store::{Database, DatabaseError, Pooler};
 use crate::worker::wake::Wake;
 
@@ -25,7 +26,7 @@ const NOTIFY_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A change in the listener's state, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NewsSeen {
+pub enum ListenerState {
     /// The listener is connected.
     Listening {
         /// Whether this is a reconnect.
@@ -35,31 +36,31 @@ pub enum NewsSeen {
     Deaf,
 }
 
-/// Called with each [`NewsSeen`].
-pub type NewsObserver = Arc<dyn Fn(NewsSeen) + Send + Sync>;
+/// Called with each [`ListenerState`].
+pub type ListenerObserver = Arc<dyn Fn(ListenerState) + Send + Sync>;
 
 /// Notifies other processes once, for a program that commits and exits. If it fails, they find the work by polling.
-pub async fn tell(database: &Database) -> Result<(), DatabaseError> {
-    listen::tell(&database.session().await?).await
+pub async fn notify(database: &Database) -> Result<(), DatabaseError> {
+    listen::notify(&database.session().await?).await
 }
 
 /// Relays wake-ups in both directions until stopped. Run one per process, however many workers share the [`Wake`].
 ///
 /// It listens on a dedicated connection outside the pool. Behind a transaction pooler it only sends.
-pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>, stop: CancellationToken) {
+pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserver>, stop: CancellationToken) {
     let mut notifier = Notifier { is_pending: false, not_before: Instant::now() };
     if database.pooler() == Pooler::Transaction {
         while !stop.is_cancelled() {
             tokio::select! {
-                () = notifier.notify_next(&wake, || tell(&database)) => {}
+                () = notifier.notify_next(&wake, || notify(&database)) => {}
                 () = stop.cancelled() => {}
             }
         }
         return;
     }
-    let observe = |seen| {
+    let observe = |state| {
         if let Some(observer) = &observer {
-            observer(seen);
+            observer(state);
         }
     };
     let (mut again, mut retry_after) = (false, RETRY_FIRST);
@@ -70,12 +71,12 @@ pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>,
         };
         match opened {
             Ok((sender, listener)) => {
-                observe(NewsSeen::Listening { again });
+                observe(ListenerState::Listening { again });
                 (again, retry_after) = (true, RETRY_FIRST);
                 // Notifications may have been missed while disconnected.
                 wake.wake_here();
                 relay(&sender, &listener, &wake, &mut notifier, &stop).await;
-                observe(NewsSeen::Deaf);
+                observe(ListenerState::Deaf);
             }
             Err(error) => {
                 retry_after = (retry_after * 2).min(RETRY_AT_MOST);
@@ -90,12 +91,18 @@ pub async fn run(database: Database, wake: Wake, observer: Option<NewsObserver>,
 }
 
 /// Runs until the connection ends or `stop` is cancelled.
-async fn relay(sender: &Speaking, listener: &Hearing, wake: &Wake, notifier: &mut Notifier, stop: &CancellationToken) {
+async fn relay(
+    sender: &NotificationSender,
+    listener: &NotificationReceiver,
+    wake: &Wake,
+    notifier: &mut Notifier,
+    stop: &CancellationToken,
+) {
     loop {
         tokio::select! {
-            heard = listener.next() => match heard {
-                Heard::News => wake.wake_here(),
-                Heard::End => return,
+            event = listener.next() => match event {
+                ListenEvent::News => wake.wake_here(),
+                ListenEvent::End => return,
             },
             () = notifier.notify_next(wake, || sender.tell()) => {}
             () = sender.ask() => {}
@@ -112,7 +119,7 @@ struct Notifier {
 
 impl Notifier {
     /// Waits for a wake-up and for the rate limit, then notifies. Safe to cancel.
-    async fn notify_next<Sending>(&mut self, wake: &Wake, tell: impl FnOnce() -> Sending)
+    async fn notify_next<Sending>(&mut self, wake: &Wake, send: impl FnOnce() -> Sending)
     where
         Sending: Future<Output = Result<(), DatabaseError>>,
     {
@@ -123,7 +130,7 @@ impl Notifier {
         tokio::time::sleep_until(self.not_before).await;
         self.not_before = Instant::now() + NOTIFY_INTERVAL_MIN;
         // Later commits leave their own wake-up.
-        match tell().await {
+        match send().await {
             Ok(()) => self.is_pending = false,
             Err(error) => {
                 tracing::debug!(error = %error_chain(&error), "cannot notify other processes; retrying");

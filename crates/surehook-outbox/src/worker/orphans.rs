@@ -4,8 +4,9 @@
 //! or crash.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::Shared;
 use crate::store::{DatabaseError, Session, workers};
@@ -44,7 +45,7 @@ impl Orphans {
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut Pending) -> T) -> T {
-        act(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
+        act(&mut self.pending.lock())
     }
 }
 
@@ -84,7 +85,7 @@ pub(super) async fn release_unheld(
     session: &Session,
     among: Option<&[i64]>,
 ) -> Result<u64, DatabaseError> {
-    let mut unknown = workers::named(session, shared.id, among).await?;
+    let mut unknown = workers::owned_lanes(session, shared.id, among).await?;
     // Checked after the query, because a handover is registered before it commits. In the other order it could commit
     // in between and be released while its task is sending.
     unknown.retain(|(lane_id, epoch)| shared.held.get(*lane_id, *epoch).is_none());

@@ -16,6 +16,7 @@ use crate::error::error_chain;
 use crate::model::target::Target;
 use crate::store::DatabaseError;
 use crate::store::claim;
+use crate::supervision::log_throttle::LogThrottle;
 
 /// An endpoint stays in the workload for this long after its last delivery.
 const REMEMBER: Duration = Duration::from_secs(60);
@@ -26,8 +27,6 @@ const REMEMBERED_MAX: usize = 64;
 const PAUSE_FACTOR: u32 = 9;
 /// The upper bound of that pause.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Consecutive failures between two warnings.
-const WARN_EVERY: u32 = 60;
 
 /// The result of the last poll.
 #[derive(Debug, Default)]
@@ -48,20 +47,20 @@ pub(super) struct PolledEndpoint {
 
 #[derive(Debug)]
 pub(super) struct Poller {
-    asked: Notify,
+    requested: Notify,
     workload: watch::Sender<Arc<Workload>>,
 }
 
 impl Default for Poller {
     fn default() -> Self {
-        Self { asked: Notify::new(), workload: watch::Sender::new(Arc::default()) }
+        Self { requested: Notify::new(), workload: watch::Sender::new(Arc::default()) }
     }
 }
 
 impl Poller {
     /// Requests a poll.
-    pub(super) fn ask(&self) {
-        self.asked.notify_one();
+    pub(super) fn request_poll(&self) {
+        self.requested.notify_one();
     }
 
     /// Subscribes to the results of polls.
@@ -76,31 +75,30 @@ impl Poller {
 }
 
 pub(super) async fn run(shared: Arc<Shared>) {
-    let mut failures = 0u32;
+    let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("scout").reporting_unusable_data();
-    while !shared.stops.soft.is_cancelled() {
-        shared.watched.poller.works();
+    while !shared.stops.graceful.is_cancelled() {
+        shared.progress.poller.mark_busy();
         // Registered before polling, so that a request made meanwhile is not missed.
-        let asked = shared.poller.asked.notified();
+        let requested = shared.poller.requested.notified();
         let began = Instant::now();
         let result = tracker.record(poll(&shared).await);
-        shared.watched.poller.rests();
+        shared.progress.poller.mark_idle();
         match result {
             Ok(()) => {
-                failures = 0;
+                log.reset();
                 pause(&shared, began.elapsed()).await;
             }
             Err(error) => {
-                failures += 1;
-                if failures == 1 || failures.is_multiple_of(WARN_EVERY) {
-                    tracing::warn!(error = %error_chain(&error), failures, "cannot poll for work; retrying");
+                if log.record_failure() {
+                    tracing::warn!(error = %error_chain(&error), failures = log.failures(), "cannot poll for work; retrying");
                 }
             }
         }
         tokio::select! {
-            () = asked, if failures == 0 => {}
+            () = requested, if log.failures() == 0 => {}
             () = tokio::time::sleep(shared.settings.poll) => {}
-            () = shared.stops.soft.cancelled() => {}
+            () = shared.stops.graceful.cancelled() => {}
         }
     }
 }
@@ -108,7 +106,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn pause(shared: &Shared, after: Duration) {
     tokio::select! {
         () = tokio::time::sleep((after * PAUSE_FACTOR).min(PAUSE_MAX)) => {}
-        () = shared.stops.soft.cancelled() => {}
+        () = shared.stops.graceful.cancelled() => {}
     }
 }
 
@@ -118,14 +116,15 @@ async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
     known.truncate(REMEMBERED_MAX);
     let session = shared.database.worker_session().await?;
     // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
-    let (seen, decrypted) = claim::readable_scene(&session, &known).await?;
+    let (polled, decrypted) = claim::poll_readable_endpoints(&session, &known).await?;
     drop(session);
-    if let Some(now) = seen.now {
+    if let Some(now) = polled.now {
         shared.clock.set(now);
     }
     let mut workload = Workload::default();
     // Skip subscribers whose handlers are in other processes.
-    let reachable = seen.endpoints.into_iter().filter(|seen| shared.settings.subscribers.can_reach(&seen.target.url));
+    let reachable =
+        polled.endpoints.into_iter().filter(|polled| shared.settings.subscribers.can_reach(&polled.target.url));
     for endpoint in reachable {
         let endpoint_id = endpoint.target.endpoint_id;
         shared.limiter.track_url(endpoint_id, &endpoint.target.url);

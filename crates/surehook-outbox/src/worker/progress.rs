@@ -5,33 +5,33 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::supervision::loops::{Fault, Pulse};
+use crate::supervision::loops::{Fault, LoopProgress};
 
 /// How often the loops are checked.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The progress of a worker's loops, and the first fault.
 #[derive(Clone, Debug)]
-pub(super) struct Watched {
-    pub(super) poller: Pulse,
-    pub(super) claims: Pulse,
-    pub(super) feed: Pulse,
-    pub(super) recorder: Pulse,
-    pub(super) heartbeat: Pulse,
-    died: Arc<watch::Sender<Option<(&'static str, Fault)>>>,
+pub(super) struct WorkerProgress {
+    pub(super) poller: LoopProgress,
+    pub(super) claims: LoopProgress,
+    pub(super) feed: LoopProgress,
+    pub(super) recorder: LoopProgress,
+    pub(super) heartbeat: LoopProgress,
+    fault_sender: Arc<watch::Sender<Option<(&'static str, Fault)>>>,
 }
 
-impl Default for Watched {
+impl Default for WorkerProgress {
     fn default() -> Self {
         let (poller, claims, feed, recorder, heartbeat) = Default::default();
-        Self { poller, claims, feed, recorder, heartbeat, died: Arc::new(watch::Sender::new(None)) }
+        Self { poller, claims, feed, recorder, heartbeat, fault_sender: Arc::new(watch::Sender::new(None)) }
     }
 }
 
-impl Watched {
+impl WorkerProgress {
     /// Records a fault. Only the first is kept, because later ones may result from it.
-    pub(super) fn note(&self, name: &'static str, fault: Fault) {
-        self.died.send_if_modified(|first| {
+    pub(super) fn record_fault(&self, name: &'static str, fault: Fault) {
+        self.fault_sender.send_if_modified(|first| {
             let is_first = first.is_none();
             if is_first {
                 *first = Some((name, fault));
@@ -42,16 +42,16 @@ impl Watched {
 
     /// Resolves when a loop fails or an iteration exceeds `still_after`. If the heartbeat stalls too, the database is
     /// the likely cause and a new worker would not help, so the limit is ten times longer.
-    pub(super) async fn broken(&self, still_after: Duration) -> (&'static str, Fault) {
-        let mut died = self.died.subscribe();
+    pub(super) async fn first_fault(&self, still_after: Duration) -> (&'static str, Fault) {
+        let mut faults = self.fault_sender.subscribe();
         loop {
-            if let Some(first) = died.borrow_and_update().clone() {
+            if let Some(first) = faults.borrow_and_update().clone() {
                 return first;
             }
             let heartbeat = self.heartbeat.busy_for();
             let late =
                 [("scout", &self.poller), ("claims", &self.claims), ("feed", &self.feed), ("recorder", &self.recorder)]
-                    .map(|(name, pulse)| (name, pulse.busy_for()));
+                    .map(|(name, progress)| (name, progress.busy_for()));
             let stalled = late.into_iter().find(|(_, busy_for)| heartbeat < still_after / 2 && *busy_for > still_after);
             if let Some((name, busy_for)) = stalled {
                 return (name, Fault::StandsStill(busy_for));
@@ -60,7 +60,7 @@ impl Watched {
                 return ("heartbeat", Fault::StandsStill(heartbeat));
             }
             tokio::select! {
-                _ = died.changed() => {}
+                _ = faults.changed() => {}
                 () = tokio::time::sleep(CHECK_EVERY) => {}
             }
         }

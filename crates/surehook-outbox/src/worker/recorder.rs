@@ -16,13 +16,14 @@ use crate::store::claim::ClaimedLane;
 use crate::store::record::{self, Attempt, Batch, DeadLetter, LaneState, Release, Written};
 use crate::store::workers::{self, Freed};
 use crate::store::{DatabaseError, Transaction};
+use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch fills while reports keep arriving.
 const GATHER: Duration = Duration::from_millis(5);
 /// The maximum number of lanes per transaction.
 const GROUP_MAX: usize = 1000;
 /// The minimum interval between updates of an endpoint's last success.
-const NOTE_SUCCESS_EVERY: Duration = Duration::from_secs(1);
+const RECORD_SUCCESS_EVERY: Duration = Duration::from_secs(1);
 /// The delay after a database failure.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Retries that wait longer than this are found by polling.
@@ -104,7 +105,7 @@ struct Waiting {
     /// Lanes that were locked at the last flush. Other lanes take priority.
     locked: HashMap<i64, Locked>,
     /// When each endpoint's last success was written.
-    successes_noted: HashMap<Uuid, Instant>,
+    successes_recorded: HashMap<Uuid, Instant>,
 }
 
 #[derive(Clone, Copy)]
@@ -115,8 +116,8 @@ struct Locked {
 
 impl Default for Waiting {
     fn default() -> Self {
-        let (lanes, locked, successes_noted) = Default::default();
-        Self { lanes, group_max: GROUP_MAX, locked, successes_noted }
+        let (lanes, locked, successes_recorded) = Default::default();
+        Self { lanes, group_max: GROUP_MAX, locked, successes_recorded }
     }
 }
 
@@ -198,7 +199,7 @@ pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Repo
         () = gather(&shared, inbox, &waiting, &found_locked) => {}
         () = Box::pin(queue_for_locks(&shared, &waiting, &found_locked)) => {}
     }
-    shared.pulses.recorder.rest();
+    shared.liveness.recorder.mark_idle();
     let lanes = waiting.into_inner().lanes.len();
     if lanes > 0 {
         tracing::warn!(
@@ -216,11 +217,11 @@ async fn gather(
     waiting: &Mutex<Waiting>,
     found_locked: &Notify,
 ) {
-    let mut failures = 0u32;
+    let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("recorder");
     loop {
-        shared.pulses.recorder.rest();
-        shared.watched.recorder.rests();
+        shared.liveness.recorder.mark_idle();
+        shared.progress.recorder.mark_idle();
         let due_at = waiting.lock().await.due_at(Instant::now());
         let next = async {
             tokio::select! {
@@ -233,8 +234,8 @@ async fn gather(
         if first.is_none() && due_at.is_none() {
             return;
         }
-        shared.pulses.recorder.beat();
-        shared.watched.recorder.works();
+        shared.liveness.recorder.beat();
+        shared.progress.recorder.mark_busy();
         let mut waiting = waiting.lock().await;
         first.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())).for_each(|report| waiting.add(report));
         let result = tracker.record(flush(shared, &mut waiting, None).await);
@@ -243,15 +244,14 @@ async fn gather(
             found_locked.notify_one();
         }
         drop(waiting);
-        failures = if result.is_ok() { 0 } else { failures + 1 };
-        if let Err(error) = result
-            && (failures == 1 || failures.is_multiple_of(200))
+        if let Err(error) = result.inspect(|_| log.reset())
+            && log.record_failure()
         {
-            tracing::warn!(error = %error_chain(&error), lanes, failures, "cannot record delivery results; retrying");
+            tracing::warn!(error = %error_chain(&error), lanes, failures = log.failures(), "cannot record delivery results; retrying");
         }
         // Under load, let a batch fill. An idle recorder writes the next report immediately.
         if lanes > 0 || !inbox.is_empty() {
-            tokio::time::sleep(if failures == 0 { GATHER } else { RETRY_AFTER }).await;
+            tokio::time::sleep(if log.failures() == 0 { GATHER } else { RETRY_AFTER }).await;
         }
     }
 }
@@ -268,8 +268,8 @@ async fn queue_for_locks(shared: &Shared, waiting: &Mutex<Waiting>, found_locked
         locked.retain(|_, locked| locked.since.elapsed() >= QUEUE_AFTER);
         let lanes: Vec<i64> = locked.into_keys().collect();
         let queue = async {
-            let mut turn = shared.lock_wait.turn(&shared.database).await?;
-            let Some((transaction, lane)) = turn.lock_one(&lanes).await? else { return Ok(()) };
+            let mut permit = shared.lock_wait.acquire(&shared.database).await?;
+            let Some((transaction, lane)) = permit.lock_one(&lanes).await? else { return Ok(()) };
             flush(shared, &mut *waiting.lock().await, Some((transaction, lane.lane_id))).await
         };
         if !lanes.is_empty()
@@ -321,9 +321,9 @@ async fn flush(
             if recorded.more_is_due() {
                 shared.wake.wake_here();
             }
-            note_success(shared, &mut waiting.successes_noted, successes).await
+            note_success(shared, &mut waiting.successes_recorded, successes).await
         }
-        Err(error) if error.is_about_values() => isolate_rejected(shared, waiting, taken, &error).await,
+        Err(error) if error.is_data_error() => isolate_rejected(shared, waiting, taken, &error).await,
         Err(error) => {
             taken.into_values().for_each(|report| waiting.add(report));
             Err(error)
@@ -379,7 +379,7 @@ fn update_claim(shared: &Shared, report: &Report, written: &Written, began: Inst
 fn wake_after(shared: &Shared, delay: Duration) {
     if delay < shared.settings.poll.min(TIMER_DELAY_MAX) {
         let wake = shared.wake.clone();
-        shared.handed.spawn(shared.stops.soft.clone().run_until_cancelled_owned(async move {
+        shared.handed.spawn(shared.stops.graceful.clone().run_until_cancelled_owned(async move {
             tokio::time::sleep(delay).await;
             wake.wake_here();
         }));
@@ -399,12 +399,12 @@ async fn write(shared: &Shared, batch: &Batch) -> Result<record::Recorded, Datab
 
 async fn note_success(
     shared: &Shared,
-    noted: &mut HashMap<Uuid, Instant>,
+    recorded_at: &mut HashMap<Uuid, Instant>,
     mut endpoints: Vec<Uuid>,
 ) -> Result<(), DatabaseError> {
     let now = Instant::now();
-    noted.retain(|_, at| now.duration_since(*at) < NOTE_SUCCESS_EVERY);
-    endpoints.retain(|endpoint_id| !noted.contains_key(endpoint_id));
+    recorded_at.retain(|_, at| now.duration_since(*at) < RECORD_SUCCESS_EVERY);
+    endpoints.retain(|endpoint_id| !recorded_at.contains_key(endpoint_id));
     endpoints.sort_unstable();
     endpoints.dedup();
     if endpoints.is_empty() {
@@ -412,7 +412,7 @@ async fn note_success(
     }
     let session = shared.database.worker_session().await?;
     record::note_success(&session, &endpoints).await?;
-    noted.extend(endpoints.into_iter().map(|endpoint_id| (endpoint_id, now)));
+    recorded_at.extend(endpoints.into_iter().map(|endpoint_id| (endpoint_id, now)));
     Ok(())
 }
 

@@ -57,7 +57,7 @@ fn retries_of_a_locked_lane_slow_down_to_one_per_second() {
 }
 
 #[test]
-fn back_off_spares_other_lanes_and_ends_with_a_write() {
+fn backoff_affects_only_the_locked_lane_and_ends_after_a_write() {
     let mut waiting = Waiting::default();
     waiting.add(report(1, 1, None));
     let now = flushes_while_locked(&mut waiting, Instant::now(), Duration::from_secs(10)).pop().unwrap();

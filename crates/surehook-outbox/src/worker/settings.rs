@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::subscriber::Subscribers;
-use crate::model::retry::Outcome;
-use crate::supervision::liveness::Pulse;
+use crate::model::retry::AttemptOutcome;
+use crate::supervision::liveness::Liveness;
 
 /// Called after each attempt.
-pub type Observer = Arc<dyn Fn(&AttemptSeen) + Send + Sync>;
+pub type Observer = Arc<dyn Fn(&ObservedAttempt) + Send + Sync>;
 
 /// Settings of one worker process.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub struct WorkerSettings {
     pub window_start: usize,
     /// How long requests in flight may continue during a graceful stop.
     pub grace: Duration,
-    /// [`KeptWorker`](crate::KeptWorker) replaces a worker if one iteration of a loop takes longer than this.
+    /// [`SupervisedWorker`](crate::SupervisedWorker) replaces a worker if one iteration of a loop takes longer than this.
     pub still_after: Duration,
     /// The name of this process in listings, usually its host and process id.
     pub node: String,
@@ -35,7 +35,7 @@ pub struct WorkerSettings {
     /// Handlers within this process.
     pub subscribers: Subscribers,
     /// Tracks the liveness of the worker's loops.
-    pub pulse: Pulse,
+    pub pulse: Liveness,
     /// A loop without progress for this long is reported as stalled in `outbox_workers`.
     pub stalled_after: Duration,
 }
@@ -59,7 +59,7 @@ impl Default for WorkerSettings {
             node: format!("process {}", std::process::id()),
             observer: None,
             subscribers: Subscribers::default(),
-            pulse: Pulse::default(),
+            pulse: Liveness::default(),
             stalled_after: Duration::from_secs(60),
         }
     }
@@ -67,9 +67,9 @@ impl Default for WorkerSettings {
 
 /// An attempt, as passed to the observer.
 #[derive(Clone, Copy, Debug)]
-pub struct AttemptSeen {
+pub struct ObservedAttempt {
     /// Its classification.
-    pub outcome: Outcome,
+    pub outcome: AttemptOutcome,
     /// How long it took.
     pub duration: Duration,
 }

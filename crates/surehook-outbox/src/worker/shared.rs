@@ -13,14 +13,14 @@ use super::limiter::Limiter;
 use super::lock_wait::LockWait;
 use super::orphans::Orphans;
 use super::poller::Poller;
-use super::progress::Watched;
+use super::progress::WorkerProgress;
 use super::settings::WorkerSettings;
 use super::signals::Signals;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
 use crate::store::workers::{self, Freed};
 use crate::store::{Database, DatabaseError};
-use crate::supervision::liveness::Beat;
+use crate::supervision::liveness::LoopLiveness;
 
 /// Above this many buffered body bytes, reads shrink to a quarter.
 const READ_SHRINKS_ABOVE: usize = 16 * 1024 * 1024;
@@ -42,8 +42,8 @@ pub(super) struct Shared {
     pub(super) limiter: Limiter,
     pub(super) poller: Poller,
     pub(super) lock_wait: LockWait,
-    pub(super) watched: Watched,
-    pub(super) pulses: Pulses,
+    pub(super) progress: WorkerProgress,
+    pub(super) liveness: WorkerLiveness,
     /// Lanes handed over by producers, and retry timers. The claim loop joins them.
     pub(super) handed: TaskTracker,
     /// The runtime of those tasks, which may differ from the producer's.
@@ -52,7 +52,7 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(database: Database, settings: WorkerSettings, wake: Arc<Signals>) -> Self {
-        let pulse = &settings.pulse;
+        let loops = &settings.pulse;
         Self {
             id: Uuid::new_v4(),
             database,
@@ -66,11 +66,11 @@ impl Shared {
             limiter: Limiter::new(settings.window_start),
             poller: Poller::default(),
             lock_wait: LockWait::default(),
-            watched: Watched::default(),
-            pulses: Pulses {
-                claims: pulse.of("claims"),
-                recorder: pulse.of("recorder"),
-                heartbeat: pulse.of("heartbeat"),
+            progress: WorkerProgress::default(),
+            liveness: WorkerLiveness {
+                claims: loops.of("claims"),
+                recorder: loops.of("recorder"),
+                heartbeat: loops.of("heartbeat"),
             },
             handed: TaskTracker::new(),
             runtime: Handle::current(),
@@ -92,8 +92,8 @@ impl Shared {
     }
 
     /// Whether a lane may start: the worker is not stopping or isolating a suspect lane.
-    pub(super) fn takes_more(&self) -> bool {
-        !self.stops.soft.is_cancelled() && !self.held.makes_room() && !self.held.is_alone()
+    pub(super) fn has_capacity(&self) -> bool {
+        !self.stops.graceful.is_cancelled() && !self.held.is_draining() && !self.held.is_isolated()
     }
 
     /// Whether too many bytes are buffered to add a lane.
@@ -106,9 +106,9 @@ impl Shared {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stops {
     /// Start no new claims or requests.
-    pub(super) soft: CancellationToken,
+    pub(super) graceful: CancellationToken,
     /// Abandon the requests in flight.
-    pub(super) hard: CancellationToken,
+    pub(super) immediate: CancellationToken,
     /// No more reports will arrive: write the remaining ones and end.
     pub(super) recorder: CancellationToken,
     /// The recorder must stop retrying.
@@ -119,8 +119,8 @@ pub(super) struct Stops {
 
 /// The loops whose liveness is reported.
 #[derive(Clone, Debug)]
-pub(super) struct Pulses {
-    pub(super) claims: Beat,
-    pub(super) recorder: Beat,
-    pub(super) heartbeat: Beat,
+pub(super) struct WorkerLiveness {
+    pub(super) claims: LoopLiveness,
+    pub(super) recorder: LoopLiveness,
+    pub(super) heartbeat: LoopLiveness,
 }

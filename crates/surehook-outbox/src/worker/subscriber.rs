@@ -18,20 +18,17 @@ use crate::error::error_chain;
 use crate::http::Sent;
 use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;
-use crate::model::retry::{Answer, Head};
+use crate::model::retry::{AttemptResponse, Head};
 
 /// A handler's failure counts as a rejection, not as an outage.
-const FAILED: Answer = Answer::Status(500, None);
+const FAILED: AttemptResponse = AttemptResponse::Status(500, None);
 
 /// A handler's error. Its message is stored with the attempt.
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An event as passed to a handler.
-pub type Message = Told;
-
-/// The fields of a [`Message`].
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct Message {
     /// Stays the same across retries and replays. Use it to detect duplicates.
     pub delivery_id: Uuid,
     /// The event.
@@ -54,18 +51,18 @@ pub struct Told {
 /// repeated after `Ok` if the process dies before recording the result.
 pub trait Subscriber: Send + Sync + 'static {
     /// Handles one event. Events of one aggregate arrive in sequence, and different aggregates run concurrently.
-    fn handle(&self, message: Told) -> Handling;
+    fn handle(&self, message: Message) -> HandlerFuture;
 }
 
 /// The future that a handler returns.
-pub type Handling = Pin<Box<dyn Future<Output = Result<(), HandlerError>> + Send>>;
+pub type HandlerFuture = Pin<Box<dyn Future<Output = Result<(), HandlerError>> + Send>>;
 
 impl<Function, Running> Subscriber for Function
 where
-    Function: Fn(Told) -> Running + Send + Sync + 'static,
+    Function: Fn(Message) -> Running + Send + Sync + 'static,
     Running: Future<Output = Result<(), HandlerError>> + Send + 'static,
 {
-    fn handle(&self, message: Told) -> Handling {
+    fn handle(&self, message: Message) -> HandlerFuture {
         Box::pin(self(message))
     }
 }
@@ -101,9 +98,9 @@ impl Subscribers {
     pub(crate) async fn call(&self, name: &str, delivery: &Delivery, head: &Head, timeout: Duration) -> Sent {
         let started = Instant::now();
         let ended = match self.0.get(name) {
-            None => Err((Answer::Silence { sent: false }, format!("no subscriber {name} in this process"))),
+            None => Err((AttemptResponse::Silence { sent: false }, format!("no subscriber {name} in this process"))),
             Some(subscriber) => {
-                let message = Told {
+                let message = Message {
                     delivery_id: delivery.delivery_id,
                     event_id: delivery.event_id,
                     event_type: delivery.event_type.clone(),
@@ -119,14 +116,15 @@ impl Subscribers {
                     Ok(Ok(Ok(()))) => Ok(()),
                     Ok(Ok(Err(error))) => Err((FAILED, format!("subscriber {name}: {}", error_chain(&*error)))),
                     Ok(Err(_)) => Err((FAILED, format!("subscriber {name} panicked"))),
-                    Err(_) => {
-                        Err((Answer::Silence { sent: true }, format!("subscriber {name} took longer than {timeout:?}")))
-                    }
+                    Err(_) => Err((
+                        AttemptResponse::Silence { sent: true },
+                        format!("subscriber {name} took longer than {timeout:?}"),
+                    )),
                 }
             }
         };
         let (answer, error) = match ended {
-            Ok(()) => (Answer::Status(200, None), None),
+            Ok(()) => (AttemptResponse::Status(200, None), None),
             Err((answer, error)) => (answer, Some(error)),
         };
         Sent { answer, status_code: None, error, response_body: None, started, duration: started.elapsed() }

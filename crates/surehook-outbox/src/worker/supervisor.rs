@@ -22,41 +22,41 @@ const ENDS_WITHIN: Duration = Duration::from_secs(5);
 /// The loop name that is reported while the whole worker is down.
 const WORKER: &str = "worker";
 
-/// A worker that is replaced when it fails. Dropping it abandons requests in flight; [`KeptWorker::stop`] stops it
+/// A worker that is replaced when it fails. Dropping it abandons requests in flight; [`SupervisedWorker::stop`] stops it
 /// gracefully.
 #[derive(Debug)]
-pub struct KeptWorker {
-    soft: CancellationToken,
+pub struct SupervisedWorker {
+    graceful: CancellationToken,
     now: CancellationToken,
     tasks: TaskTracker,
 }
 
-impl KeptWorker {
+impl SupervisedWorker {
     /// Starts the worker and reports its failures to `loops`. The database need not be available yet.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake, loops: Loops) -> Self {
-        let (soft, now, tasks) = (CancellationToken::new(), CancellationToken::new(), TaskTracker::new());
-        tasks.spawn(keep(database, settings, wake, loops, soft.clone(), now.clone()));
+        let (graceful, now, tasks) = (CancellationToken::new(), CancellationToken::new(), TaskTracker::new());
+        tasks.spawn(keep(database, settings, wake, loops, graceful.clone(), now.clone()));
         tasks.close();
-        Self { soft, now, tasks }
+        Self { graceful, now, tasks }
     }
 
     /// Stops as [`Worker::stop`] does. May be called again.
     pub async fn stop(&self) {
-        self.soft.cancel();
+        self.graceful.cancel();
         self.tasks.wait().await;
     }
 
     /// Stops as [`Worker::stop_now`] does. May be called again.
     pub async fn stop_now(&self) {
-        self.soft.cancel();
+        self.graceful.cancel();
         self.now.cancel();
         self.tasks.wait().await;
     }
 }
 
-impl Drop for KeptWorker {
+impl Drop for SupervisedWorker {
     fn drop(&mut self) {
-        self.soft.cancel();
+        self.graceful.cancel();
         self.now.cancel();
     }
 }
@@ -66,17 +66,17 @@ async fn keep(
     settings: WorkerSettings,
     wake: Wake,
     loops: Loops,
-    soft: CancellationToken,
+    graceful: CancellationToken,
     now: CancellationToken,
 ) {
     let mut backoff = Backoff::default();
-    while !soft.is_cancelled() {
+    while !graceful.is_cancelled() {
         let worker = Worker::start(database.clone(), settings.clone(), wake.clone());
         backoff.mark_started();
         loops.mark_running(WORKER);
         let (name, fault) = tokio::select! {
-            broken = worker.watched.broken(settings.still_after) => broken,
-            () = soft.cancelled() => {
+            first_fault = worker.progress.first_fault(settings.still_after) => first_fault,
+            () = graceful.cancelled() => {
                 tokio::select! {
                     () = worker.stop() => {}
                     () = now.cancelled() => worker.stop_now().await,
@@ -88,7 +88,7 @@ async fn keep(
         // Shown under one name, whichever loop it was: the whole worker is down.
         loops.mark_running(name);
         loops.mark_down(WORKER, format!("{name}: {fault}"));
-        if tokio::time::timeout(ENDS_WITHIN, worker.end_broken()).await.is_err() {
+        if tokio::time::timeout(ENDS_WITHIN, worker.stop_after_fault()).await.is_err() {
             tracing::error!(worker = %worker.id, "the failed worker did not stop; abandoning it and discarding its results");
         }
         match free(&database, worker.id).await {
@@ -99,7 +99,7 @@ async fn keep(
             ),
         }
         drop(worker);
-        backoff.wait(&soft).await;
+        backoff.wait(&graceful).await;
         wake.wake();
     }
 }

@@ -1,7 +1,8 @@
 //! The handle through which producers wake a worker or hand events to it. The worker's own tasks use only its signals.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 
 use super::handover::{self, Handover, WorkerLink};
@@ -48,7 +49,7 @@ impl Wake {
         transaction: &impl Sql,
         event: &NewEvent<'_>,
     ) -> Result<(Enqueued, Handover), DatabaseError> {
-        let worker = self.worker().as_ref().and_then(WorkerLink::open);
+        let worker = self.worker.lock().as_ref().and_then(WorkerLink::open);
         handover::enqueue(worker, &self.signals, transaction, event).await
     }
 
@@ -57,10 +58,6 @@ impl Wake {
     }
 
     pub(super) fn register(&self, worker: WorkerLink) {
-        *self.worker() = Some(worker);
-    }
-
-    fn worker(&self) -> MutexGuard<'_, Option<WorkerLink>> {
-        self.worker.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.worker.lock() = Some(worker);
     }
 }

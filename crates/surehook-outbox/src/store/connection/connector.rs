@@ -141,11 +141,11 @@ impl Connector {
                 encrypted(SslMode::Require).await.map_err(|failure| failure.error)?
             }
         };
-        let happened = |flag: &AtomicBool| !fell_back && flag.load(Ordering::Relaxed);
-        if self.settings.tls.must_send_certificate && !happened(&handshake.sent_certificate) {
+        let is_set = |flag: &AtomicBool| !fell_back && flag.load(Ordering::Relaxed);
+        if self.settings.tls.must_send_certificate && !is_set(&handshake.sent_certificate) {
             return Err(ConnectError::Failed("sslcertmode=require is set, but no client certificate was used".into()));
         }
-        if fell_back || (happened(&handshake.received_certificate) && !happened(&handshake.verified_certificate)) {
+        if fell_back || (is_set(&handshake.received_certificate) && !is_set(&handshake.verified_certificate)) {
             self.report_unverified(server, !fell_back);
         }
         Ok(opened)

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_needs_its_key_and_its_owner() {
+    fn decryption_fails_with_another_key_or_owner() {
         let [cipher, other] = [1, 2].map(|byte| Cipher(Some(Key::new([byte; 32]))));
         let stored = cipher.encrypt("a", "secret").unwrap();
         assert_ne!(stored, cipher.encrypt("a", "secret").unwrap());

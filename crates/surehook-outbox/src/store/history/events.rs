@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::merge_newest;
 use crate::store::operate::events::from_row;
-use crate::store::operate::{DeliveryStatus, Event};
+use crate::store::operate::{DeliveryStatus, Event, EventFilter, SCANNED_MAX};
 use crate::store::session::Params;
 use crate::store::{Database, DatabaseError, Plan, column};
 
@@ -70,6 +70,29 @@ pub async fn event_keys_by_id(
           WHERE {IN_RANGE} AND ($5::text[] IS NULL OR e.aggregate_id = ANY ($5))"
     );
     page_of(database, selection, &sql, &[&selection.aggregate_ids, &first, &last]).await
+}
+
+/// Like [`event_keys`], with the conditions that no index supports.
+pub(in crate::store) async fn filtered_keys(
+    database: &Database,
+    filter: &EventFilter,
+) -> Result<Vec<EventKey>, DatabaseError> {
+    let EventFilter { aggregate_id, event_type, since, payload_contains, limit } = filter;
+    let indexed = if aggregate_id.is_some() {
+        "e.aggregate_id = $5::text"
+    } else {
+        "$5::text IS NULL AND e.position_in_call >= 0"
+    };
+    let sql = format!(
+        "SELECT created_at, event_id FROM (
+             SELECT e.created_at, e.event_id, e.payload FROM outbox_events AS e
+              WHERE {IN_RANGE} AND {indexed} AND ($6::text IS NULL OR e.event_type = $6)
+              ORDER BY e.created_at DESC, e.event_id LIMIT $7::bigint) AS e
+          WHERE $8::bytea IS NULL OR position($8 IN payload) > 0"
+    );
+    let scanned = if payload_contains.is_some() { SCANNED_MAX } else { *limit };
+    let selection = EventSelection { since: *since, ..EventSelection::new(None, *limit) };
+    page_of(database, &selection, &sql, &[aggregate_id, event_type, &scanned, payload_contains]).await
 }
 
 /// Reads events in the order of their keys. Those that no longer exist are left out.

@@ -11,6 +11,7 @@ mod horizon;
 pub mod statistics;
 
 pub use deliveries::{DeliveryKey, DeliverySelection, deliveries};
+pub(super) use events::filtered_keys;
 pub use events::{EventKey, EventSelection, count_statuses, event_keys, event_keys_by_id, events};
 pub use feed::{FeedCursor, FeedPage, RecordedAttempt, feed};
 

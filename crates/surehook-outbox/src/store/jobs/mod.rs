@@ -21,6 +21,7 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+pub use crate::compat::in_store_jobs::*;
 pub use backfill::{
     Backfill, BackfillCount, BackfillError, add_with_backfill, count_backfill, count_backfill_routed, create_backfill,
     create_backfill_in,
@@ -110,7 +111,7 @@ impl Job {
 
 /// The result of [`cancel`] or [`resume`].
 #[derive(Clone, Debug)]
-pub enum OnJob {
+pub enum JobOutcome {
     /// The job was updated.
     Done(Box<Job>),
     /// The job's state required no change.

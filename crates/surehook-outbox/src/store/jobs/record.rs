@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{BackfillError, COLUMNS, Job, JobKind, JobState, OnJob, backfill, from_row};
+use super::{BackfillError, COLUMNS, Job, JobKind, JobOutcome, JobState, backfill, from_row};
 use crate::store::operate::{DeadLetterFilter, DeadLetterReason, DeadLetterSelection, count_selected};
 use crate::store::{Database, DatabaseError, Sql};
 
@@ -101,7 +101,7 @@ pub async fn list_after(
 
 /// Stops a running job after its current step, without undoing its work. Live events that a backfill delayed are sent
 /// once the job service releases their lanes. May be repeated.
-pub async fn cancel(database: &Database, job_id: Uuid) -> Result<OnJob, DatabaseError> {
+pub async fn cancel(database: &Database, job_id: Uuid) -> Result<JobOutcome, DatabaseError> {
     change(
         &database.session().await?,
         job_id,
@@ -113,7 +113,7 @@ pub async fn cancel(database: &Database, job_id: Uuid) -> Result<OnJob, Database
 
 /// Resumes a cancelled or failed job from its cursor. A backfill rescans its range, because its lanes were released.
 /// May be repeated.
-pub async fn resume(database: &Database, job_id: Uuid) -> Result<OnJob, DatabaseError> {
+pub async fn resume(database: &Database, job_id: Uuid) -> Result<JobOutcome, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     if let Some(job) = find_in(&transaction, job_id).await?
@@ -123,7 +123,7 @@ pub async fn resume(database: &Database, job_id: Uuid) -> Result<OnJob, Database
         match backfill::restart(&transaction, &job).await {
             Ok(()) => {}
             Err(BackfillError::Database(error)) => return Err(error),
-            Err(refused) => return Ok(OnJob::Refused { why: refused.to_string() }),
+            Err(refused) => return Ok(JobOutcome::Refused { why: refused.to_string() }),
         }
     }
     let on = change(
@@ -137,11 +137,11 @@ pub async fn resume(database: &Database, job_id: Uuid) -> Result<OnJob, Database
     Ok(on)
 }
 
-async fn change(client: &impl Sql, job_id: Uuid, set: &str, only_if: &str) -> Result<OnJob, DatabaseError> {
+async fn change(client: &impl Sql, job_id: Uuid, set: &str, only_if: &str) -> Result<JobOutcome, DatabaseError> {
     let sql = format!("UPDATE outbox_jobs AS j SET {set} WHERE j.job_id = $1 AND {only_if} RETURNING {COLUMNS}");
     let row = client.query_opt(&sql, &[&job_id]).await?;
     if let Some(row) = row {
-        return Ok(OnJob::Done(Box::new(from_row(&row)?)));
+        return Ok(JobOutcome::Done(Box::new(from_row(&row)?)));
     }
-    Ok(find_in(client, job_id).await?.map_or(OnJob::Unknown, |job| OnJob::AlreadySo(Box::new(job))))
+    Ok(find_in(client, job_id).await?.map_or(JobOutcome::Unknown, |job| JobOutcome::AlreadySo(Box::new(job))))
 }

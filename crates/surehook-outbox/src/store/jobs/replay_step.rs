@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::older_transactions::{self, OlderTransactions};
 use super::step::Progress;
 use super::{Job, JobState};
-use crate::store::operate::{DeadLetterReason, HowToReplay, SubjectOf, replay_in};
+use crate::store::operate::{DeadLetterReason, ReplaySettings, SubjectOf, replay_in};
 use crate::store::{DatabaseError, Transaction};
 
 const CURSOR: &str = "
@@ -77,8 +77,8 @@ pub(super) async fn work(
         return Ok(progress);
     };
     let delivery_id: Uuid = next.try_get("delivery_id")?;
-    let how = HowToReplay { subject_of: (!job.anyway).then_some(subject_of), new_id: job.new_ids };
-    match replay_in(transaction, delivery_id, &how).await?.skip_word() {
+    let settings = ReplaySettings { subject_of: (!job.anyway).then_some(subject_of), new_id: job.new_ids };
+    match replay_in(transaction, delivery_id, &settings).await?.skip_word() {
         None => progress.done = 1,
         Some(reason) => {
             progress.skipped.insert(reason, 1);

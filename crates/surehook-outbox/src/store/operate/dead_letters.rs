@@ -185,11 +185,11 @@ pub async fn show_dead_letter(
     database: &Database,
     delivery_id: Uuid,
 ) -> Result<Option<(DeadLetter, Option<Vec<u8>>)>, DatabaseError> {
-    find_letter(&database.session().await?, delivery_id).await
+    find_dead_letter(&database.session().await?, delivery_id).await
 }
 
 /// Like [`show_dead_letter`], on a given connection or transaction.
-pub(in crate::store) async fn find_letter(
+pub(in crate::store) async fn find_dead_letter(
     client: &impl Sql,
     delivery_id: Uuid,
 ) -> Result<Option<(DeadLetter, Option<Vec<u8>>)>, DatabaseError> {

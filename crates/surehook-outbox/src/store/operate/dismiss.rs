@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::dead_letters::{DeadLetterFilter, DeadLetterSelection, DeadLetterState, MATCHES_FILTER, find_letter};
+use super::dead_letters::{DeadLetterFilter, DeadLetterSelection, DeadLetterState, MATCHES_FILTER, find_dead_letter};
 use crate::store::{Database, DatabaseError};
 
 /// The outcome of [`dismiss`].
@@ -32,7 +32,7 @@ pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed
     if session.execute(&sql, &[&delivery_id]).await? == 1 {
         return Ok(Dismissed::Done);
     }
-    Ok(match find_letter(&session, delivery_id).await? {
+    Ok(match find_dead_letter(&session, delivery_id).await? {
         None => Dismissed::Unknown,
         Some((letter, _)) if letter.state == DeadLetterState::Dead => Dismissed::StopsItsLane,
         Some((letter, _)) => Dismissed::Settled(letter.state),

@@ -10,7 +10,7 @@ use crate::store::{Database, DatabaseError};
 /// The state of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(tag = "lane", rename_all = "snake_case")]
-pub enum LaneStanding {
+pub enum LaneStatus {
     /// It has no work.
     Idle,
     /// A worker holds it.
@@ -54,7 +54,7 @@ pub struct Explanation {
     pub endpoint_state_reason: Option<String>,
     /// The state of its lane.
     #[serde(flatten)]
-    pub lane: LaneStanding,
+    pub lane: LaneStatus,
     /// The number of deliveries ahead of it in the lane.
     pub ahead: i64,
     /// The delivery at the head of its lane, if that is another one.
@@ -98,12 +98,12 @@ pub async fn explain(database: &Database, delivery_id: Uuid) -> Result<Option<Ex
     let leased: Option<(Uuid, Timestamp)> = row.try_get::<_, Option<Uuid>>("owner")?.zip(row.try_get("leased_until")?);
     let ready_at: Option<Timestamp> = row.try_get("ready_at")?;
     let lane = match (leased, ready_at) {
-        _ if row.try_get("idle")? => LaneStanding::Idle,
-        (Some((owner, until)), _) if until > as_of => LaneStanding::Leased { owner, node: row.try_get("node")?, until },
-        (Some((owner, since)), _) => LaneStanding::LeaseExpired { owner, since },
-        (None, Some(until)) if until > as_of => LaneStanding::BackingOff { until },
-        (None, Some(since)) => LaneStanding::Due { since },
-        (None, None) => LaneStanding::Blocked,
+        _ if row.try_get("idle")? => LaneStatus::Idle,
+        (Some((owner, until)), _) if until > as_of => LaneStatus::Leased { owner, node: row.try_get("node")?, until },
+        (Some((owner, since)), _) => LaneStatus::LeaseExpired { owner, since },
+        (None, Some(until)) if until > as_of => LaneStatus::BackingOff { until },
+        (None, Some(since)) => LaneStatus::Due { since },
+        (None, None) => LaneStatus::Blocked,
     };
     let head: Option<Uuid> = row.try_get("head_delivery_id")?;
     Ok(Some(Explanation {

@@ -9,7 +9,7 @@ use crate::store::{Database, DatabaseError, Transaction};
 
 /// The outcome of [`retry_now`] or [`skip`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OnHead {
+pub enum HeadOutcome {
     /// The change was made.
     Done,
     /// Refused: the delivery is not the head of its lane.
@@ -32,7 +32,7 @@ pub enum OnHead {
 
 /// Makes the head of a lane due now. Its attempt counts are kept, unless it is a dead letter that blocks the lane
 /// (`on_dead = block`). Atomic and safe to repeat.
-pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<OnHead, DatabaseError> {
+pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<HeadOutcome, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let lane = match lock(&transaction, position(&transaction, delivery_id).await?, false).await? {
@@ -57,12 +57,12 @@ pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<OnHead,
             .await?;
     }
     transaction.commit().await?;
-    Ok(OnHead::Done)
+    Ok(HeadOutcome::Done)
 }
 
 /// Atomically records the head of a lane as `skipped`, in an attempt row, and advances the lane. A delivery in flight
 /// is skipped only with `force`, and its response is then discarded.
-pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result<OnHead, DatabaseError> {
+pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result<HeadOutcome, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     // If the delivery's row is missing, its dead letter still has the position.
@@ -107,7 +107,7 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
         )
         .await?;
     transaction.commit().await?;
-    Ok(OnHead::Done)
+    Ok(HeadOutcome::Done)
 }
 
 /// Restarts the head of a blocked lane in place, which preserves order. A dead letter is marked as a replay, so that
@@ -153,8 +153,8 @@ async fn lock(
     transaction: &Transaction<'_>,
     position: Option<Row>,
     ignore_lease: bool,
-) -> Result<Result<Lane, OnHead>, DatabaseError> {
-    let Some(position) = position else { return Ok(Err(OnHead::Unknown)) };
+) -> Result<Result<Lane, HeadOutcome>, DatabaseError> {
+    let Some(position) = position else { return Ok(Err(HeadOutcome::Unknown)) };
     let (lane_id, seq): (i64, i64) = (position.try_get(0)?, position.try_get(1)?);
     let lane = transaction
         .query_opt(
@@ -164,7 +164,7 @@ async fn lock(
             &[&lane_id],
         )
         .await?;
-    let Some(lane) = lane else { return Ok(Err(OnHead::Unknown)) };
+    let Some(lane) = lane else { return Ok(Err(HeadOutcome::Unknown)) };
     let done_seq: i64 = lane.try_get("done_seq")?;
     // Separate statements see what was committed while this one waited for the lock.
     if seq <= done_seq {
@@ -175,7 +175,7 @@ async fn lock(
                 &[&lane_id, &seq],
             )
             .await?;
-        return Ok(Err(OnHead::Ended(row.try_get(0)?)));
+        return Ok(Err(HeadOutcome::Ended(row.try_get(0)?)));
     }
     if seq > done_seq + 1 {
         let head = transaction
@@ -185,10 +185,10 @@ async fn lock(
             )
             .await?;
         let head = head.map(|row| row.try_get(0)).transpose()?;
-        return Ok(Err(OnHead::Behind { head, ahead: seq - done_seq - 1 }));
+        return Ok(Err(HeadOutcome::Behind { head, ahead: seq - done_seq - 1 }));
     }
     if let (Some(until), false) = (lane.try_get("leased_until")?, ignore_lease) {
-        return Ok(Err(OnHead::Leased { until }));
+        return Ok(Err(HeadOutcome::Leased { until }));
     }
     let head_ended = transaction
         .query_one(

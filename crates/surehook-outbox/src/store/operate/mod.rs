@@ -18,6 +18,7 @@ mod preview;
 mod redeliver;
 mod replay;
 
+pub use crate::compat::in_operate::*;
 pub(crate) use blocker::find_blocker;
 pub use blocker::{Blocker, lane_blocker};
 pub use causes::{CauseCount, count_by_cause};
@@ -28,8 +29,8 @@ pub use dead_letters::{
 pub use deliveries::{Attempt, Delivery, DeliveryFilter, DeliveryStatus, attempts, show_delivery};
 pub use dismiss::{Dismissed, dismiss, dismiss_many, dismiss_selected};
 pub use events::{Event, EventFilter, SCANNED_MAX, event_payloads, show_event};
-pub use explain::{Explanation, LaneStanding, explain};
-pub use head::{OnHead, retry_now, skip};
+pub use explain::{Explanation, LaneStatus, explain};
+pub use head::{HeadOutcome, retry_now, skip};
 pub use ids::{IdKind, ids_between};
 pub use lists::{
     LIMIT_MAX, list_dead_letters, list_dead_letters_after, list_deliveries, list_events, list_subscribed_events,
@@ -38,7 +39,7 @@ pub use outdated::COMPARED_MAX;
 pub use preview::{ReplayPreview, preview_replay, replay_refusal};
 pub use redeliver::redeliver;
 pub(in crate::store) use replay::replay_in;
-pub use replay::{HowToReplay, Replayed, SubjectOf, replay};
+pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
 
 use super::{Database, DatabaseError};
 

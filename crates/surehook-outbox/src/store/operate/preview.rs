@@ -27,7 +27,7 @@ pub struct ReplayPreview {
 }
 
 /// Checks every matching dead letter as a replay job would, and in the same order. The filter's `state` and `limit` are
-/// ignored. See [`HowToReplay`](super::HowToReplay) for `subject_of`.
+/// ignored. See [`ReplaySettings`](super::ReplaySettings) for `subject_of`.
 pub async fn preview_replay(
     database: &Database,
     selection: &DeadLetterSelection,

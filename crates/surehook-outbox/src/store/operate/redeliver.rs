@@ -2,33 +2,37 @@
 
 use uuid::Uuid;
 
-use super::dead_letters::{DeadLetterState, find_letter};
+use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
-use super::replay::{HowToReplay, Replayed, replay_in};
+use super::replay::{ReplaySettings, Replayed, replay_in};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
 /// Returns [`Replayed::AlreadyReplaying`] while the delivery is pending, and [`Replayed::BodyMissing`] once retention has
 /// removed its event. Each successful call causes one more delivery.
-pub async fn redeliver(database: &Database, delivery_id: Uuid, how: &HowToReplay) -> Result<Replayed, DatabaseError> {
+pub async fn redeliver(
+    database: &Database,
+    delivery_id: Uuid,
+    settings: &ReplaySettings,
+) -> Result<Replayed, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     // Read before the dead letter: if the delivery has finished here, its dead letter is visible below.
     let entry = newest_entry(&transaction, delivery_id).await?;
-    let outcome = match (find_letter(&transaction, delivery_id).await?, entry) {
+    let outcome = match (find_dead_letter(&transaction, delivery_id).await?, entry) {
         (Some((letter, Some(body))), _) if letter.state == DeadLetterState::Delivered => {
-            let topic = topic(&transaction, Original::from(&letter), &body, how).await?;
+            let topic = topic(&transaction, Original::from(&letter), &body, settings).await?;
             match outdated(&transaction, topic.as_ref(), 0).await? {
                 Some(outdated) => outdated,
-                None => replay_in(&transaction, delivery_id, &HowToReplay { subject_of: None, ..*how }).await?,
+                None => replay_in(&transaction, delivery_id, &ReplaySettings { subject_of: None, ..*settings }).await?,
             }
         }
-        (Some(_), _) => replay_in(&transaction, delivery_id, how).await?,
+        (Some(_), _) => replay_in(&transaction, delivery_id, settings).await?,
         (None, None) => Replayed::Unknown,
         (None, Some(entry)) if entry.endpoint_removed => Replayed::EndpointRemoved,
         (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
-        (None, Some(entry)) => append(&transaction, &entry, how).await?,
+        (None, Some(entry)) => append(&transaction, &entry, settings).await?,
     };
     if outcome.skip_word().is_none() {
         transaction.commit().await?;
@@ -70,13 +74,17 @@ async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Resul
     }))
 }
 
-async fn append(transaction: &Transaction<'_>, entry: &Entry, how: &HowToReplay) -> Result<Replayed, DatabaseError> {
+async fn append(
+    transaction: &Transaction<'_>,
+    entry: &Entry,
+    settings: &ReplaySettings,
+) -> Result<Replayed, DatabaseError> {
     let original = &entry.original;
     if !retain_event(transaction, original).await? {
         return Ok(Replayed::BodyMissing);
     }
     // Most payloads are compared before the lane is locked, because producers wait for that lock.
-    let topic = topic(transaction, original.clone(), &[], how).await?;
+    let topic = topic(transaction, original.clone(), &[], settings).await?;
     if let Some(outdated) = outdated(transaction, topic.as_ref(), 0).await? {
         return Ok(outdated);
     }
@@ -89,7 +97,7 @@ async fn append(transaction: &Transaction<'_>, entry: &Entry, how: &HowToReplay)
     if let Some(outdated) = outdated(transaction, topic.as_ref(), entry.last_seq).await? {
         return Ok(outdated);
     }
-    let delivery_id = if how.new_id { Uuid::new_v4() } else { original.delivery_id };
+    let delivery_id = if settings.new_id { Uuid::new_v4() } else { original.delivery_id };
     // Under a new id it is not a replay: the receiver cannot have seen it, so a 409 must not count as success.
     let sql = "WITH added AS (
                    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place,
@@ -123,9 +131,9 @@ async fn topic(
     transaction: &Transaction<'_>,
     original: Original,
     body: &[u8],
-    how: &HowToReplay,
+    settings: &ReplaySettings,
 ) -> Result<Option<Topic>, DatabaseError> {
-    let Some(subject_of) = how.subject_of else { return Ok(None) };
+    let Some(subject_of) = settings.subject_of else { return Ok(None) };
     Topic::read(transaction, original, body, subject_of).await
 }
 

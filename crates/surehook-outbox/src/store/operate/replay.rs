@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::dead_letters::{DeadLetter, DeadLetterState, find_letter};
+use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
 use super::head::revive_head;
 use super::outdated::{Original, Topic};
 use crate::crash::point;
@@ -14,7 +14,7 @@ pub type SubjectOf = fn(&[u8]) -> Option<String>;
 
 /// Replay options.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct HowToReplay {
+pub struct ReplaySettings {
     /// Refuses the replay if the lane has a newer published or pending delivery with the same subject. `None` forces
     /// the replay, even if an earlier one was delivered.
     pub subject_of: Option<SubjectOf>,
@@ -83,10 +83,14 @@ impl Replayed {
 ///
 /// If the connection is lost, repeat the call: it returns `AlreadyReplaying` while the first replay is pending. If the
 /// receiver already has the id and responds with 409, the replay counts as delivered.
-pub async fn replay(database: &Database, delivery_id: Uuid, how: &HowToReplay) -> Result<Replayed, DatabaseError> {
+pub async fn replay(
+    database: &Database,
+    delivery_id: Uuid,
+    settings: &ReplaySettings,
+) -> Result<Replayed, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let done = replay_in(&transaction, delivery_id, how).await?;
+    let done = replay_in(&transaction, delivery_id, settings).await?;
     if done.skip_word().is_none() {
         transaction.commit().await?;
         point("replay.committed");
@@ -98,11 +102,11 @@ pub async fn replay(database: &Database, delivery_id: Uuid, how: &HowToReplay) -
 pub(in crate::store) async fn replay_in(
     transaction: &Transaction<'_>,
     delivery_id: Uuid,
-    how: &HowToReplay,
+    settings: &ReplaySettings,
 ) -> Result<Replayed, DatabaseError> {
-    let Some((letter, body)) = find_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
+    let Some((letter, body)) = find_dead_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
     let Some(body) = body else { return Ok(Replayed::BodyMissing) };
-    let topic = match how.subject_of {
+    let topic = match settings.subject_of {
         Some(subject_of) => Topic::read(transaction, Original::from(&letter), &body, subject_of).await?,
         None => None,
     };
@@ -126,11 +130,11 @@ pub(in crate::store) async fn replay_in(
     match lane.letter {
         DeadLetterState::Replaying => return Ok(Replayed::AlreadyReplaying),
         DeadLetterState::Replaced => return Ok(Replayed::AlreadyReplaced { by: lane.replaced_by }),
-        DeadLetterState::Delivered if how.subject_of.is_some() => return Ok(Replayed::AlreadyDelivered),
+        DeadLetterState::Delivered if settings.subject_of.is_some() => return Ok(Replayed::AlreadyDelivered),
         DeadLetterState::Delivered | DeadLetterState::Dismissed | DeadLetterState::Dead => {}
     }
     // A dead letter that blocks its lane is sent before everything newer, so it cannot be outdated.
-    if let Some((outdated, topic, compared_until)) = guard.filter(|_| !lane.is_blocked_by_letter) {
+    if let Some((outdated, topic, compared_until)) = guard.filter(|_| !lane.is_blocked_by_dead_letter) {
         let outdated = match outdated {
             None if lane.last_seq > compared_until => topic.outdated_by(transaction, compared_until).await?,
             outdated => outdated,
@@ -139,7 +143,7 @@ pub(in crate::store) async fn replay_in(
             return Ok(outdated);
         }
     }
-    let done = send_again(transaction, &letter, how, &lane).await?;
+    let done = send_again(transaction, &letter, settings, &lane).await?;
     point("replay.written");
     Ok(done)
 }
@@ -162,7 +166,7 @@ struct Lane {
     last_seq: i64,
     done_seq: i64,
     /// The dead letter is the head of the lane and blocks it.
-    is_blocked_by_letter: bool,
+    is_blocked_by_dead_letter: bool,
     /// The dead letter's state under the lock.
     letter: DeadLetterState,
     replaced_by: Option<Uuid>,
@@ -198,7 +202,7 @@ async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Opti
         lane_id,
         last_seq: lane.try_get("last_seq")?,
         done_seq,
-        is_blocked_by_letter: lane.try_get("blocked")? && failed_position == (lane_id, done_seq + 1),
+        is_blocked_by_dead_letter: lane.try_get("blocked")? && failed_position == (lane_id, done_seq + 1),
         letter: letter.try_get("state")?,
         replaced_by: letter.try_get("replaced_by")?,
     }))
@@ -208,10 +212,10 @@ async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Opti
 async fn send_again(
     transaction: &Transaction<'_>,
     letter: &DeadLetter,
-    how: &HowToReplay,
+    settings: &ReplaySettings,
     lane: &Lane,
 ) -> Result<Replayed, DatabaseError> {
-    let delivery_id = if how.new_id {
+    let delivery_id = if settings.new_id {
         replace(transaction, letter.delivery_id).await?
     } else {
         transaction
@@ -223,7 +227,7 @@ async fn send_again(
         letter.delivery_id
     };
     let Lane { lane_id, last_seq, done_seq, .. } = *lane;
-    if lane.is_blocked_by_letter {
+    if lane.is_blocked_by_dead_letter {
         transaction
             .execute(
                 "UPDATE outbox_deliveries SET delivery_id = $3 WHERE lane_id = $1 AND seq = $2 AND delivery_id <> $3",

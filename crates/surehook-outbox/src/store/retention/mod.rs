@@ -9,14 +9,15 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{DatabaseError, Session};
-use pins::{Pin, Why};
+pub use crate::compat::in_retention::*;
+use pins::{Pin, PinReason};
 
 /// The lease duration of a retention run.
 const LEASE_S: i32 = 300;
 
 /// The time range of a partition: one week, unless an operator created other partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
-pub struct Week {
+pub struct PartitionRange {
     /// The inclusive start.
     pub starts_at: Timestamp,
     /// The exclusive end.
@@ -31,35 +32,35 @@ pub struct Partition {
     /// Its name, quoted where that is needed.
     pub name: String,
     /// Its bounds.
-    pub week: Week,
+    pub week: PartitionRange,
 }
 
 /// The result of acquiring the retention lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum LeaseOutcome {
     /// The caller holds it. It expires after five minutes without renewal.
     Mine,
     /// Another run is in progress.
     HeldByOther,
 }
 
-/// Acquires or renews the lease for the run `turn`. May be repeated. Unlike a session lock, it works behind a pooler. A
+/// Acquires or renews the lease for the run `run_id`. May be repeated. Unlike a session lock, it works behind a pooler. A
 /// run that loses its lease is harmless, because each step checks the current state first.
-pub async fn hold(session: &Session, turn: Uuid) -> Result<Taken, DatabaseError> {
+pub async fn hold(session: &Session, run_id: Uuid) -> Result<LeaseOutcome, DatabaseError> {
     let held = session
         .execute(
             "UPDATE outbox_retention SET held_by = $1, held_until = clock_timestamp() + $2 * interval '1 second'
               WHERE held_by = $1 OR held_until IS NULL OR held_until < clock_timestamp()",
-            &[&turn, &f64::from(LEASE_S)],
+            &[&run_id, &f64::from(LEASE_S)],
         )
         .await?;
-    Ok(if held == 0 { Taken::HeldByOther } else { Taken::Mine })
+    Ok(if held == 0 { LeaseOutcome::HeldByOther } else { LeaseOutcome::Mine })
 }
 
 /// Releases the lease and records whether the run finished, and its error if any.
 pub async fn release(
     session: &Session,
-    turn: Uuid,
+    run_id: Uuid,
     published_days: u16,
     finished: bool,
     error: Option<&str>,
@@ -71,7 +72,7 @@ pub async fn release(
                     succeeded_at = CASE WHEN $3 THEN clock_timestamp() ELSE succeeded_at END,
                     failed_at = CASE WHEN $4::text IS NOT NULL THEN clock_timestamp() END, error = $4
               WHERE held_by = $1",
-            &[&turn, &i32::from(published_days), &finished, &error],
+            &[&run_id, &i32::from(published_days), &finished, &error],
         )
         .await?;
     Ok(())
@@ -89,12 +90,12 @@ pub struct Horizons {
 }
 
 /// Computes the cutoff times.
-pub async fn horizons(session: &Session, published_days: u16, answers_days: u16) -> Result<Horizons, DatabaseError> {
+pub async fn horizons(session: &Session, published_days: u16, responses_days: u16) -> Result<Horizons, DatabaseError> {
     let row = session
         .query_one(
             "SELECT now() - $1 * interval '1 day' AS published, now() - $2 * interval '1 day' AS answers,
                     least(now() - $1 * interval '1 day', (date_trunc('week', now() AT TIME ZONE 'UTC') - interval '7 days') AT TIME ZONE 'UTC') AS weeks",
-            &[&f64::from(published_days), &f64::from(answers_days)],
+            &[&f64::from(published_days), &f64::from(responses_days)],
         )
         .await?;
     Ok(Horizons {
@@ -115,7 +116,7 @@ pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Parti
         .await?;
     rows.iter()
         .map(|row| {
-            let week = Week { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
+            let week = PartitionRange { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
             Ok(Partition { parent: row.try_get("parent")?, name: row.try_get("partition")?, week })
         })
         .collect()
@@ -123,7 +124,7 @@ pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Parti
 
 /// The status of retention, for operators and metrics.
 #[derive(Clone, Debug, serde::Serialize)]
-pub struct Standing {
+pub struct RetentionStatus {
     /// How long the oldest unpinned partition is overdue for removal, or 0.
     pub lag_s: f64,
     /// The retention period of the last run, in days.
@@ -137,7 +138,7 @@ pub struct Standing {
 }
 
 /// Reads the status from the catalog and the last run's records. The lag is current even if retention is not running.
-pub async fn standing(session: &Session) -> Result<Standing, DatabaseError> {
+pub async fn read_status(session: &Session) -> Result<RetentionStatus, DatabaseError> {
     let row = session
         .query_one(
             "SELECT greatest(0, extract(epoch FROM greatest(
@@ -150,7 +151,7 @@ pub async fn standing(session: &Session) -> Result<Standing, DatabaseError> {
             &[],
         )
         .await?;
-    Ok(Standing {
+    Ok(RetentionStatus {
         lag_s: row.try_get::<_, Option<f64>>("lag_s")?.unwrap_or(0.0),
         published_days: row.try_get("published_days")?,
         succeeded_at: row.try_get("succeeded_at")?,
@@ -160,7 +161,7 @@ pub async fn standing(session: &Session) -> Result<Standing, DatabaseError> {
 }
 
 /// Counts pinned weeks. Returns the reason, the endpoint name and the count.
-pub async fn held_weeks(session: &Session) -> Result<Vec<(String, String, i64)>, DatabaseError> {
+pub async fn count_pinned(session: &Session) -> Result<Vec<(String, String, i64)>, DatabaseError> {
     let rows = session
         .query(
             "SELECT p.why, coalesce(e.name, p.endpoint_id::text), count(*)
@@ -183,8 +184,8 @@ pub async fn pinned(session: &Session, limit: i64) -> Result<Vec<(Pin, String)>,
         .await?;
     rows.iter()
         .map(|row| {
-            let why: Why = row.try_get("why")?;
-            let week = Week { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
+            let why: PinReason = row.try_get("why")?;
+            let week = PartitionRange { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
             let pin = Pin { week, why, endpoint_id: row.try_get("endpoint_id")?, found: row.try_get("found")? };
             Ok((pin, row.try_get("name")?))
         })

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use uuid::Uuid;
 
-use super::Week;
+use super::PartitionRange;
+pub use crate::compat::in_pins::*;
 use crate::model::sql_enum::impl_sql_enum;
 use crate::store::{DatabaseError, Session, Sql, column};
 
@@ -17,7 +18,7 @@ use crate::store::{DatabaseError, Session, Sql, column};
 )]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Why {
+pub enum PinReason {
     /// It has a pending delivery.
     Undelivered,
     /// It has an unresolved dead letter.
@@ -29,15 +30,15 @@ pub enum Why {
     /// A backfill still needs its events.
     Backfill,
 }
-impl_sql_enum!(Why);
+impl_sql_enum!(PinReason);
 
 /// A reason to keep a week's partitions.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Pin {
     /// The week.
-    pub week: Week,
+    pub week: PartitionRange,
     /// The reason.
-    pub why: Why,
+    pub why: PinReason,
     /// The endpoint of the deliveries.
     pub endpoint_id: Uuid,
     /// How many lanes, or dead letters.
@@ -46,7 +47,7 @@ pub struct Pin {
 
 /// Pins by week, reason and endpoint, with counts summed over all pages.
 #[derive(Debug, Default)]
-pub struct Pins(BTreeMap<(Week, &'static str, Uuid), Pin>);
+pub struct Pins(BTreeMap<(PartitionRange, &'static str, Uuid), Pin>);
 
 impl Pins {
     /// Merges the pins of another page.
@@ -58,12 +59,12 @@ impl Pins {
     }
 
     /// Whether all partitions of this week are pinned, not only that of its attempts.
-    pub fn hold(&self, week: Week) -> bool {
-        self.0.values().any(|pin| pin.week == week && pin.why != Why::OlderWeek)
+    pub fn hold(&self, week: PartitionRange) -> bool {
+        self.0.values().any(|pin| pin.week == week && pin.why != PinReason::OlderWeek)
     }
 
     /// Whether the attempts of this week are pinned.
-    pub fn hold_attempts(&self, week: Week) -> bool {
+    pub fn hold_attempts(&self, week: PartitionRange) -> bool {
         self.0.values().any(|pin| pin.week == week)
     }
 }
@@ -87,7 +88,7 @@ const LANES: &str = "
      WHERE x.holds GROUP BY 1, 2, 3, 4";
 
 /// For each lane: whether a week has attempts for deliveries of an older, pinned week.
-const OLDER_WEEKS: &str = "
+const OLDER_PARTITIONS: &str = "
     SELECT w.starts_at, w.ends_at, p.endpoint_id, 'older_week' AS why, count(*) AS found
       FROM (SELECT lane_id, endpoint_id FROM outbox_lanes WHERE lane_id > $1 AND lane_id <= $2) AS p
      CROSS JOIN unnest($3::timestamptz[], $4::timestamptz[]) AS w (starts_at, ends_at)
@@ -145,7 +146,7 @@ pub async fn lanes_page(session: &Session, after: i64, size: i64) -> Result<Opti
 pub async fn by_lanes(
     session: &Session,
     (after, until): (i64, i64),
-    weeks: &[Week],
+    weeks: &[PartitionRange],
     ended_since: Timestamp,
 ) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
@@ -153,14 +154,14 @@ pub async fn by_lanes(
 }
 
 /// Finds the weeks that have attempts for deliveries of the older weeks in `staying`.
-pub async fn by_older_weeks(
+pub async fn by_older_partitions(
     session: &Session,
     (after, until): (i64, i64),
-    weeks: &[Week],
-    staying: &[Week],
+    weeks: &[PartitionRange],
+    staying: &[PartitionRange],
 ) -> Result<Vec<Pin>, DatabaseError> {
     let ((starts, ends), (staying_starts, staying_ends)) = (bounds(weeks), bounds(staying));
-    read(session.query(OLDER_WEEKS, &[&after, &until, &starts, &ends, &staying_starts, &staying_ends]).await?)
+    read(session.query(OLDER_PARTITIONS, &[&after, &until, &starts, &ends, &staying_starts, &staying_ends]).await?)
 }
 
 /// The last id of the next `size` dead letters after `after`, or `None` if there are none.
@@ -179,26 +180,26 @@ pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<O
 pub async fn by_letters(
     session: &Session,
     (after, until): (Uuid, Uuid),
-    weeks: &[Week],
+    weeks: &[PartitionRange],
 ) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
     read(session.query(DEAD_LETTERS, &[&after, &until, &starts, &ends]).await?)
 }
 
 /// Finds the pins of pending deliveries that were created later than their events.
-pub async fn by_older_events(session: &impl Sql, weeks: &[Week]) -> Result<Vec<Pin>, DatabaseError> {
+pub async fn by_older_events(session: &impl Sql, weeks: &[PartitionRange]) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
     read(session.query(OLDER_EVENTS, &[&starts, &ends]).await?)
 }
 
 /// Finds the pins of backfills.
-pub async fn by_backfills(session: &impl Sql, weeks: &[Week]) -> Result<Vec<Pin>, DatabaseError> {
+pub async fn by_backfills(session: &impl Sql, weeks: &[PartitionRange]) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
     read(session.query(BACKFILLS, &[&starts, &ends]).await?)
 }
 
 /// Replaces the stored pins, which status output and metrics report.
-pub async fn note(session: &mut Session, pins: &Pins) -> Result<(), DatabaseError> {
+pub async fn save(session: &mut Session, pins: &Pins) -> Result<(), DatabaseError> {
     let pins: Vec<&Pin> = pins.0.values().collect();
     let transaction = session.transaction().await?;
     transaction.execute("DELETE FROM outbox_retention_pins", &[]).await?;
@@ -218,14 +219,14 @@ pub async fn note(session: &mut Session, pins: &Pins) -> Result<(), DatabaseErro
     transaction.commit().await
 }
 
-fn bounds(weeks: &[Week]) -> (Vec<Timestamp>, Vec<Timestamp>) {
+fn bounds(weeks: &[PartitionRange]) -> (Vec<Timestamp>, Vec<Timestamp>) {
     (column(weeks, |week| week.starts_at), column(weeks, |week| week.ends_at))
 }
 
 fn read(rows: Vec<tokio_postgres::Row>) -> Result<Vec<Pin>, DatabaseError> {
     rows.iter()
         .map(|row| {
-            let week = Week { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
+            let week = PartitionRange { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
             Ok(Pin {
                 week,
                 why: row.try_get("why")?,

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use tokio_postgres::error::SqlState;
 
 use super::pins::{self, Pins};
-use super::{Partition, Week};
+use super::{Partition, PartitionRange};
+pub use crate::compat::in_removal::*;
 use crate::store::{DatabaseError, Session, column};
 
 /// The state of a partition that is marked for removal.
@@ -45,7 +46,7 @@ pub async fn decide<'a>(
 ) -> Result<Vec<&'a Partition>, DatabaseError> {
     let transaction = session.transaction().await?;
     transaction.execute("SELECT FROM outbox_retention FOR UPDATE", &[]).await?;
-    let weeks: Vec<Week> =
+    let weeks: Vec<PartitionRange> =
         partitions.iter().map(|partition| partition.week).collect::<BTreeSet<_>>().into_iter().collect();
     let mut held = Pins::default();
     held.add(pins::by_backfills(&transaction, &weeks).await?);
@@ -65,7 +66,7 @@ pub async fn decide<'a>(
 }
 
 /// Unmarks partitions that have become pinned, if they are still attached.
-pub async fn take_back(session: &Session, partitions: &[&Partition]) -> Result<(), DatabaseError> {
+pub async fn unmark(session: &Session, partitions: &[&Partition]) -> Result<(), DatabaseError> {
     session
         .execute(
             "UPDATE outbox_partition_notes SET leaving_since = NULL WHERE partition = ANY ($1) AND leaving_since IS NOT NULL
@@ -78,7 +79,7 @@ pub async fn take_back(session: &Session, partitions: &[&Partition]) -> Result<(
 
 /// Lists partitions whose removal was interrupted during or after the detach. A pending detach comes with its parent
 /// table, from which nothing else can be detached until it completes.
-pub async fn half_gone(session: &Session) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
+pub async fn unfinished(session: &Session) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
     let rows = session
         .query(
             "SELECT n.partition, p.parent FROM outbox_partition_notes AS n LEFT JOIN outbox_partitions AS p ON p.partition = n.partition
@@ -156,7 +157,7 @@ async fn run_with_timeout(session: &mut Session, limit: &str, statement: &str) -
 }
 
 /// Deletes the records of partitions that an operator has dropped.
-pub async fn forget_gone(session: &Session, until: Timestamp) -> Result<u64, DatabaseError> {
+pub async fn forget_dropped(session: &Session, until: Timestamp) -> Result<u64, DatabaseError> {
     session
         .execute(
             "DELETE FROM outbox_partition_notes WHERE leaving_since IS NULL AND ends_at <= $1 AND to_regclass(partition) IS NULL",

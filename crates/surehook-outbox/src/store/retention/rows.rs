@@ -3,12 +3,13 @@
 
 use jiff::Timestamp;
 
+pub use crate::compat::in_rows::*;
 use crate::store::{DatabaseError, Session};
 
 /// Rows per statement.
 const PAGE: i64 = 2_000;
 /// Dead letters per statement. They are larger, because each has a body.
-const LETTERS_PAGE: i64 = 200;
+const DEAD_LETTERS_PAGE: i64 = 200;
 /// Table blocks per statement when deleting response bodies: at most a few thousand rows.
 const BLOCKS: i64 = 128;
 
@@ -57,10 +58,10 @@ pub async fn remove_settled_letters(session: &Session, before: Timestamp) -> Res
             "DELETE FROM outbox_dlq WHERE state NOT IN ('dead', 'replaying') AND updated_at < $1 AND delivery_id = ANY (ARRAY(
                  SELECT delivery_id FROM outbox_dlq WHERE state NOT IN ('dead', 'replaying') AND updated_at < $1 ORDER BY updated_at LIMIT $2
                     FOR UPDATE SKIP LOCKED))",
-            &[&before, &LETTERS_PAGE],
+            &[&before, &DEAD_LETTERS_PAGE],
         )
         .await?;
-    Ok(Page::of(removed, LETTERS_PAGE))
+    Ok(Page::of(removed, DEAD_LETTERS_PAGE))
 }
 
 /// Deletes workers that hold no lane and have sent no heartbeat for a day. A live worker would do so within seconds.
@@ -105,14 +106,17 @@ pub async fn remove_empty_lanes(
 }
 
 /// Saves the cursor of the scan for empty lanes. `None` ends the scan.
-pub async fn lanes_walked(session: &Session, until: Option<i64>) -> Result<(), DatabaseError> {
+pub async fn save_lane_cursor(session: &Session, until: Option<i64>) -> Result<(), DatabaseError> {
     session.execute("UPDATE outbox_retention SET lanes_after = $1", &[&until]).await?;
     Ok(())
 }
 
 /// Lists the attempt partitions that end by `until` and still have response bodies, oldest first, with their sizes in
 /// blocks.
-pub async fn with_answers(session: &Session, until: Timestamp) -> Result<Vec<(String, Timestamp, i64)>, DatabaseError> {
+pub async fn with_responses(
+    session: &Session,
+    until: Timestamp,
+) -> Result<Vec<(String, Timestamp, i64)>, DatabaseError> {
     let rows = session
         .query(
             "SELECT p.partition, p.ends_at, pg_relation_size(p.partition::regclass) / current_setting('block_size')::bigint AS blocks
@@ -129,7 +133,7 @@ pub async fn with_answers(session: &Session, until: Timestamp) -> Result<Vec<(St
 /// Deletes the response bodies in the next blocks of a partition, except those of pending deliveries and unresolved
 /// dead letters. Returns the first block of the next page. Updated rows can move to later blocks, where they no longer
 /// match.
-pub async fn remove_answers(session: &Session, partition: &str, from_block: i64) -> Result<i64, DatabaseError> {
+pub async fn remove_responses(session: &Session, partition: &str, from_block: i64) -> Result<i64, DatabaseError> {
     let to_block = from_block.saturating_add(BLOCKS);
     let statement = format!(
         "UPDATE {partition} AS a SET response_body = NULL
@@ -142,7 +146,11 @@ pub async fn remove_answers(session: &Session, partition: &str, from_block: i64)
 }
 
 /// Records that a partition's response bodies were deleted.
-pub async fn answers_removed(session: &Session, partition: &str, ends_at: Timestamp) -> Result<(), DatabaseError> {
+pub async fn mark_responses_removed(
+    session: &Session,
+    partition: &str,
+    ends_at: Timestamp,
+) -> Result<(), DatabaseError> {
     session
         .execute(
             "INSERT INTO outbox_partition_notes (partition, ends_at, answers_removed_at) VALUES ($1, $2, now())

@@ -43,7 +43,7 @@ pub(crate) struct Connection {
     notified: Arc<Notify>,
     ended: CancellationToken,
     /// The connection is closed if it stays silent for twice as long.
-    silent_max: Duration,
+    idle_max: Duration,
     opened_at: Instant,
     /// Its age at the last [`Connection::maintain`].
     age: Duration,
@@ -59,7 +59,7 @@ impl Connection {
                 notify.notify_one();
             }
         };
-        let client = database.connect_alone("fan-out", on_message).await?;
+        let client = database.connect_dedicated("fan-out", on_message).await?;
         client.batch_execute(guarantees::FOR_SESSION).await?;
         client.batch_execute(plans::SETTINGS).await?;
         Ok(Self {
@@ -70,7 +70,7 @@ impl Connection {
             floor: Floor::new(),
             notified,
             ended,
-            silent_max: database.answers_within() / 2,
+            idle_max: database.response_timeout() / 2,
             opened_at: Instant::now(),
             age: Duration::ZERO,
         })
@@ -106,14 +106,14 @@ impl Connection {
         tokio::select! {
             () = self.notified.notified(), if self.role == Role::Listening => {}
             () = self.ended.cancelled() => {}
-            () = tokio::time::sleep(timeout.min(self.silent_max)) => {}
+            () = tokio::time::sleep(timeout.min(self.idle_max)) => {}
         }
     }
 
     /// Renews plans and settings as the pool does, and advances the floor, each when it is due.
     pub(crate) async fn maintain(&mut self) -> Result<(), DatabaseError> {
         let before = std::mem::replace(&mut self.age, self.opened_at.elapsed());
-        if plans::are_outgrown(before, self.age) {
+        if plans::are_stale(before, self.age) {
             self.client.batch_execute(&format!("DISCARD PLANS; {}", guarantees::FOR_SESSION)).await?;
         }
         if before.as_secs() != self.age.as_secs() {

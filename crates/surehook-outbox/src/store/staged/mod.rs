@@ -55,7 +55,7 @@ pub(crate) struct Offer<'a> {
 
 /// How a batch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum BatchOutcome {
     /// All selected events were fanned out.
     Done,
     /// The batch was full.
@@ -69,7 +69,7 @@ pub(crate) enum Outcome {
 /// The result of a batch.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: BatchOutcome,
     pub(crate) events: i32,
     /// The highest `staged_id` taken, or 0.
     pub(crate) last_id: i64,
@@ -117,10 +117,10 @@ pub(crate) async fn fan_out(
         rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_staged returned no row".into()))?;
     Ok(Batch {
         outcome: match first.get("outcome") {
-            "more" => Outcome::More,
-            "busy" => Outcome::Busy,
-            "locked" => Outcome::Locked,
-            _ => Outcome::Done,
+            "more" => BatchOutcome::More,
+            "busy" => BatchOutcome::Busy,
+            "locked" => BatchOutcome::Locked,
+            _ => BatchOutcome::Done,
         },
         events: first.get("events"),
         last_id: first.get::<_, Option<i64>>("last_id").unwrap_or(0),

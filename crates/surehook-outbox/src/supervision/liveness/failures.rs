@@ -1,7 +1,9 @@
 //! Tracks worker loops whose database operations keep failing. Such a loop still runs, so its pulse looks healthy.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::store::DatabaseError;
 
@@ -40,7 +42,7 @@ pub(crate) struct Tracker {
 impl Failures {
     pub(crate) fn track(&self, name: &'static str) -> Tracker {
         let slot = Arc::default();
-        let mut slots = lock(&self.0);
+        let mut slots = self.0.lock();
         slots.retain(|slot| slot.strong_count() > 0);
         slots.push(Arc::downgrade(&slot));
         Tracker { name, failing_since: None, rejected_at: None, reports_unusable_data: false, slot }
@@ -48,7 +50,7 @@ impl Failures {
 
     pub(crate) fn current(&self) -> Vec<Failure> {
         let mut failures: Vec<Failure> =
-            lock(&self.0).iter().filter_map(Weak::upgrade).filter_map(|slot| lock(&slot).clone()).collect();
+            self.0.lock().iter().filter_map(Weak::upgrade).filter_map(|slot| slot.lock().clone()).collect();
         failures.sort_by_key(|failure| failure.name);
         failures.dedup_by_key(|failure| failure.name);
         failures
@@ -84,7 +86,7 @@ impl Tracker {
         let is_conclusive = has_written || self.rejected_at.is_none_or(|at| now - at >= REPORT_AFTER);
         if is_conclusive && self.failing_since.take().is_some() {
             self.rejected_at = None;
-            *lock(&self.slot) = None;
+            *self.slot.lock() = None;
         }
     }
 
@@ -102,12 +104,8 @@ impl Tracker {
         let problem =
             if is_rejection { error.to_string() } else { "no usable database connection; see the log".into() };
         let cause = format!("{problem}. {}", error.remedy().unwrap_or_default()).trim_end().to_owned();
-        *lock(&self.slot) = Some(Failure { name: self.name, cause, is_rejection });
+        *self.slot.lock() = Some(Failure { name: self.name, cause, is_rejection });
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -130,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_success_does_not_hide_rejections() {
+    fn empty_success_does_not_clear_rejections() {
         assert_eq!(reports("x.x.x.x"), "----RRR");
     }
 

@@ -2,25 +2,28 @@
 
 mod failures;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 pub use self::failures::Failure;
 use self::failures::Failures;
 pub(crate) use self::failures::Tracker;
+pub use crate::compat::in_liveness::*;
 
 /// The liveness of all loops of a process. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Pulse {
+pub struct Liveness {
     since: Instant,
-    loops: Arc<Mutex<Vec<Beat>>>,
+    loops: Arc<Mutex<Vec<LoopLiveness>>>,
     failures: Failures,
 }
 
 /// The liveness of one loop. Clones share it, so a restarted loop can keep using it.
 #[derive(Clone, Debug)]
-pub struct Beat {
+pub struct LoopLiveness {
     name: &'static str,
     since: Instant,
     /// Milliseconds after `since`, or [`IDLE`] while the loop waits for work.
@@ -38,23 +41,23 @@ pub struct Age {
     pub age: Duration,
 }
 
-impl Default for Pulse {
+impl Default for Liveness {
     fn default() -> Self {
         Self { since: Instant::now(), loops: Arc::default(), failures: Failures::default() }
     }
 }
 
-impl Pulse {
+impl Liveness {
     /// Registers a loop, which is idle until its first beat. Among loops with the same name, the slowest is reported.
-    pub fn of(&self, name: &'static str) -> Beat {
-        let beat = Beat { name, since: self.since, at_ms: Arc::new(AtomicU64::new(IDLE)) };
-        self.loops().push(beat.clone());
+    pub fn of(&self, name: &'static str) -> LoopLiveness {
+        let beat = LoopLiveness { name, since: self.since, at_ms: Arc::new(AtomicU64::new(IDLE)) };
+        self.loops.lock().push(beat.clone());
         beat
     }
 
     /// Every loop, in the order of their names.
     pub fn ages(&self) -> Vec<Age> {
-        let mut ages: Vec<Age> = self.loops().iter().map(Beat::age).collect();
+        let mut ages: Vec<Age> = self.loops.lock().iter().map(LoopLiveness::age).collect();
         ages.sort_by_key(|age| (age.name, std::cmp::Reverse(age.age)));
         ages.dedup_by_key(|age| age.name);
         ages
@@ -68,21 +71,17 @@ impl Pulse {
     pub(crate) fn track_failures(&self, name: &'static str) -> Tracker {
         self.failures.track(name)
     }
-
-    fn loops(&self) -> MutexGuard<'_, Vec<Beat>> {
-        self.loops.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
-impl Beat {
-    /// Records progress. The loop is expected to call this or [`Self::rest`] again soon.
+impl LoopLiveness {
+    /// Records progress. The loop is expected to call this or [`Self::mark_idle`] again soon.
     pub fn beat(&self) {
         let ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(IDLE - 1);
         self.at_ms.store(ms, Ordering::Relaxed);
     }
 
     /// Marks the loop as waiting indefinitely, or as finished normally.
-    pub fn rest(&self) {
+    pub fn mark_idle(&self) {
         self.at_ms.store(IDLE, Ordering::Relaxed);
     }
 
@@ -101,21 +100,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loop_that_is_furthest_behind_is_shown() {
-        let pulse = Pulse {
+    fn slowest_of_loops_with_the_same_name_is_reported() {
+        let liveness = Liveness {
             since: Instant::now().checked_sub(Duration::from_secs(60)).unwrap(),
             loops: Arc::default(),
             failures: Failures::default(),
         };
-        let (slow, fast, idle) = (pulse.of("claims"), pulse.of("claims"), pulse.of("recorder"));
+        let (slow, fast, idle) = (liveness.of("claims"), liveness.of("claims"), liveness.of("recorder"));
         slow.at_ms.store(0, Ordering::Relaxed);
         fast.beat();
-        let ages = pulse.ages();
+        let ages = liveness.ages();
         assert_eq!(ages.iter().map(|age| age.name).collect::<Vec<_>>(), ["claims", "recorder"]);
         assert!(ages[0].age >= Duration::from_secs(60), "{ages:?}");
         assert_eq!(ages[1].age, Duration::ZERO);
-        slow.rest();
+        slow.mark_idle();
         idle.beat();
-        assert!(pulse.ages().iter().all(|age| age.age < Duration::from_secs(30)));
+        assert!(liveness.ages().iter().all(|age| age.age < Duration::from_secs(30)));
     }
 }

@@ -4,15 +4,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::wake_for;
 use crate::error::error_chain;
-use crate::store::staged::{self, Batch, Offer, Outcome, Selection, Via};
+use crate::store::staged::{self, Batch, BatchOutcome, Offer, Selection, Via};
 use crate::store::{DatabaseError, Session};
+use crate::supervision::log_throttle::LogThrottle;
 use crate::worker::Shared;
 use crate::worker::lock_wait::in_time;
 
@@ -26,10 +27,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1);
 /// deadlock the worker gives way and not the producer.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
 /// Keys retried before others may use the waiting connection.
-const KEYS_PER_TURN: usize = 100;
+const KEYS_PER_PERMIT: usize = 100;
 /// The pause after a round without progress.
 const ROUND_PAUSE: Duration = Duration::from_millis(250);
-const WARN_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Deferred {
@@ -42,12 +42,12 @@ pub(super) struct Deferred {
 
 /// Whether the error can come from the values of one event, for example through a constraint or trigger that a user added.
 pub(super) fn may_concern_one_event(error: &DatabaseError) -> bool {
-    error.is_about_values() || matches!(error.sqlstate(), Some("23502" | "54000" | "P0001"))
+    error.is_data_error() || matches!(error.sqlstate(), Some("23502" | "54000" | "P0001"))
 }
 
 impl Deferred {
     pub(super) fn keys(&self) -> Vec<String> {
-        self.lock().iter().cloned().collect()
+        self.keys.lock().iter().cloned().collect()
     }
 
     pub(super) fn reach(&self, staged_id: i64) {
@@ -68,13 +68,13 @@ impl Deferred {
         let (keys, until_id) = staged::next_keys(&shared.database.worker_session().await?, &skipped).await?;
         self.reach(until_id);
         let mut groups: Vec<&[String]> = split(&keys).collect();
-        while let Some(group) = groups.pop().filter(|_| !shared.stops.soft.is_cancelled()) {
+        while let Some(group) = groups.pop().filter(|_| !shared.stops.graceful.is_cancelled()) {
             let session = shared.database.worker_session().await?;
             match (self.fan_out(shared, &session, group, PROBE_TIMEOUT).await, group) {
-                (Ok(batch), _) if batch.outcome != Outcome::Locked => {}
+                (Ok(batch), _) if batch.outcome != BatchOutcome::Locked => {}
                 (Err(error), _) if !may_concern_one_event(&error) => return Err(error),
                 (_, [key]) => {
-                    self.lock().insert(key.clone());
+                    self.keys.lock().insert(key.clone());
                     self.added.notify_one();
                 }
                 _ => groups.extend(split(group)),
@@ -84,12 +84,12 @@ impl Deferred {
     }
 
     pub(super) async fn retry_forever(&self, shared: &Shared) {
-        let mut warned_at = None;
+        let mut log = LogThrottle::default();
         loop {
-            if self.lock().is_empty() {
+            if self.keys.lock().is_empty() {
                 self.added.notified().await;
             }
-            let has_progressed = self.round(shared, &mut warned_at).await.unwrap_or_else(|error| {
+            let has_progressed = self.round(shared, &mut log).await.unwrap_or_else(|error| {
                 tracing::debug!(error = %error_chain(&error), "cannot retry deferred events");
                 false
             });
@@ -100,33 +100,34 @@ impl Deferred {
     }
 
     /// Retries each key once. Returns whether any succeeded.
-    async fn round(&self, shared: &Shared, warned_at: &mut Option<Instant>) -> Result<bool, DatabaseError> {
+    async fn round(&self, shared: &Shared, log: &mut LogThrottle) -> Result<bool, DatabaseError> {
         let keys = self.keys();
         let timeout = ROUND_TIMEOUT / u32::try_from(keys.len().max(1)).unwrap_or(u32::MAX);
         let mut has_progressed = false;
-        for keys in keys.chunks(KEYS_PER_TURN) {
-            let turn = shared.lock_wait.turn(&shared.database).await?;
+        for keys in keys.chunks(KEYS_PER_PERMIT) {
+            let permit = shared.lock_wait.acquire(&shared.database).await?;
             for key in keys {
-                let cause = match in_time(self.fan_out(shared, &turn.session, std::slice::from_ref(key), timeout)).await
-                {
-                    Ok(batch) if batch.outcome == Outcome::Locked => "an open transaction has locked its lane".into(),
-                    Ok(batch) => {
-                        has_progressed = true;
-                        // A key that keeps receiving events stays here, so that its waits delay no other key.
-                        if batch.events == 0 {
-                            self.release(key);
+                let cause =
+                    match in_time(self.fan_out(shared, &permit.session, std::slice::from_ref(key), timeout)).await {
+                        Ok(batch) if batch.outcome == BatchOutcome::Locked => {
+                            "an open transaction has locked its lane".into()
                         }
-                        continue;
-                    }
-                    Err(error) if may_concern_one_event(&error) => error_chain(&error),
-                    Err(error) => {
-                        // The main loop handles or reports errors that concern all keys.
-                        self.release(key);
-                        return Err(error);
-                    }
-                };
-                if warned_at.is_none_or(|at| at.elapsed() > WARN_EVERY) {
-                    *warned_at = Some(Instant::now());
+                        Ok(batch) => {
+                            has_progressed = true;
+                            // A key that keeps receiving events stays here, so that its waits delay no other key.
+                            if batch.events == 0 {
+                                self.release(key);
+                            }
+                            continue;
+                        }
+                        Err(error) if may_concern_one_event(&error) => error_chain(&error),
+                        Err(error) => {
+                            // The main loop handles or reports errors that concern all keys.
+                            self.release(key);
+                            return Err(error);
+                        }
+                    };
+                if log.record_failure() {
                     tracing::warn!(ordering_key = key, cause, "published events of this ordering key are delayed");
                 }
             }
@@ -148,12 +149,8 @@ impl Deferred {
     }
 
     fn release(&self, key: &str) {
-        self.lock().remove(key);
+        self.keys.lock().remove(key);
         self.released.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -12,8 +12,9 @@ use super::Shared;
 use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
-use crate::store::staged::{self, Batch, Connection, Outcome, Role, Selection, Via};
-use crate::store::{DatabaseError, Pooler, upkeep};
+use crate::store::staged::{self, Batch, BatchOutcome, Connection, Role, Selection, Via};
+use crate::store::{DatabaseError, Pooler, maintenance};
+use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch waits for one lock. Claims and the recorder hold theirs for much less.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
@@ -45,7 +46,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
     tokio::select! {
         () = fan_out.run() => {}
         () = deferred.retry_forever(&shared) => {}
-        () = shared.stops.hard.cancelled() => {}
+        () = shared.stops.immediate.cancelled() => {}
     }
 }
 
@@ -66,13 +67,12 @@ impl FanOut<'_> {
     async fn run(mut self) {
         let shared = self.shared;
         let mut tracker = shared.settings.pulse.track_failures("fan_out");
-        let mut failures = 0u32;
-        while shared.stops.soft.run_until_cancelled(self.connect()).await.is_some() {
-            let result = tracker.record(self.turn().await);
-            failures = if result.is_ok() { 0 } else { failures + 1 };
-            let pause = result.unwrap_or_else(|error| {
-                if failures % 60 == 1 {
-                    tracing::warn!(error = %error_chain(&error), failures, "cannot fan out published events; retrying");
+        let mut log = LogThrottle::default();
+        while shared.stops.graceful.run_until_cancelled(self.connect()).await.is_some() {
+            let result = tracker.record(self.iterate().await);
+            let pause = result.inspect(|_| log.reset()).unwrap_or_else(|error| {
+                if log.record_failure() {
+                    tracing::warn!(error = %error_chain(&error), failures = log.failures(), "cannot fan out published events; retrying");
                 }
                 // Lets another worker lead.
                 self.connection = None;
@@ -80,7 +80,7 @@ impl FanOut<'_> {
             });
             let began = Instant::now();
             if !pause.is_zero() {
-                shared.stops.soft.run_until_cancelled(self.wait(pause)).await;
+                shared.stops.graceful.run_until_cancelled(self.wait(pause)).await;
             }
             self.waited = began.elapsed();
         }
@@ -113,7 +113,7 @@ impl FanOut<'_> {
     }
 
     /// Runs one batch. Returns the longest pause before the next.
-    async fn turn(&mut self) -> Result<Duration, DatabaseError> {
+    async fn iterate(&mut self) -> Result<Duration, DatabaseError> {
         let began = Instant::now();
         let batch = match self.batch().await {
             Ok(batch) => batch,
@@ -121,10 +121,10 @@ impl FanOut<'_> {
         };
         let took = began.elapsed();
         let pause = match batch.outcome {
-            Outcome::Locked => self.deferred.isolate(self.shared).await.map(|()| Duration::ZERO)?,
-            Outcome::Busy => self.poll_interval(took).max(10 * POLL_MIN),
-            Outcome::Done if batch.events == 0 => self.after_empty_batch(took).await?,
-            Outcome::Done | Outcome::More => self.after_batch(&batch, took).await?,
+            BatchOutcome::Locked => self.deferred.isolate(self.shared).await.map(|()| Duration::ZERO)?,
+            BatchOutcome::Busy => self.poll_interval(took).max(10 * POLL_MIN),
+            BatchOutcome::Done if batch.events == 0 => self.after_empty_batch(took).await?,
+            BatchOutcome::Done | BatchOutcome::More => self.after_batch(&batch, took).await?,
         };
         if let Some(connection) = &mut self.connection {
             connection.maintain().await?;
@@ -168,7 +168,7 @@ impl FanOut<'_> {
         }
         // A check violation without a constraint is a missing partition: no sweep has run for weeks.
         if error.sqlstate() == Some("23514")
-            && upkeep::ensure_partitions(&self.shared.database.session().await?).await? > 0
+            && maintenance::ensure_partitions(&self.shared.database.session().await?).await? > 0
         {
             return Ok(());
         }
@@ -179,7 +179,7 @@ impl FanOut<'_> {
         self.last_event_at = Instant::now();
         let is_busy = batch.events > 1 || self.waited < NO_WAIT;
         self.busy_batches = if is_busy { self.busy_batches.saturating_add(1) } else { 0 };
-        if self.role() == Role::Listening && batch.outcome == Outcome::Done && self.busy_batches < BUSY_BATCHES {
+        if self.role() == Role::Listening && batch.outcome == BatchOutcome::Done && self.busy_batches < BUSY_BATCHES {
             return Ok(self.shared.settings.poll);
         }
         if let Some(connection) = &mut self.connection {
@@ -212,7 +212,7 @@ impl FanOut<'_> {
 /// them, and lets the next batch fill.
 fn pause_after(batch: &Batch, took: Duration) -> Duration {
     let pause = match batch.outcome {
-        Outcome::More => took / 4,
+        BatchOutcome::More => took / 4,
         // Only an empty batch ends polling. With a pause, even a light load would have an event ready for every batch.
         _ if batch.events <= LIGHT_EVENTS_MAX && !batch.has_unclaimed => return Duration::ZERO,
         _ => took,
@@ -225,7 +225,7 @@ fn wake_for(shared: &Shared, batch: &Batch) {
     if batch.has_unclaimed {
         shared.wake.wake();
         // The claim loop asks only if it finds nothing, which would delay a quiet endpoint beside a busy one.
-        shared.poller.ask();
+        shared.poller.request_poll();
     }
     if batch.needs_router {
         shared.wake.jobs().notify_one();
@@ -242,9 +242,9 @@ mod tests {
             let batch = Batch { outcome, events, has_unclaimed, last_id: 1, claimed: Vec::new(), needs_router: false };
             pause_after(&batch, Duration::from_millis(8)).as_millis()
         };
-        assert_eq!(pause_ms(Outcome::Done, 2, false), 0);
-        assert_eq!(pause_ms(Outcome::Done, 2, true), 8);
-        assert_eq!(pause_ms(Outcome::Done, 8, false), 8);
-        assert_eq!(pause_ms(Outcome::More, 2, false), 2);
+        assert_eq!(pause_ms(BatchOutcome::Done, 2, false), 0);
+        assert_eq!(pause_ms(BatchOutcome::Done, 2, true), 8);
+        assert_eq!(pause_ms(BatchOutcome::Done, 8, false), 8);
+        assert_eq!(pause_ms(BatchOutcome::More, 2, false), 2);
     }
 }

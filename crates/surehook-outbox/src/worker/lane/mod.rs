@@ -18,13 +18,13 @@ use super::fence::Generation;
 use super::held::Lease;
 use super::log::log;
 use super::recorder::{Report, Reports};
-use super::{AttemptSeen, Shared};
+use super::{ObservedAttempt, Shared};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::endpoint::subscriber_name;
-use crate::model::retry::{Answer, DeathReason, Head, Outcome};
+use crate::model::retry::{AttemptOutcome, AttemptResponse, DeathReason, Head};
 use crate::model::target::Target;
 use crate::model::target::route::rendering_error;
 use crate::store::claim::{ClaimedLane, Range};
@@ -98,7 +98,7 @@ enum Step {
 }
 
 /// The next item of a lane.
-enum Upcoming {
+enum NextItem {
     Delivery(Box<Delivery>),
     /// The delivery's row does not exist.
     Missing,
@@ -138,12 +138,12 @@ impl LaneRun {
         while !self.should_release(sent) {
             let found = match self.next(done).await {
                 // The next claim has the current settings.
-                Upcoming::Delivery(delivery) if self.target.is_older_than(&delivery) => break,
-                Upcoming::Delivery(delivery) => Some(*delivery),
-                Upcoming::Missing => None,
-                Upcoming::Nothing => break,
+                NextItem::Delivery(delivery) if self.target.is_older_than(&delivery) => break,
+                NextItem::Delivery(delivery) => Some(*delivery),
+                NextItem::Missing => None,
+                NextItem::Nothing => break,
             };
-            if found.is_some() && !self.is_clear_to_send().await {
+            if found.is_some() && !self.may_send().await {
                 break;
             }
             match self.step(done + 1, found, &mut head).await {
@@ -166,8 +166,8 @@ impl LaneRun {
     /// Whether to release the lane after `sent` deliveries.
     fn should_release(&self, sent: usize) -> bool {
         let (shared, endpoint_id) = (&self.shared, self.target.endpoint_id);
-        shared.stops.soft.is_cancelled()
-            || shared.held.makes_room()
+        shared.stops.graceful.is_cancelled()
+            || shared.held.is_draining()
             || self.lease.is_lost()
             || (sent >= 1 && self.lane.crashes > 0)
             || (sent >= QUANTUM && shared.limiter.is_crowded(endpoint_id))
@@ -175,11 +175,11 @@ impl LaneRun {
     }
 
     /// Waits for the rate limit. Returns whether the lease covers another request and the worker is not fenced.
-    async fn is_clear_to_send(&self) -> bool {
+    async fn may_send(&self) -> bool {
         if let Some(at) = self.shared.limiter.pace(&self.target) {
             tokio::select! {
                 () = tokio::time::sleep_until(at.into()) => {}
-                () = self.shared.stops.soft.cancelled() => return false,
+                () = self.shared.stops.graceful.cancelled() => return false,
             }
         }
         Instant::now() + self.target.timeout < self.lease.lease_ends()
@@ -187,21 +187,21 @@ impl LaneRun {
     }
 
     /// Takes the delivery after `done`, and prefetches the following ones.
-    async fn next(&mut self, done: i64) -> Upcoming {
+    async fn next(&mut self, done: i64) -> NextItem {
         let last_seq = self.lease.last_seq();
         if done >= last_seq {
-            return Upcoming::Nothing;
+            return NextItem::Nothing;
         }
         if self.buffer.is_empty() && self.prefetch.is_none() && !self.start_prefetch(last_seq) {
-            return Upcoming::Nothing;
+            return NextItem::Nothing;
         }
         if self.buffer.is_empty()
             && let Some(prefetch) = self.prefetch.take()
         {
-            let Ok(read) = prefetch.await else { return Upcoming::Nothing };
+            let Ok(read) = prefetch.await else { return NextItem::Nothing };
             self.extend_buffer(read);
         }
-        let Some(delivery) = self.buffer.pop_front() else { return Upcoming::Missing };
+        let Some(delivery) = self.buffer.pop_front() else { return NextItem::Missing };
         self.shared.held.take_body_bytes(size(&delivery));
         if self.buffer.len() <= self.read_max / PREFETCH_DIVISOR
             && self.prefetch.is_none()
@@ -210,7 +210,7 @@ impl LaneRun {
         {
             self.start_prefetch(last_seq);
         }
-        Upcoming::Delivery(Box::new(delivery))
+        NextItem::Delivery(Box::new(delivery))
     }
 
     /// Requests the next deliveries. Returns false if the endpoint is no longer active.
@@ -227,7 +227,7 @@ impl LaneRun {
         let read_max = i64::try_from(self.read_max).unwrap_or(i64::MAX);
         let (after_seq, until_seq) = (self.read_to, last_seq.min(self.read_to.saturating_add(read_max)));
         let format = self.target.format.clone();
-        self.prefetch = Some(self.feed.ask(Range { lane_id: self.lane.lane_id, after_seq, until_seq, format }));
+        self.prefetch = Some(self.feed.request(Range { lane_id: self.lane.lane_id, after_seq, until_seq, format }));
         true
     }
 
@@ -278,12 +278,12 @@ impl LaneRun {
             delivery: &delivery,
             previous_was_new: self.previous_was_new,
         };
-        let verdict = assessment.judge(*head, &mut sent, &details, jitter).await;
+        let verdict = assessment.evaluate(*head, &mut sent, &details, jitter).await;
         assessment.update_limiter(&verdict, &sent);
-        self.previous_was_new = verdict.outcome == Outcome::Success;
+        self.previous_was_new = verdict.outcome == AttemptOutcome::Success;
         log(&self.target.name, &delivery, &verdict, &sent);
         if let Some(observer) = &self.shared.settings.observer {
-            observer(&AttemptSeen { outcome: verdict.outcome, duration: sent.duration });
+            observer(&ObservedAttempt { outcome: verdict.outcome, duration: sent.duration });
         }
         Some(self.conclude(delivery, &verdict, sent))
     }
@@ -296,9 +296,9 @@ impl LaneRun {
             biased;
             ended = sending => Some(ended.unwrap_or_else(|_| {
                 let error = "internal error while sending (this is a bug; please report it)";
-                (Sent::failed(Answer::Unsendable, error.into(), started), Details::default())
+                (Sent::failed(AttemptResponse::Unsendable, error.into(), started), Details::default())
             })),
-            () = self.shared.stops.hard.cancelled() => {
+            () = self.shared.stops.immediate.cancelled() => {
                 head.may_have_arrived = true;
                 None
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{LaneRun, Step};
 use crate::http::Sent;
 use crate::model::delivery::Delivery;
-use crate::model::retry::{DeathReason, Head, Next, Outcome, Verdict};
+use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::store::claim;
 use crate::store::record::{Attempt, DeadLetter, Ends, LaneState, Release};
 use crate::worker::recorder::Report;
@@ -95,7 +95,7 @@ impl LaneRun {
                 seq,
                 attempt: head.attempts + 1,
                 delivery_id: delivery.delivery_id,
-                outcome: Outcome::NotSent,
+                outcome: AttemptOutcome::NotSent,
                 ends: Some(Ends::Failed),
                 status_code: None,
                 error: Some(message.to_owned()),

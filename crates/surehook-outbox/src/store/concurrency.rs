@@ -7,10 +7,11 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{DatabaseError, Session, column};
+pub use crate::compat::in_concurrency::*;
 
 /// One endpoint as one worker sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WindowState {
+pub struct ConcurrencyState {
     /// The endpoint.
     pub endpoint_id: Uuid,
     /// The number of lanes in flight.
@@ -25,7 +26,7 @@ pub struct WindowState {
     pub probe_in: Option<Duration>,
 }
 
-impl WindowState {
+impl ConcurrencyState {
     /// Whether the states are equal apart from their timers.
     pub fn looks_like(&self, other: &Self) -> bool {
         let shape =
@@ -36,7 +37,7 @@ impl WindowState {
 
 /// The last stored state of one endpoint at one worker.
 #[derive(Clone, Debug, Serialize)]
-pub struct WindowShown {
+pub struct StoredConcurrency {
     /// The worker: host and process.
     pub node: String,
     /// The number of lanes in flight.
@@ -59,7 +60,7 @@ pub struct WindowShown {
 pub async fn write(
     session: &Session,
     worker: Uuid,
-    changed: &[WindowState],
+    changed: &[ConcurrencyState],
     forgotten: &[Uuid],
 ) -> Result<(), DatabaseError> {
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
@@ -101,7 +102,7 @@ pub async fn write(
 }
 
 /// The states of an endpoint at all registered workers.
-pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<WindowShown>, DatabaseError> {
+pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<StoredConcurrency>, DatabaseError> {
     let rows = session
         .query(
             "SELECT k.node, w.in_flight, w.in_flight_limit, w.silences_in_a_row, w.circuit, w.opened_at, w.next_probe_at, w.updated_at
@@ -112,7 +113,7 @@ pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<Win
         .await?;
     Ok(rows
         .iter()
-        .map(|row| WindowShown {
+        .map(|row| StoredConcurrency {
             node: row.get("node"),
             in_flight: row.get("in_flight"),
             in_flight_limit: row.get("in_flight_limit"),

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::{DatabaseError, Session};
+pub use crate::compat::in_store_maintenance::*;
 use crate::model::retry::RETRY_AFTER_MAX;
 
 /// Creates missing weekly partitions and returns their number.
@@ -55,7 +56,7 @@ pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cance
 
 /// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
 /// Returns their number.
-pub async fn mend_times(session: &Session) -> Result<u64, DatabaseError> {
+pub async fn fix_ready_times(session: &Session) -> Result<u64, DatabaseError> {
     session
         .execute(
             "UPDATE outbox_lanes SET ready_at = clock_timestamp()
