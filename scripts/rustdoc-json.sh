@@ -17,4 +17,5 @@ for argument; do
     set -- "$@" "$argument"
     previous=$argument
 done
-RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format json
+# A hidden item is still public, so the check has to see it.
+RUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Z unstable-options --output-format json --document-hidden-items
