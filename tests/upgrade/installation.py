@@ -1,21 +1,24 @@
 """A temporary surehook installation, driven from outside so that any version of the binary can run in it."""
 
+import atexit
+import functools
 import json
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
-import threading
 import time
 import urllib.error
 import urllib.request
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+from receiver import Receiver
 
 DATABASES = ("surehook", "inbox")
 TIMEOUT_S = 90
+POSTGRES_ACCOUNT = {"user": "nobody"} if os.geteuid() == 0 else {}
 
 
 def wait_for(description, condition):
@@ -26,52 +29,56 @@ def wait_for(description, condition):
     return result
 
 
+class NoRedirects(urllib.request.HTTPRedirectHandler):
+    def redirect_request(self, *_):
+        return None
+
+
 def http(url, body=None, headers=None):
-    """Returns the status and the body of the response."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    """Returns the status, the body and the headers of the response."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), NoRedirects)
     try:
         response = opener.open(urllib.request.Request(url, body, headers or {}), timeout=TIMEOUT_S)
     except urllib.error.HTTPError as error:
         response = error
     with response:
-        return response.status, response.read().decode()
+        return response.status, response.read().decode(), response.headers
 
 
-class Receiver(ThreadingHTTPServer):
-    """Records requests, and responds with `statuses[endpoint]` or 200. The path names the endpoint."""
+def temporary_directory():
+    directory = tempfile.TemporaryDirectory(prefix="surehook-upgrade-", dir="/tmp")
+    os.chmod(directory.name, 0o755)
+    return directory
 
-    class Handler(BaseHTTPRequestHandler):
-        def do_POST(self):
-            endpoint = self.path[1:]
-            headers = {name.lower(): value for name, value in self.headers.items()}
-            body = self.rfile.read(int(headers["content-length"])).decode()
-            self.server.requests.append({"endpoint": endpoint, "headers": headers, "body": body})
-            self.send_response(self.server.statuses.get(endpoint, 200))
-            self.send_header("Content-Length", "0")
-            self.end_headers()
 
-        def log_message(self, *_):
-            pass
-
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), self.Handler)
-        self.requests, self.statuses = [], {}
-        self.url = f"http://127.0.0.1:{self.server_port}"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def received(self, endpoint):
-        return [request for request in self.requests if request["endpoint"] == endpoint]
+@functools.cache
+def template(binary):
+    """A directory with a copy of the binary and an empty cluster. Both are slow to create, so tests share them."""
+    directory = temporary_directory()
+    atexit.register(directory.cleanup)
+    root = Path(directory.name)
+    shutil.copy(binary, root / "surehook")
+    (root / "cluster").mkdir()
+    if POSTGRES_ACCOUNT:
+        shutil.chown(root / "cluster", **POSTGRES_ACCOUNT)
+    initdb = ["initdb", "--no-sync", "-EUTF8", "--locale=C", "-Atrust", "-Upostgres", "--wal-segsize=1", "cluster"]
+    options = {"cwd": root, "stdout": subprocess.DEVNULL, "text": True, "check": True, **POSTGRES_ACCOUNT}
+    subprocess.run(initdb, **options)
+    databases = "".join(f"CREATE DATABASE {database}\n" for database in DATABASES)
+    single_user = ["postgres", "--single", "-F", "--log_checkpoints=off", "-D", "cluster", "postgres"]
+    subprocess.run(single_user, input=databases, **options)
+    return root
 
 
 class Installation(ExitStack):
     """A PostgreSQL cluster, a data directory and a receiver. Closing it stops its processes and removes its files."""
 
-    def __init__(self, binary, environment=None):
+    def __init__(self, binary, environment=None, receiver_address=None):
         super().__init__()
-        self.root = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="surehook-upgrade-", dir="/tmp")))
-        self.root.chmod(0o755)
+        self.root = Path(self.enter_context(temporary_directory()))
         # Hooks record the binary's path, so it is inside the installation and is relocated with it.
-        self.binary = shutil.copy(binary, self.root / "surehook")
+        self.binary = self.root / "surehook"
+        self.binary.hardlink_to(template(binary) / "surehook")
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self.root),
@@ -81,22 +88,19 @@ class Installation(ExitStack):
         }
         (self.root / ".gitconfig").write_text("[user]\nname=test\nemail=test@example.com\n[init]\ndefaultBranch=main\n")
         self.outputs = []
-        self.receiver = self.enter_context(Receiver())
+        self.credentials = {}
+        # Concurrent runs take turns at a fixed address.
+        receiver = wait_for("the receiver's address", lambda: Receiver.listen(receiver_address, self.root))
+        self.receiver = self.enter_context(receiver)
         self.callback(self.receiver.shutdown)
-        self._start_postgres()
+        self._start_postgres(template(binary) / "cluster")
 
-    def _start_postgres(self):
+    def _start_postgres(self, empty_cluster):
         cluster = self.root / "cluster"
-        cluster.mkdir()
-        account = {"user": "nobody"} if os.geteuid() == 0 else {}
-        if account:
-            shutil.chown(cluster, **account)
-        self.run("initdb", "--no-sync", "-EUTF8", "--locale=C", "-Atrust", "-Upostgres", cluster, **account)
-        settings = ["-c", "listen_addresses=", "-c", "fsync=off", "-c", "timezone=UTC", "-c", "jit=off"]
-        self.spawn("postgres", "-D", cluster, "-k", cluster, *settings, **account)
+        self.run("cp", "-a", empty_cluster, cluster)
+        settings = ["--listen_addresses=", "--fsync=off", "--full_page_writes=off", "--timezone=UTC", "--jit=off"]
+        self.spawn("postgres", "-D", cluster, "-k", cluster, *settings, **POSTGRES_ACCOUNT)
         wait_for("PostgreSQL", lambda: self.attempt("pg_isready", "-d", self.url("postgres")).returncode == 0)
-        for database in DATABASES:
-            self.sql(f"CREATE DATABASE {database}", "postgres")
 
     def __exit__(self, kind, *rest):
         if kind:
@@ -148,16 +152,32 @@ class Installation(ExitStack):
         assert "http://" in first_line, f"{line} did not start: {(self.root / 'log').read_text()[-2000:]}"
         return process, first_line.strip().rpartition("http://")[2].rstrip("/")
 
-    def push(self, url, branch):
-        """Pushes a new commit, and returns its id."""
-        work = self.root / "work"
-        self.run("git", "init", work)
+    def push(self, url, branch, work="work", options=()):
+        """Pushes a new commit from the directory `work`, and returns its id."""
+        work = self.root / work
+        if not work.exists():
+            self.run("git", "init", work)
         with open(work / f"{branch}.txt", "a") as file:
             file.write("line\n")
         self.run("git", "add", ".", cwd=work)
         self.run("git", "commit", "-m", f'Change {branch}: "é\\n" 日本', cwd=work)
-        self.run("git", "push", url, f"HEAD:refs/heads/{branch}", cwd=work)
+        self.run("git", "push", *options, url, f"HEAD:refs/heads/{branch}", cwd=work)
         return self.run("git", "rev-parse", "HEAD", cwd=work)
 
+    def move_column(self, table, column, old_root, database="surehook"):
+        """Rewrites the paths in a bytea column from another installation's directory to this one's."""
+        value = f"replace(convert_from({column}, 'UTF8'), '{old_root}', '{self.root}')"
+        self.sql(f"UPDATE {table} SET {column} = convert_to({value}, 'UTF8')", database)
+
     def wait_for_rows(self, count, source, database="surehook"):
-        wait_for(f"{count} in {source}", lambda: self.sql(f"SELECT count(*) FROM {source}", database) == str(count))
+        # Planning these queries costs far more than running them, so one connection polls.
+        polls = f"""DO $$ BEGIN
+            FOR poll IN 1..{TIMEOUT_S * 10} LOOP
+                IF (SELECT count(*) FROM {source}) = {count} THEN RETURN; END IF;
+                COMMIT;
+                PERFORM pg_sleep(0.05);
+                COMMIT;
+            END LOOP;
+            RAISE 'timed out waiting for {count} rows in %', $source${source}$source$;
+        END $$"""
+        self.sql(polls, database)

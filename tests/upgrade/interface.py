@@ -3,8 +3,10 @@
 import json
 import re
 
+import openapi
 from installation import DATABASES
 
+WEBHOOK_ENDPOINTS = ("rotating", "alerts", "pager", "github", "gitea", "gitlab", "slack", "invoices")
 SQL_OBJECTS = """
 SELECT format('sql function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid))
   FROM pg_proc WHERE pronamespace = 'public'::regnamespace;
@@ -22,20 +24,37 @@ def describe(site, metrics):
     for database in DATABASES:
         lines.update(site.sql(SQL_OBJECTS, database).splitlines())
     for line, output in site.outputs:
-        words = line.split()
-        command = words[:1] if words[0] == "backup" else words[:2] + sorted({"--dry-run", "--detach"} & set(words))
-        lines.update(fields(f"json {' '.join(command)} $", output))
-    for endpoint in ("rotating", "alerts", "pager"):
+        lines.update(output_facts(line, output))
+    for endpoint in WEBHOOK_ENDPOINTS:
         for request in site.receiver.received(endpoint):
             lines.update(f"webhook {endpoint} header {name}" for name in request["headers"])
             lines.update(fields(f"webhook {endpoint} $", json.loads(request["body"])))
     return lines
 
 
+def output_facts(line, output):
+    match line.split():
+        case ["openapi"]:
+            return openapi.describe(output)
+        case ["GET", route] if isinstance(output, int):
+            return [f"route GET {route} {output}"]
+        case ["config", "show", *_]:
+            settings = output["settings"]
+            keys = (fact for key, setting in settings.items() for fact in fields(f"config {key}", setting["value"]))
+            return [*keys, *fields("json config show $", output | {"settings": list(settings.values())})]
+        case ["backup", *_]:
+            return fields("json backup $", output)
+        case words:
+            command = words[:2] + sorted({"--dry-run", "--detach"} & set(words))
+            return fields(f"json {' '.join(command)} $", output)
+
+
 def is_still_available(site, line, current):
     """Whether the current build has what a line of the snapshot describes."""
     if line in current:
         return True
+    if line.startswith("api "):
+        return openapi.is_implied(line, current)
     if line.endswith(" null"):
         return any(other.startswith(line.removesuffix("null")) for other in current)
     # An alias or a deprecated name is accepted although the help no longer lists it.

@@ -1,97 +1,113 @@
-"""The upgrade gate: the binary in SUREHOOK_BINARY opens the release's data and keeps the release's interface."""
+"""The upgrade gate: the binary in SUREHOOK_BINARY opens each release's data and keeps each release's interface."""
 
 import base64
 import hmac
 import json
 import os
-import shutil
+import re
 import unittest
 
+import formats
 import interface
-import scenario
+import scenario_1
+import scenario_2
 from installation import DATABASES, Installation, http, wait_for
-from scenario import FIXTURE
+from scenario import Scenario
+from scenario_1 import git_url
 
-EXPECTED = json.loads((FIXTURE / "expected.json").read_text())
 # Text for people, and values that depend on the current time.
-UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook"}
+UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health"}
+UNSTABLE_PATHS = re.compile(r"repo remotes.*\.status|.*\.diagnosis\.(summary|notes|\w+\.message|cause\.fix)")
+# The headers that depend only on the endpoint and the event, and those that also depend on the body.
+STABLE_HEADERS = ("x-webhook-id", "x-team", "authorization", "x-github-event", "x-gitlab-event", "x-gitlab-token")
+SIGNATURE_HEADERS = ("x-signature", "x-hub-signature-256", "x-gitea-signature")
 
 
-class UpgradeTest(unittest.TestCase):
+class SinceFormat1:
+    """The checks for every format. `load_tests` combines them with those of later formats."""
+
     maxDiff = None
+    number = None
 
     def setUp(self):
-        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
+        self.fixture = formats.directory(self.number)
+        self.expected = json.loads((self.fixture / "expected.json").read_text())
+        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"], {}, self.expected.get("receiver")))
+        self.site.credentials = self.expected["tokens"]
+        self.scenario = Scenario(self.number, self.site)
 
-    def unpack(self, *members):
-        self.site.run("tar", "--no-same-owner", "-xzf", FIXTURE / "installation.tar.gz", *members)
-        shutil.copy(FIXTURE / "surehook.toml", self.site.root)
+    def unpack(self, *options):
+        self.site.run("tar", "--no-same-owner", "-xzf", self.fixture / "installation.tar.gz", *options)
 
     def load(self):
         """Sets up the release's installation. The current binary has not opened it yet."""
         self.unpack()
         for database in DATABASES:
             self.site.sql((self.site.root / f"{database}.sql").read_text(), database)
-        self.relocate()
-        self.move_column("inbox_builds", "folder", "inbox")
+        self.scenario.each("relocate", self.expected["root"])
+        self.site.move_column("inbox_builds", "folder", self.expected["root"], "inbox")
+
+    def restore(self, backup):
+        self.unpack("--anchored", "--exclude=data")
+        self.site.cli(f"restore {backup}")
+        self.scenario.each("relocate", self.expected["root"])
 
     def moved(self, text):
-        return text.replace(EXPECTED["root"], str(self.site.root))
-
-    def move_column(self, table, column, database="surehook"):
-        value = f"replace(convert_from({column}, 'UTF8'), '{EXPECTED['root']}', '{self.site.root}')"
-        self.site.sql(f"UPDATE {table} SET {column} = convert_to({value}, 'UTF8')", database)
-
-    def relocate(self):
-        self.move_column("repositories", "path")
-        self.move_column("storages", "root")
-        hook = self.site.root / "imported.git/hooks/post-receive"
-        hook.write_text(self.moved(hook.read_text()))
+        return text.replace(self.expected["root"], str(self.site.root))
 
     def drain(self, **statuses):
-        self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
-        _, address = scenario.drain(self.site, **statuses)
+        if "receiver" not in self.expected:
+            self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
+        _, address = self.scenario.drain(**statuses)
         self.assertNotIn("no partition of relation", (self.site.root / "log").read_text())
         return address
 
     def assert_contains(self, actual, expected, path):
         """Equality, except that objects may have gained fields."""
         if isinstance(expected, dict):
-            for name in expected.keys() - UNSTABLE_FIELDS:
+            for name in expected:
                 self.assertIn(name, actual, path)
-                self.assert_contains(actual[name], expected[name], f"{path}.{name}")
+                if name not in UNSTABLE_FIELDS and not UNSTABLE_PATHS.fullmatch(f"{path}.{name}"):
+                    self.assert_contains(actual[name], expected[name], f"{path}.{name}")
         elif isinstance(expected, list):
             self.assertEqual(len(actual), len(expected), path)
             for pair in zip(actual, expected, strict=True):
                 self.assert_contains(*pair, f"{path}[]")
         else:
+            # The audit log keeps the paths of its time.
+            is_moved = isinstance(expected, str) and not path.startswith("audit list")
             with self.subTest(path):
-                self.assertEqual(actual, self.moved(expected) if isinstance(expected, str) else expected)
+                self.assertEqual(actual, self.moved(expected) if is_moved else expected)
 
     def assert_pending_work_arrived(self):
+        rows = self.site.sql("SELECT delivery_id, aggregate_id FROM outbox_status").splitlines()
+        aggregates = dict(row.split("|") for row in rows)
+
         def lanes(requests):
             found = {}
             for request in requests:
                 headers, body = request["headers"], json.loads(request["body"])
-                sent = [headers["x-webhook-id"], headers.get("x-team")]
-                # The release stored no bytes for the push that it had not captured.
-                uncaptured = body.get("ref") == "refs/heads/uncaptured"
-                sent += [body["after"], body["sequence"]] if uncaptured else [request["body"], headers["x-signature"]]
+                sent = [request.get("path", f"/{request['endpoint']}"), *map(headers.get, STABLE_HEADERS)]
+                # The release stored no bytes for the pushes that it had not captured.
+                if body.get("ref") == "refs/heads/uncaptured":
+                    sent += [body["after"], body.get("sequence"), body.get("push_options")]
+                else:
+                    sent += [request["body"], *map(headers.get, SIGNATURE_HEADERS)]
                 if request["endpoint"] not in ("alerts", "pager"):
-                    found.setdefault((request["endpoint"], body.get("repository", {}).get("name")), []).append(sent)
+                    found.setdefault((request["endpoint"], aggregates.get(headers["x-webhook-id"])), []).append(sent)
             return found
 
-        self.assertEqual(lanes(self.site.receiver.requests), lanes(EXPECTED["requests"]))
+        self.assertEqual(lanes(self.site.receiver.requests), lanes(self.expected["requests"]))
         for request in self.site.receiver.received("rotating"):
             headers = request["headers"]
             signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.{request['body']}".encode()
-            for secret in (scenario.SECRET, scenario.NEXT_SECRET):
+            for secret in (scenario_1.SECRET, scenario_1.NEXT_SECRET):
                 signature = base64.b64encode(hmac.digest(secret.encode(), signed, "sha256")).decode()
                 self.assertIn(f"v1,{signature}", headers["webhook-signature"].split())
 
     def assert_repositories_work(self, address):
         site = self.site
-        urls = {note: f"http://ci:{token}@{address}/team/app.git" for note, token in EXPECTED["tokens"].items()}
+        urls = {note: git_url(site, address, "team/app", note) for note in site.credentials}
         site.run("git", "clone", urls["read"], "work")
         site.run("git", "-C", "work", "fsck", "--full")
         site.run("git", "ls-remote", urls["admin"].replace("team/app", "sha256"))
@@ -101,6 +117,44 @@ class UpgradeTest(unittest.TestCase):
         after = site.push(urls["push"], "main")
         request = wait_for("a new push", lambda: [r for r in site.receiver.received("late") if after in r["body"]])[0]
         self.assert_contains(json.loads(request["body"]), {"before": before, "after": after, "sequence": 4}, "push")
+
+    def assert_history_is_searchable(self):
+        site = self.site
+        forge_ids = {site.cli(f"repo show {name}")["forge_id"] for name in ("team/app", "sha256", "imported")}
+        self.assertEqual(len(forge_ids - {None}), 3)
+
+        pushes = [event for event in site.cli("event list --repo team/app") if event["commit"]]
+        self.assertTrue(pushes)
+        for push in pushes:
+            self.assertIn(push, site.cli(f"event list --commit {push['commit'][:7]}"))
+            self.assertIn(push, site.cli(f"event list --ref {push['ref']}"))
+        letter = site.cli("dlq list --endpoint rejecting")[0]
+        self.assertIn(letter, site.cli(f"dlq list --cause http_{letter['last_status_code']}"))
+        self.assertIn(letter["delivery_id"], [row["delivery_id"] for row in site.cli("delivery list --state failed")])
+
+    def assert_receiver_remembers_its_builds(self):
+        site = self.site
+        address = site.start(*scenario_1.RECEIVE)[1]
+        row = site.sql(
+            "SELECT webhook_id, after_sha, encode(payload, 'hex') FROM inbox_builds WHERE build_id = 1", "inbox"
+        )
+        webhook_id, commit, payload = row.split("|")
+        body = bytes.fromhex(payload)
+        signature = hmac.digest(scenario_1.SECRET.encode(), body, "sha256").hex()
+        headers = {"Content-Type": "application/json", "X-Webhook-Id": webhook_id, "X-Signature": signature}
+        self.assertEqual(http(f"http://{address}/", body, headers)[0], 409)
+        self.assertIn(f"built {commit}", site.run(*site.command("receive log 1")))
+
+    def assert_state_outside_backups_works(self, address):
+        """Later formats have some."""
+
+    def assert_doctor_and_backup_succeed(self):
+        findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
+        failed = {finding["check"] for finding in findings if finding["result"] == "fail"}
+        # The alerts about the fixture's dead letters and old deliveries may not have resolved yet.
+        self.assertEqual(failed - {"oldest_pending", "dead_letters"}, set())
+        released = json.loads((self.site.root / "backup/backup.json").read_text())
+        self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
 
     def test_migrations_keep_every_row(self):
         self.load()
@@ -114,67 +168,99 @@ class UpgradeTest(unittest.TestCase):
             return {row for database, query in queries.items() for row in self.site.sql(query, database).splitlines()}
 
         before = rows()
-        for line, expected in EXPECTED["listings"].items():
+        for line, expected in self.expected["listings"].items():
             self.assert_contains(self.site.cli(line), expected, line)
         self.assertEqual(before - rows(), set())
-
-    def test_data_steps(self):
-        self.load()
-        site = self.site
-        forge_ids = {site.cli(f"repo show {name}")["forge_id"] for name in ("team/app", "sha256", "imported")}
-        self.assertEqual(len(forge_ids - {None}), 3)
-
-        pushes = [event for event in site.cli("event list --repo team/app") if event["commit"]]
-        self.assertTrue(pushes)
-        for push in pushes:
-            self.assertIn(push, site.cli(f"event list --commit {push['commit'][:7]}"))
-            self.assertIn(push, site.cli(f"event list --ref {push['ref']}"))
-        letter = site.cli("dlq list")[0]
-        self.assertIn(letter, site.cli(f"dlq list --cause http_{letter['last_status_code']}"))
-        self.assertIn(letter["delivery_id"], [row["delivery_id"] for row in site.cli("delivery list --state failed")])
-
-        # The release did not record lost claims, so a 409 for a delivery that it left pending is a duplicate.
-        self.drain(orders=409)
-        self.assertEqual([row["status"] for row in site.cli("delivery list --endpoint orders")], ["published"])
-        self.assertEqual(len(site.receiver.received("orders")), 1)
+        self.assert_history_is_searchable()
+        self.assert_receiver_remembers_its_builds()
 
     def test_pending_work_arrives_with_the_same_ids_and_bytes(self):
         self.load()
         address = self.drain()
         self.assert_pending_work_arrived()
+        self.assert_doctor_and_backup_succeed()
         self.assert_repositories_work(address)
-
-    def test_doctor_and_backup_accept_the_upgraded_installation(self):
-        self.load()
-        self.drain()
-        findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
-        failed = {finding["check"] for finding in findings if finding["result"] == "fail"}
-        # The alerts about the fixture's dead letters and old deliveries may not have resolved yet.
-        self.assertEqual(failed - {"oldest_pending", "dead_letters"}, set())
-        released = json.loads((self.site.root / "backup/backup.json").read_text())
-        self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
+        self.assert_state_outside_backups_works(address)
 
     def test_backup_restores(self):
-        self.unpack("backup", "imported.git")
-        self.site.cli("restore backup")
-        self.relocate()
+        self.restore("backup")
         address = self.drain()
         self.assert_pending_work_arrived()
         self.assert_repositories_work(address)
 
-    def test_receiver_remembers_its_builds(self):
+
+class OnlyFormat1:
+    def test_conflict_for_a_pending_delivery_is_a_duplicate(self):
         self.load()
         site = self.site
-        address = site.start(*scenario.RECEIVE)[1]
-        row = site.sql(
-            "SELECT webhook_id, after_sha, encode(payload, 'hex') FROM inbox_builds WHERE build_id = 1", "inbox"
-        )
-        webhook_id, commit, payload = row.split("|")
-        body = bytes.fromhex(payload)
-        signature = hmac.digest(scenario.SECRET.encode(), body, "sha256").hex()
-        headers = {"Content-Type": "application/json", "X-Webhook-Id": webhook_id, "X-Signature": signature}
-        self.assertEqual(http(f"http://{address}/", body, headers)[0], 409)
-        self.assertIn(f"built {commit}", site.run(*site.command("receive log 1")))
+        # The release did not record lost claims, so a 409 for a delivery that it left pending is a duplicate.
+        self.drain(orders=409)
+        self.assertEqual([row["status"] for row in site.cli("delivery list --endpoint orders")], ["published"])
+        self.assertEqual(len(site.receiver.received("orders")), 1)
+
+
+class SinceFormat2(SinceFormat1):
+    def drain(self, **statuses):
+        # The trash and the token's session have not expired when the server starts. The link's session has.
+        tomorrow = "now() + interval '1 day'"
+        self.site.sql(f"UPDATE repositories SET purge_after = {tomorrow} WHERE purge_after IS NOT NULL")
+        self.site.sql(f"UPDATE dashboard_sessions SET expires_at = {tomorrow} WHERE token_id IS NOT NULL")
+        return super().drain(**statuses)
+
+    def assert_repositories_work(self, address):
+        super().assert_repositories_work(address)
+        site = self.site
+        self.assertIn("Authentication failed", site.attempt("git", "ls-remote", self.url(address, "expired")).stderr)
+        site.run("git", "ls-remote", self.url(address, "expiring"))
+        site.run("git", "ls-remote", f"http://{address}/sha256.git")
+
+        before = self.clone(site.root / f"{scenario_2.WATCHED}.git", "watched")
+        push = scenario_2.wait_for_push(site, scenario_2.push_to_forge(site, "main"))
+        self.assert_continues(push, scenario_2.WATCHED, before)
+        self.assertEqual(push["pusher"]["name"], "alice")
+
+        before = self.clone(git_url(site, address, scenario_2.FOLLOWED, "admin"), "followed")
+        after = site.push(site.root / "upstream.git", "main", "followed")
+        self.assertEqual(scenario_2.notify_mirror(site, address, "another secret"), 401)
+        self.assertEqual(scenario_2.notify_mirror(site, address), 202)
+        self.assert_continues(scenario_2.wait_for_push(site, after), scenario_2.FOLLOWED, before)
+
+        sessions = [site.credentials["session"], site.credentials["expired session"]]
+        self.assertEqual([scenario_2.page_status(address, "audit", cookie) for cookie in sessions], [200, 303])
+
+    def assert_state_outside_backups_works(self, address):
+        self.site.cli(f"repo undelete {scenario_2.TRASHED}")
+        url = git_url(self.site, address, scenario_2.TRASHED, "admin")
+        before = self.clone(url, "undeleted")
+        push = scenario_2.wait_for_push(self.site, self.site.push(url, "main", "undeleted"))
+        self.assert_continues(push, scenario_2.TRASHED, before)
+
+    def url(self, address, token):
+        return git_url(self.site, address, "team/app", token)
+
+    def clone(self, url, work):
+        """Returns the tip of main."""
+        self.site.run("git", "clone", url, work)
+        return self.site.run("git", "-C", work, "rev-parse", "HEAD")
+
+    def assert_continues(self, push, name, before):
+        """The push directly follows the last one that the release knew, in the same repository."""
+        sent = [json.loads(each["body"]) for each in self.expected["requests"] if each["endpoint"] == "rotating"]
+        last = [each for each in sent if each.get("repository", {}).get("name") == name][-1]
+        repository = {"id": last["repository"]["id"], "name": name}
+        self.assert_contains(push, {"repository": repository, "before": before, "sequence": last["sequence"] + 1}, name)
+
+    def test_encrypted_backup_restores(self):
+        self.restore("encrypted-backup")
+        for line in ("key status", "endpoint show template", f"repo remotes {scenario_2.FOLLOWED}"):
+            self.assert_contains(self.site.cli(line), self.expected["listings"][line], line)
+
+
+class Interface(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
 
     def test_newer_schema_is_refused(self):
         site = self.site
@@ -192,9 +278,18 @@ class UpgradeTest(unittest.TestCase):
             site.sql("DELETE FROM surehook_migrations WHERE name = '99991231_future'", database)
 
     def test_interface_only_grows(self):
-        site = self.site
-        tokens = scenario.populate(site)
-        scenario.inspect(site)
-        current = interface.describe(site, scenario.operate(site, tokens, *scenario.drain(site)))
-        released = (FIXTURE / "interface.txt").read_text().splitlines()
-        self.assertEqual([line for line in released if not interface.is_still_available(site, line, current)], [])
+        scenario = Scenario(formats.numbers()[-1], self.site)
+        scenario.populate()
+        scenario.inspect()
+        current = interface.describe(self.site, scenario.operate(*scenario.drain()))
+        released = formats.facts("interface.txt")
+        missing = formats.missing(released, lambda line: interface.is_still_available(self.site, line, current))
+        self.assertEqual(missing, [])
+
+
+def load_tests(loader, tests, _pattern):
+    for number in formats.numbers():
+        checks = (OnlyFormat1, SinceFormat1) if number == 1 else (SinceFormat2,)
+        case = type(f"Format{number}", (*checks, unittest.TestCase), {"number": number})
+        tests.addTests(loader.loadTestsFromTestCase(case))
+    return tests
