@@ -16,8 +16,8 @@ pub mod capture {
 #[path = "../../crates/surehook/src/git"]
 pub mod git {
     pub mod pktline;
-    pub mod push_answer;
     pub mod push_request;
+    pub mod push_response;
 }
 
 #[path = "../../crates/surehook/src/model"]
@@ -29,4 +29,14 @@ pub mod model {
 #[expect(dead_code, reason = "some helpers have callers only in the product")]
 pub mod payload {
     pub mod object;
+}
+
+/// The included files re-export their released names from this module.
+mod compat {
+    pub(crate) mod in_push_response {
+        pub use crate::git::push_response::ResponseFilter as AnswerFilter;
+    }
+    pub(crate) mod in_reflog {
+        pub use crate::capture::reflog::Position as Place;
+    }
 }

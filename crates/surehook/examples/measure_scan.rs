@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook::capture::announce::Announcer;
+use surehook::capture::capturer::Capturer;
 use surehook::config::file::{Config, ScanConfig};
 use surehook::git::backend::ObjectFormat;
 use surehook::git::name::RepoName;
@@ -69,8 +69,8 @@ async fn scans(database: &Database, storage: &Storage, git: &Sandbox, work: &Che
     let commit = work.ok(["rev-parse", "HEAD"]).await;
     let repository = git.at(&bare);
     make_refs(&repository, &commit, SCAN_REFS).await;
-    let announcer = Announcer::new(database.clone(), storage.root.clone(), Arc::new(|| ()), Limits::default());
-    announcer.scan(storage.storage_id).await.unwrap();
+    let capturer = Capturer::new(database.clone(), storage.root.clone(), Arc::new(|| ()), Limits::default());
+    capturer.scan(storage.storage_id).await.unwrap();
     println!("| {SCAN_REFS} refs, nothing changed | full look, ms | spared look, ms |\n|---|---|---|");
     for form in ["loose", "packed, logs kept"] {
         if form != "loose" {
@@ -79,21 +79,21 @@ async fn scans(database: &Database, storage: &Storage, git: &Sandbox, work: &Che
         settle().await;
         let mut full = Vec::new();
         for _ in 0..ROUNDS {
-            let fresh = Announcer::new(database.clone(), storage.root.clone(), Arc::new(|| ()), Limits::default());
+            let fresh = Capturer::new(database.clone(), storage.root.clone(), Arc::new(|| ()), Limits::default());
             full.push(timed(&fresh, storage).await);
         }
-        announcer.scan(storage.storage_id).await.unwrap();
+        capturer.scan(storage.storage_id).await.unwrap();
         let mut spared = Vec::new();
         for _ in 0..ROUNDS {
-            spared.push(timed(&announcer, storage).await);
+            spared.push(timed(&capturer, storage).await);
         }
         println!("| {form} | {} | {} |", shown(&mut full), shown(&mut spared));
     }
 }
 
-async fn timed(announcer: &Announcer, storage: &Storage) -> Duration {
+async fn timed(capturer: &Capturer, storage: &Storage) -> Duration {
     let begun = Instant::now();
-    for (_, outcome) in announcer.scan(storage.storage_id).await.unwrap() {
+    for (_, outcome) in capturer.scan(storage.storage_id).await.unwrap() {
         assert_eq!(outcome.unwrap().events, 0);
     }
     begun.elapsed()
@@ -109,7 +109,7 @@ fn shown(times: &mut [Duration]) -> String {
 async fn pushes(database: &Database, storage: &Storage, data: &Path, work: &Checkout<'_>) {
     let commit = work.ok(["rev-parse", "HEAD"]).await;
     make_refs(work, &commit, MIRROR_REFS - 1).await;
-    let announcer = Announcer::new(database.clone(), storage.root.clone(), Arc::new(|| ()), Limits::default());
+    let capturer = Capturer::new(database.clone(), storage.root.clone(), Arc::new(|| ()), Limits::default());
     let mut server = Server::start(ServeSettings {
         listen: ([127, 0, 0, 1], 0).into(),
         database: database.clone(),
@@ -130,14 +130,14 @@ async fn pushes(database: &Database, storage: &Storage, data: &Path, work: &Chec
         let bare = storage.root.join(format!("plain{round}.git"));
         plain.push(push(work, &format!("file://{}", bare.display())).await);
         let begun = Instant::now();
-        let announced = announcer.announce(id).await.unwrap();
+        let announced = capturer.capture(id).await.unwrap();
         announce.push(begun.elapsed());
         assert_eq!(announced.events, MIRROR_REFS);
         let name = format!("http{round}");
         let id = create(storage, &name).await;
         let url = format!("http://x:{}@{}/{name}.git", token, server.address);
         http.push(push(work, &url).await);
-        let again = announcer.announce(id).await.unwrap();
+        let again = capturer.capture(id).await.unwrap();
         assert_eq!(again.events, 0, "the push had not told of everything when it ended");
     }
     server.stop().await;

@@ -1,25 +1,45 @@
 //! surehook: `git push`, and the webhook arrives.
 //!
-//! [`web`] accepts a push, [`capture`] records its ref updates as events in one transaction, and the outbox delivers them.
-//! [`server`] starts these parts, and [`cli`] is the command line. ARCHITECTURE.md describes the layers.
+//! This crate builds the `surehook` binary; start with `surehook --help`. [`main`] runs the same command line from
+//! another program. To send webhooks from your own service, use [`surehook_outbox`]. To verify them in a receiver, use
+//! [`surehook_webhook`]. The hidden modules are the binary's internals, which ARCHITECTURE.md describes.
 
+#[doc(hidden)]
 pub mod alerting;
 mod app;
+mod blocking;
+#[doc(hidden)]
 pub mod capture;
+#[doc(hidden)]
 pub mod cli;
+#[rustfmt::skip]
 mod compat;
+#[doc(hidden)]
 pub mod config;
+mod files;
+#[doc(hidden)]
 pub mod git;
 mod listener;
 mod model;
+#[doc(hidden)]
 pub mod payload;
+#[doc(hidden)]
 pub mod postgres;
+#[doc(hidden)]
 pub mod receiver;
+#[doc(hidden)]
 pub mod repository;
 mod routing;
+#[doc(hidden)]
 pub mod server;
+#[doc(hidden)]
 pub mod store;
+#[doc(hidden)]
 pub mod telemetry;
+#[doc(hidden)]
 pub mod web;
 
+#[doc(inline)]
+pub use cli::main;
+#[doc(hidden)]
 pub use compat::*;

@@ -5,8 +5,8 @@ use gix::protocol::transport::packetline::PacketLineRef;
 use gix::protocol::transport::packetline::decode::{Stream, streaming};
 
 use crate::git::pktline::{Decoder, Packet, encode};
-use crate::git::push_answer::{AnswerFilter, Ending, Exit};
 use crate::git::push_request::Framing;
+use crate::git::push_response::{Ending, Exit, ResponseFilter};
 use crate::input::chunks;
 
 /// Small enough for the fuzzer to exceed.
@@ -84,7 +84,7 @@ fn check_response(input: &[u8], framing: Framing) {
 }
 
 fn filter(chunks: &[&[u8]], framing: Framing) -> (Vec<u8>, Ending) {
-    let mut filter = AnswerFilter::new(framing, HELD_BYTES_MAX);
+    let mut filter = ResponseFilter::new(framing, HELD_BYTES_MAX);
     let forwarded = chunks.iter().flat_map(|chunk| filter.push(chunk)).collect();
     (forwarded, filter.finish(Exit::Failure))
 }

@@ -4,7 +4,7 @@ use gix::bstr::ByteSlice as _;
 use gix::hash::Kind;
 use gix::refs::file::log::LineRef;
 
-use crate::capture::reflog::{BLOCK_BYTES, Begins, Identity, Line, Log, Place, Update, is_all_told, parse};
+use crate::capture::reflog::{BLOCK_BYTES, Begins, Identity, Line, Log, Position, Update, is_fully_captured, parse};
 use crate::input::{HASH_KINDS, choose};
 
 pub fn check(input: &[u8]) {
@@ -53,13 +53,13 @@ fn identity_round_trips(text: &[u8], kind: Kind) {
 
 fn resumes_after_appending(input: &[u8], lines: &[Line], kind: Kind) {
     let before = read(&input[..choose(input, input.len() + 1)], None, kind).lines;
-    let place = before.last().map_or(Place::START, |line| line.place);
+    let place = before.last().map_or(Position::START, |line| line.place);
     let after = read(input, Some(place), kind);
     assert_eq!(after.begins, Begins::AfterPlace(place));
     assert_eq!([before, after.lines].concat(), lines, "lines were lost or repeated");
 
     let length = input.len() as u64;
-    assert_eq!(is_all_told(input, length, &place, kind).ok(), Some(place.offset == length));
+    assert_eq!(is_fully_captured(input, length, &place, kind).ok(), Some(place.offset == length));
 }
 
 /// Removes the first line, as `git reflog expire` does.
@@ -88,7 +88,7 @@ fn crosses_a_block_boundary(input: &[u8], lines: &[Line], kind: Kind) {
     assert_eq!(read(&padded, Some(all[0].place), kind).lines, all[1..]);
 }
 
-fn read(bytes: &[u8], place: Option<Place>, kind: Kind) -> Log {
+fn read(bytes: &[u8], place: Option<Position>, kind: Kind) -> Log {
     Log::read(bytes, place, kind).expect("the input is shorter than the limit on a line")
 }
 

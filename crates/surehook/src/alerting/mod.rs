@@ -5,6 +5,7 @@ pub mod watchdog;
 
 use std::time::Duration;
 
+use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::supervision::liveness::Beat;
 use surehook_outbox::{Database, Wake};
 use tokio_util::sync::CancellationToken;
@@ -20,10 +21,10 @@ pub async fn run(
     wake: Wake,
     node: String,
     config: AlertsConfig,
-    pulse: Beat,
+    beat: Beat,
     stop: CancellationToken,
 ) {
-    let mut failures = 0u32;
+    let mut failures = LogThrottle::default();
     let settings = WatchSettings {
         oldest_pending_s: config.oldest_pending_s,
         worker_stuck_s: config.worker_stuck_s,
@@ -32,26 +33,21 @@ pub async fn run(
     };
     let every = Duration::from_secs(config.every_s.max(1));
     while !stop.is_cancelled() {
-        pulse.beat();
+        beat.beat();
         match monitor::watch(&database, &settings, |alert| render(alert, &node, &config.runbook_url)).await {
             Ok(watched) => {
-                failures = 0;
+                failures.reset();
                 if watched.told > 0 {
                     wake.wake();
                 }
             }
-            Err(error) => {
-                failures += 1;
-                if failures == 1 || failures.is_multiple_of(60) {
-                    let error = &error as &dyn std::error::Error;
-                    tracing::warn!(error, failures, "cannot check for alerts; retrying");
-                }
+            Err(error) if failures.record_failure() => {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, failures = failures.failures(), "cannot check for alerts; retrying");
             }
+            Err(_) => {}
         }
-        pulse.rest();
-        tokio::select! {
-            () = tokio::time::sleep(every) => {}
-            () = stop.cancelled() => {}
-        }
+        beat.rest();
+        stop.run_until_cancelled(tokio::time::sleep(every)).await;
     }
 }

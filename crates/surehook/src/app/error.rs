@@ -84,6 +84,12 @@ impl AppError {
     }
 }
 
+impl From<getrandom::Error> for AppError {
+    fn from(error: getrandom::Error) -> Self {
+        Self::unavailable(format!("Cannot generate a secret: {error}."))
+    }
+}
+
 impl From<DatabaseError> for AppError {
     fn from(error: DatabaseError) -> Self {
         if let Some(remedy) = error.remedy() {

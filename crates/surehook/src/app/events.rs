@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::pushes::{PushSummary, Pushes, parse_commit};
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest, filters};
-use crate::routing::explain::{self, Outcome};
+use crate::routing::explain::{self, RoutingOutcome};
 use crate::store::push_search::{self, PushFilter};
 
 /// Selects events. All conditions that are set must match.
@@ -133,8 +133,8 @@ pub(crate) struct EventDelivery {
     pub(crate) status: String,
 }
 
-impl From<Outcome> for EventOutcome {
-    fn from(Outcome { endpoint_id, name, deliveries, reason }: Outcome) -> Self {
+impl From<RoutingOutcome> for EventOutcome {
+    fn from(RoutingOutcome { endpoint_id, name, deliveries, reason }: RoutingOutcome) -> Self {
         let deliveries = deliveries.into_iter().map(|delivery| EventDelivery {
             delivery_id: delivery.delivery_id,
             webhook_name: delivery.webhook_name,

@@ -122,8 +122,5 @@ async fn start(system: &App, caller: Caller) -> Result<String, AppError> {
 }
 
 fn new_secret() -> Result<String, AppError> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| AppError::unavailable(format!("Cannot generate a secret: {error}.")))?;
-    Ok(URL_SAFE_NO_PAD.encode(bytes))
+    Ok(URL_SAFE_NO_PAD.encode(surehook_outbox::internal::random_key()?))
 }

@@ -8,24 +8,25 @@ use surehook_outbox::store::{DatabaseError, Transaction};
 use uuid::Uuid;
 
 use super::numbering::Numbering;
-use crate::model::cursor::{HighWater, Place};
+pub use crate::compat::in_accept::*;
+use crate::model::cursor::{HighWater, Position};
 use crate::model::event::EVENT_TYPE;
 use crate::payload::facts::Limits;
 use crate::payload::native::{Numbers, Push, event_id, render_with_urls};
 use crate::routing::{EventRouter, warnings};
-use crate::store::announce::{Advance, Advanced, advance_refs};
+use crate::store::cursors::{Advance, Advanced, advance_refs};
 use crate::store::repositories::RepositoryState;
 use crate::store::sequence::{self, LockedRepository};
 
 /// A ref update to record.
 #[derive(Clone, Copy, Debug)]
-pub struct Step<'a> {
+pub struct RefUpdate<'a> {
     /// The content of the event.
     pub push: Push<'a>,
     /// The number of the update within its ref.
     pub seq: i64,
     /// The cursor's position after the update.
-    pub place: Place,
+    pub place: Position,
 }
 
 /// The outcome of [`accept_push`].
@@ -51,20 +52,20 @@ pub enum Accepted {
 pub async fn accept_push(
     transaction: &Transaction<'_>,
     repository_id: Uuid,
-    steps: &[Step<'_>],
+    updates: &[RefUpdate<'_>],
     high_water: Option<HighWater>,
     limits: &Limits,
 ) -> Result<Accepted, DatabaseError> {
     let repository = sequence::lock(transaction, repository_id).await?;
     let numbering = Numbering::from_mark(repository.committed, high_water);
-    accept_locked(transaction, &repository, steps, numbering, limits).await
+    accept_locked(transaction, &repository, updates, numbering, limits).await
 }
 
 /// Like [`accept_push`], for a caller that has locked the repository and chosen the numbering.
 pub(super) async fn accept_locked(
     transaction: &Transaction<'_>,
     repository: &LockedRepository,
-    steps: &[Step<'_>],
+    updates: &[RefUpdate<'_>],
     numbering: Numbering,
     limits: &Limits,
 ) -> Result<Accepted, DatabaseError> {
@@ -72,7 +73,7 @@ pub(super) async fn accept_locked(
     if let Some(state) = repository.state.filter(|state| !state.is_followed()) {
         return Ok(Accepted::Refused(state));
     }
-    let advances: Vec<Advance<'_>> = steps.iter().map(Step::advance).collect();
+    let advances: Vec<Advance<'_>> = updates.iter().map(RefUpdate::advance).collect();
     if advance_refs(transaction, repository.id, &advances).await? == Advanced::Raced {
         return Ok(Accepted::Raced);
     }
@@ -85,9 +86,10 @@ pub(super) async fn accept_locked(
             Uuid::new_v4()
         }
     };
-    let event_ids = enqueue(transaction, repository, steps, epoch, limits).await?;
-    let high_water = HighWater { sequence: repository.committed.sequence + steps.len() as i64, epoch };
-    let commit = steps.iter().rev().filter(|step| !step.push.after.is_null()).find_map(|step| step.push.facts.head_id);
+    let event_ids = enqueue(transaction, repository, updates, epoch, limits).await?;
+    let high_water = HighWater { sequence: repository.committed.sequence + updates.len() as i64, epoch };
+    let commit =
+        updates.iter().rev().filter(|update| !update.push.after.is_null()).find_map(|update| update.push.facts.head_id);
     sequence::advance(transaction, repository.id, high_water, commit).await?;
     Ok(Accepted::Written { high_water, event_ids })
 }
@@ -96,15 +98,15 @@ pub(super) async fn accept_locked(
 async fn enqueue(
     transaction: &Transaction<'_>,
     repository: &LockedRepository,
-    steps: &[Step<'_>],
+    updates: &[RefUpdate<'_>],
     sequence_epoch: Uuid,
     limits: &Limits,
 ) -> Result<Vec<Uuid>, DatabaseError> {
     let (aggregate_id, repository_name) = (repository.id.to_string(), repository.identity.name.as_str());
-    let mut rendered = Vec::with_capacity(steps.len());
-    for (step, sequence) in steps.iter().zip(repository.committed.sequence + 1..) {
-        let numbers = Numbers { event_id: step.event_id(repository.id), sequence, sequence_epoch, repository_name };
-        rendered.push((numbers.event_id, render_with_urls(&step.push, &numbers, Some(&repository.identity), limits)));
+    let mut rendered = Vec::with_capacity(updates.len());
+    for (update, sequence) in updates.iter().zip(repository.committed.sequence + 1..) {
+        let numbers = Numbers { event_id: update.event_id(repository.id), sequence, sequence_epoch, repository_name };
+        rendered.push((numbers.event_id, render_with_urls(&update.push, &numbers, Some(&repository.identity), limits)));
     }
     let events: Vec<NewEvent<'_>> = rendered
         .iter()
@@ -117,19 +119,19 @@ async fn enqueue(
             ..NewEvent::default()
         })
         .collect();
-    let refs: Vec<&[u8]> = steps.iter().map(|step| step.push.name).collect();
+    let refs: Vec<&[u8]> = updates.iter().map(|update| update.push.name).collect();
     warnings::log_review_refs(transaction, repository.id, &refs).await?;
     enqueue_routed(transaction, &EventRouter, &events, &[]).await?;
     Ok(rendered.iter().map(|(id, _)| *id).collect())
 }
 
-impl<'a> Step<'a> {
+impl<'a> RefUpdate<'a> {
     pub(super) fn event_id(&self, repository_id: Uuid) -> Uuid {
         event_id(repository_id, self.push.name, self.seq, self.push.before, self.push.after)
     }
 
     fn advance(&self) -> Advance<'a> {
         let Push { name, before, after, .. } = self.push;
-        Advance { name, before, after, seq: self.seq, place: self.place }
+        Advance { name, before, after, seq: self.seq, position: self.place }
     }
 }

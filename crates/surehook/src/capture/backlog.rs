@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 
 use gix::ObjectId;
 
-use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedStep};
+use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedUpdate};
 use super::transitions::{RefTransition, Transition};
 use crate::model::cursor::{Cursor, HighWater};
 use crate::payload::facts::{Facts, Limits, Update, read_update};
@@ -13,7 +13,7 @@ use crate::payload::known::KnownCommits;
 use crate::payload::objects::Objects;
 
 /// The most ref updates in one transaction.
-const STEPS_MAX: usize = 1_000;
+const UPDATES_MAX: usize = 1_000;
 /// The first refs of a push list the new commits that they share. Later ones leave out what earlier ones brought, so that a
 /// mirror push does not walk the whole history once for each branch.
 const INDEPENDENT_REFS_MAX: usize = 32;
@@ -52,40 +52,40 @@ impl Backlog {
     /// The updates of this batch and of all later ones.
     pub(super) fn updates(&self) -> impl Iterator<Item = &RefTransition> {
         let batch = self.batch.steps.iter().map(|prepared| &prepared.step);
-        batch.chain(self.current.updates.iter().map(|(step, _)| step)).chain(self.later.iter().flatten())
+        batch.chain(self.current.updates.iter().map(|(update, _)| update)).chain(self.later.iter().flatten())
     }
 
     /// Moves updates into the batch until it is full. Blocking.
     pub(super) fn fill(&mut self, repository: &gix::Repository, limits: &Limits, cache: &FactsCache) {
         let mut objects = Objects::new(repository);
-        let mut read = |step: &RefTransition, known: &mut KnownCommits| {
-            let update = Update { name: &step.name, before: step.transition.before, after: step.transition.after };
+        let mut read = |update: &RefTransition, known: &mut KnownCommits| {
+            let range = Update { name: &update.name, before: update.transition.before, after: update.transition.after };
             let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
-            let entry = cache.entry((step.name.clone(), update.before, update.after));
-            Arc::clone(entry.or_insert_with(|| Arc::new(read_update(&mut objects, update, known, limits))))
+            let entry = cache.entry((update.name.clone(), range.before, range.after));
+            Arc::clone(entry.or_insert_with(|| Arc::new(read_update(&mut objects, range, known, limits))))
         };
-        let mut bytes: usize = self.batch.steps.iter().map(|step| step.facts.bytes()).sum();
-        while self.batch.steps.len() < STEPS_MAX && bytes <= FACTS_BYTES {
+        let mut bytes: usize = self.batch.steps.iter().map(|update| update.facts.bytes()).sum();
+        while self.batch.steps.len() < UPDATES_MAX && bytes <= FACTS_BYTES {
             if self.current.updates.is_empty() || self.current.prepared >= INDEPENDENT_REFS_MAX {
                 self.known.add(self.current.values.drain(..));
             }
             if self.current.updates.is_empty() {
                 self.start_next_push(&mut read);
             }
-            let Some((step, facts)) = self.current.updates.pop_front() else { break };
-            let facts = facts.unwrap_or_else(|| read(&step, &mut self.known));
+            let Some((update, facts)) = self.current.updates.pop_front() else { break };
+            let facts = facts.unwrap_or_else(|| read(&update, &mut self.known));
             bytes += facts.bytes();
             self.current.prepared += 1;
-            self.current.values.extend([step.transition.before, step.transition.after]);
-            let seq = self.seqs.entry(step.name.clone()).or_default();
+            self.current.values.extend([update.transition.before, update.transition.after]);
+            let seq = self.seqs.entry(update.name.clone()).or_default();
             *seq += 1;
-            self.batch.steps.push(PreparedStep { seq: *seq, facts, step });
+            self.batch.steps.push(PreparedUpdate { seq: *seq, facts, step: update });
         }
         self.batch.more = !self.current.updates.is_empty() || !self.later.is_empty();
     }
 
     /// Removes and returns the first `count` updates, which were committed with numbers up to `last`.
-    pub(super) fn remove_committed(&mut self, count: usize, last: HighWater) -> impl Iterator<Item = PreparedStep> {
+    pub(super) fn remove_committed(&mut self, count: usize, last: HighWater) -> impl Iterator<Item = PreparedUpdate> {
         self.batch.high_water = Some(last);
         self.batch.steps.drain(..count)
     }
@@ -95,14 +95,14 @@ impl Backlog {
     }
 
     fn start_next_push(&mut self, mut read: impl FnMut(&RefTransition, &mut KnownCommits) -> Arc<Facts>) {
-        let mut updates: Vec<_> = self.later.pop_front().into_iter().flatten().map(|step| (step, None)).collect();
+        let mut updates: Vec<_> = self.later.pop_front().into_iter().flatten().map(|update| (update, None)).collect();
         let default_ref = self.batch.default_branch.as_deref().map(|branch| [b"refs/heads/", branch].concat());
         // The commits of the default branch are its own, wherever its name sorts among the refs pushed with it.
-        if let Some(at) = updates.iter().position(|(step, _)| Some(&step.name) == default_ref.as_ref()) {
-            let (step, facts) = &mut updates[at];
-            *facts = Some(read(step, &mut self.known));
-            self.known.add([step.transition.after]);
-            if at >= INDEPENDENT_REFS_MAX && step.transition.before.is_null() {
+        if let Some(at) = updates.iter().position(|(update, _)| Some(&update.name) == default_ref.as_ref()) {
+            let (update, facts) = &mut updates[at];
+            *facts = Some(read(update, &mut self.known));
+            self.known.add([update.transition.after]);
+            if at >= INDEPENDENT_REFS_MAX && update.transition.before.is_null() {
                 // If the capture were interrupted, the other refs of the push would already count as known.
                 updates[..=at].rotate_right(1);
             }
@@ -113,22 +113,22 @@ impl Backlog {
 
 /// Reflogs do not say which updates were one push. This groups consecutive updates of different refs that the same person
 /// made at most a second apart. Deletions list no commits and stay by themselves.
-fn group_by_push(steps: Vec<RefTransition>) -> Vec<Vec<RefTransition>> {
+fn group_by_push(updates: Vec<RefTransition>) -> Vec<Vec<RefTransition>> {
     let belong_together = |a: &Transition, b: &Transition| {
         let seconds_apart = a.seconds.unwrap_or(0).abs_diff(b.seconds.unwrap_or(0));
         a.identity == b.identity && seconds_apart <= 1 && !a.after.is_null() && !b.after.is_null()
     };
     let mut pushes: Vec<Vec<RefTransition>> = Vec::new();
     let mut names = BTreeSet::new();
-    for step in steps {
+    for update in updates {
         if let Some(push) = pushes.last_mut()
-            && push.last().is_some_and(|last| belong_together(&last.transition, &step.transition))
-            && names.insert(step.name.clone())
+            && push.last().is_some_and(|last| belong_together(&last.transition, &update.transition))
+            && names.insert(update.name.clone())
         {
-            push.push(step);
+            push.push(update);
         } else {
-            names = BTreeSet::from([step.name.clone()]);
-            pushes.push(vec![step]);
+            names = BTreeSet::from([update.name.clone()]);
+            pushes.push(vec![update]);
         }
     }
     pushes

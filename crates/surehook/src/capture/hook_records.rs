@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use surehook_outbox::store::Sql;
 
-use super::announce::AnnounceError;
+use super::capturer::CaptureError;
 use super::run::Run;
 use crate::config::urls;
 use crate::git::hooks::records::Records;
@@ -13,12 +13,12 @@ use crate::store::repositories::Origin;
 
 impl Run<'_> {
     /// Reads the records, and keeps them for the commit phase.
-    pub(super) async fn read_hook_records(&self) -> Result<Arc<Records>, AnnounceError> {
+    pub(super) async fn read_hook_records(&self) -> Result<Arc<Records>, CaptureError> {
         if self.repository.origin == Origin::Hosted {
             return Ok(Arc::default());
         }
         let records = Arc::new(self.read_as_owner(|git_dir| Ok(Records::read(git_dir))).await?);
-        self.noted().hook_records = Arc::clone(&records);
+        self.push_records.lock().hook_records = Arc::clone(&records);
         Ok(records)
     }
 
@@ -28,19 +28,19 @@ impl Run<'_> {
         &self,
         records: &Records,
         transaction: Option<&impl Sql>,
-    ) -> Result<(), AnnounceError> {
+    ) -> Result<(), CaptureError> {
         let Some(record) = records.forge(&self.git_dir) else { return Ok(()) };
         let url = urls::public_url(&record.url).ok().filter(|url| !url.is_empty());
         let detected = identity::Detected { url: url.as_deref(), path: &record.path, forge_id: record.forge_id };
         match transaction {
             Some(transaction) => detected.save(transaction, &self.repository).await?,
-            None => detected.save(&self.announcer.database.session().await?, &self.repository).await?,
+            None => detected.save(&self.capturer.database.session().await?, &self.repository).await?,
         }
         Ok(())
     }
 
     /// Deletes the expired files among records that were read before a complete capture.
-    pub(super) async fn expire_hook_records(&self, records: Arc<Records>) -> Result<(), AnnounceError> {
+    pub(super) async fn expire_hook_records(&self, records: Arc<Records>) -> Result<(), CaptureError> {
         if records.expired.is_empty() {
             return Ok(());
         }

@@ -10,14 +10,14 @@ use std::time::SystemTime;
 use gix::ObjectId;
 use jiff::Timestamp;
 
-use super::reflog::{Log, Place, Update};
+use super::reflog::{Log, Position, Update};
 use super::refs::{open_file, read_packed, ref_path};
 use super::snapshot::{self, log_path};
 use crate::git::hooks::records::Records;
 use crate::git::scope::RefScope;
 
 /// A value and reflog position for each ref. A ref that has none is captured from the start of its reflog.
-pub(crate) type Cursors = BTreeMap<Vec<u8>, (ObjectId, Place)>;
+pub(crate) type Cursors = BTreeMap<Vec<u8>, (ObjectId, Position)>;
 
 /// The refs that a repository inherited.
 pub(crate) enum Inherited {
@@ -77,10 +77,10 @@ pub(crate) fn is_unfinished_clone(repository: &gix::Repository) -> bool {
 /// Finds the point at which a copy's ref diverged from the original's, given both reflogs and further values that the
 /// original's ref has had. Returns `None` if they have nothing in common.
 fn cursor_when_copied(
-    current: (ObjectId, Place),
-    [copy, original]: &[Vec<(Update, Place)>; 2],
+    current: (ObjectId, Position),
+    [copy, original]: &[Vec<(Update, Position)>; 2],
     values: &[ObjectId],
-) -> Option<(ObjectId, Place)> {
+) -> Option<(ObjectId, Position)> {
     let is_inherited = |value: ObjectId| {
         values.contains(&value) || original.iter().any(|(update, _)| update.old == value || update.new == value)
     };
@@ -89,13 +89,13 @@ fn cursor_when_copied(
         return Some(current);
     }
     let last_shared = copy.iter().rposition(|(ours, _)| original.iter().any(|(theirs, _)| ours == theirs));
-    let (next, place) = last_shared.map_or((0, Place::START), |index| (index + 1, copy[index].1));
-    let cursor = copy.get(next).map_or(current, |(first_own, _)| (first_own.old, place));
+    let (next, position) = last_shared.map_or((0, Position::START), |index| (index + 1, copy[index].1));
+    let cursor = copy.get(next).map_or(current, |(first_own, _)| (first_own.old, position));
     (!cursor.0.is_null() && is_inherited(cursor.0)).then_some(cursor)
 }
 
 /// The valid lines of a ref's reflog, oldest first. Empty if it is missing or unreadable.
-fn logged_updates(git_dir: &Path, name: &[u8], kind: gix::hash::Kind) -> Vec<(Update, Place)> {
+fn logged_updates(git_dir: &Path, name: &[u8], kind: gix::hash::Kind) -> Vec<(Update, Position)> {
     let log = open_file(&log_path(git_dir, name)).and_then(|file| Log::read(&file, None, kind)).unwrap_or(Log::EMPTY);
     log.lines.into_iter().filter_map(|line| Some((line.update?, line.place))).collect()
 }
@@ -104,19 +104,19 @@ fn logged_updates(git_dir: &Path, name: &[u8], kind: gix::hash::Kind) -> Vec<(Up
 fn rewind(
     git_dir: &Path,
     name: &[u8],
-    (value, place): (ObjectId, Place),
+    (value, position): (ObjectId, Position),
     cloned: Option<&ObjectId>,
     start: Timestamp,
-) -> Option<(ObjectId, Place)> {
+) -> Option<(ObjectId, Position)> {
     let written = modified(&ref_path(git_dir, name)).or_else(|| modified(&git_dir.join("packed-refs")));
     if written.is_some_and(|written| written < SystemTime::from(start)) {
-        return Some((value, place));
+        return Some((value, position));
     }
     if logged_updates(git_dir, name, value.kind()).first().is_some_and(|(first, _)| first.seconds < start.as_second()) {
         // Report the current value once, instead of replaying years of history.
-        return Some((cloned.copied().unwrap_or_else(|| value.kind().null()), place));
+        return Some((cloned.copied().unwrap_or_else(|| value.kind().null()), position));
     }
-    cloned.map(|cloned| (*cloned, Place::START))
+    cloned.map(|cloned| (*cloned, Position::START))
 }
 
 /// A clone writes packed-refs and then HEAD, whereas a push writes loose refs. A newer packed-refs may contain pushes.

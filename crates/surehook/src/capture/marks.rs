@@ -3,15 +3,15 @@
 use std::io;
 use std::path::Path;
 
-use super::announce::AnnounceError;
-use super::folder;
+use super::capturer::CaptureError;
+use super::directory;
 use super::reservation::Reservation;
-use super::run::{Run, blocking};
+use super::run::{Run, interrupted};
 use crate::git::owner::Owner;
 use crate::store::repositories::Origin;
 
 impl Run<'_> {
-    pub(super) async fn read_reservation(&self) -> Result<Option<Reservation>, AnnounceError> {
+    pub(super) async fn read_reservation(&self) -> Result<Option<Reservation>, CaptureError> {
         self.read_as_owner(|git_dir| Ok(Reservation::read(git_dir))).await
     }
 
@@ -19,16 +19,16 @@ impl Run<'_> {
     pub(super) async fn write_mark(
         &self,
         write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
-    ) -> Result<(), AnnounceError> {
+    ) -> Result<(), CaptureError> {
         let (git_dir, origin, id) = (self.git_dir.clone(), self.repository.origin, self.repository.repository_id);
-        let written = blocking(move || match origin {
+        let written = crate::blocking::run(move || match origin {
             // A command run by root must leave marks that the server can read.
             Origin::Hosted => Owner::read(&git_dir, || write(&git_dir))?,
             // Leave no file in a repository that was detached in the meantime.
-            Origin::Imported if folder::open(&git_dir, id).is_err() => Ok(()),
+            Origin::Imported if directory::open(&git_dir, id).is_err() => Ok(()),
             Origin::Imported => Owner::of(&git_dir)?.act(|| write(&git_dir)),
         });
-        if let Err(error) = written.await? {
+        if let Err(error) = written.await.map_err(interrupted)? {
             tracing::error!(repository = %self.repository.name, %error, "cannot write the high-water mark");
         }
         Ok(())

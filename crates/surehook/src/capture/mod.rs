@@ -4,21 +4,22 @@
 //! position.
 //!
 //! [`refs`], [`reflog`] and [`snapshot`] read the disk. [`transitions`] derives the updates, [`prepare`] adds their
-//! commits, and [`accept`] writes the events. [`announce`] is the entry point. [`trim`] shortens reflogs, and
+//! commits, and [`accept`] writes the events. [`capturer`] is the entry point. [`trim`] shortens reflogs, and
 //! [`unchanged`] lets a scan skip idle repositories.
 
 pub mod accept;
-pub mod announce;
 mod backlog;
+pub mod capturer;
 mod changes;
 mod commit;
-pub mod folder;
+pub mod directory;
 mod hook_records;
 pub(crate) mod inherited;
 mod marks;
 mod numbering;
 pub mod prepare;
 mod provenance;
+pub mod queue;
 mod read;
 pub mod reflog;
 pub mod refs;
@@ -29,5 +30,6 @@ pub mod snapshot;
 pub mod storage;
 pub mod transitions;
 pub mod trim;
-pub mod turns;
 pub mod unchanged;
+
+pub use crate::compat::in_capture::*;

@@ -34,7 +34,7 @@ impl Numbering {
         committed: HighWater,
         mark: Option<HighWater>,
         reservation: &Reservation,
-        is_honoured: bool,
+        is_reserved_order: bool,
     ) -> Self {
         let reserved_events = reservation.last().sequence - committed.sequence;
         match Self::from_mark(committed, mark) {
@@ -42,7 +42,7 @@ impl Numbering {
             Self::Restored { lost_events: ..=0 } if reservation.last() == committed => Self::NewEpoch,
             Self::Restored { lost_events } => Self::Restored { lost_events: lost_events.max(reserved_events) },
             _ if reservation.committed_before() > committed.sequence => Self::Restored { lost_events: reserved_events },
-            _ if is_honoured => Self::Continue,
+            _ if is_reserved_order => Self::Continue,
             _ => Self::NewEpoch,
         }
     }
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn only_a_lost_commit_counts_as_a_restore() {
         let at = |sequence, epoch| HighWater { sequence, epoch: Uuid::from_u128(epoch) };
-        for (case, mark, reserved, is_honoured, expected) in [
+        for (case, mark, reserved, is_reserved_order, expected) in [
             ("up to date", at(5, 1), at(5, 1), true, Continue),
             ("repeated rollback", at(5, 1), at(6, 1), true, Continue),
             ("unrepeatable rollback", at(5, 1), at(6, 1), false, NewEpoch),
@@ -72,7 +72,7 @@ mod tests {
         ] {
             let reservation = Reservation::new(reserved, &[Uuid::nil()]);
             assert_eq!(
-                Numbering::from_reservation(at(5, 1), Some(mark), &reservation, is_honoured),
+                Numbering::from_reservation(at(5, 1), Some(mark), &reservation, is_reserved_order),
                 expected,
                 "{case}"
             );

@@ -9,9 +9,10 @@ use gix::ObjectId;
 use uuid::Uuid;
 
 use super::backlog::Backlog;
-use super::folder::{self, HighWater};
+use super::directory::{self, HighWater};
 use super::snapshot::{self, Found};
 use super::transitions::{Cursor, Disappearance, RefTransition, Transition, merge};
+pub use crate::compat::in_prepare::*;
 use crate::git::scope::RefScope;
 use crate::payload::facts::{Facts, Limits, Update};
 use crate::payload::objects::Objects;
@@ -23,7 +24,7 @@ pub const FACTS_BYTES: usize = 32 * 1024 * 1024;
 pub type FactsCache = Arc<Mutex<HashMap<(Vec<u8>, ObjectId, ObjectId), Arc<Facts>>>>;
 
 /// The input of [`prepare`].
-pub struct Question<'a> {
+pub struct PrepareRequest<'a> {
     /// The repository's directory.
     pub git_dir: &'a Path,
     /// The id that it must have.
@@ -44,7 +45,7 @@ pub struct Question<'a> {
 
 /// A ref update with its commits.
 #[derive(Clone, Debug)]
-pub struct PreparedStep {
+pub struct PreparedUpdate {
     /// The update and its ref.
     pub step: RefTransition,
     /// Its number within its ref.
@@ -57,7 +58,7 @@ pub struct PreparedStep {
 #[derive(Debug, Default)]
 pub struct Prepared {
     /// The updates, in event order.
-    pub steps: Vec<PreparedStep>,
+    pub steps: Vec<PreparedUpdate>,
     /// Whether further updates remain.
     pub more: bool,
     /// Moved reflog positions, and refs that were unreadable or still changing.
@@ -70,7 +71,7 @@ pub struct Prepared {
 
 /// Why a repository cannot be captured.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum PrepareError {
     /// The directory is missing or unreadable, or contains a different repository.
     Unavailable(String),
     /// So many refs are gone that an operator must confirm it.
@@ -78,8 +79,8 @@ pub enum Doubt {
 }
 
 /// Reads the next ref updates. The repository's identity is verified before and after, to detect an unmounted volume.
-pub fn prepare(question: &Question<'_>, limits: &Limits, cache: &FactsCache) -> Result<Prepared, Doubt> {
-    Ok(Differences::read(question, None)?.into_backlog(question, limits, cache)?.batch)
+pub fn prepare(request: &PrepareRequest<'_>, limits: &Limits, cache: &FactsCache) -> Result<Prepared, PrepareError> {
+    Ok(Differences::read(request, None)?.into_backlog(request, limits, cache)?.batch)
 }
 
 /// The uncaptured updates of a repository, before their commits are read.
@@ -90,17 +91,17 @@ pub(super) struct Differences {
 
 impl Differences {
     /// Compares the refs in `names`, or else all refs, with their cursors.
-    pub(super) fn read(question: &Question<'_>, names: Option<&[Vec<u8>]>) -> Result<Self, Doubt> {
-        let Question { git_dir, cursors, deletions, .. } = *question;
-        let repository = open(question)?;
+    pub(super) fn read(request: &PrepareRequest<'_>, names: Option<&[Vec<u8>]>) -> Result<Self, PrepareError> {
+        let PrepareRequest { git_dir, cursors, deletions, .. } = *request;
+        let repository = open(request)?;
         let (kind, scope) = (repository.object_hash(), RefScope::of(&repository));
         let found = match names {
-            Some(names) => snapshot::look_at(git_dir, kind, scope, names, cursors, deletions),
-            None => snapshot::look_within(git_dir, kind, scope, cursors, deletions),
+            Some(names) => snapshot::scan_refs(git_dir, kind, scope, names, cursors, deletions),
+            None => snapshot::scan_within(git_dir, kind, scope, cursors, deletions),
         };
-        open(question)?;
+        open(request)?;
         match found.unreadable {
-            Some(reason) => Err(Doubt::Unavailable(format!("its refs cannot be read: {reason}"))),
+            Some(reason) => Err(PrepareError::Unavailable(format!("its refs cannot be read: {reason}"))),
             None => Ok(Self { repository, found }),
         }
     }
@@ -118,51 +119,53 @@ impl Differences {
     /// Syncs the updated refs to disk and prepares the first batch.
     pub(super) fn into_backlog(
         self,
-        question: &Question<'_>,
+        request: &PrepareRequest<'_>,
         limits: &Limits,
         cache: &FactsCache,
-    ) -> Result<Backlog, Doubt> {
+    ) -> Result<Backlog, PrepareError> {
         let Self { repository, mut found } = self;
         if let Some(Disappearance::Mass { known, gone }) = found.disappearance
-            && !question.confirmed
+            && !request.confirmed
         {
-            return Err(Doubt::Held(format!("{gone} of {known} refs disappeared at once")));
+            return Err(PrepareError::Held(format!("{gone} of {known} refs disappeared at once")));
         }
         let mut chains = std::mem::take(&mut found.chains);
-        chains.retain(|name, _| match question.only {
+        chains.retain(|name, _| match request.only {
             Some(only) => name == only,
-            None => !question.aside.contains(name),
+            None => !request.aside.contains(name),
         });
         if !chains.is_empty() {
-            folder::make_lasting(question.git_dir, chains.keys().map(Vec::as_slice))
-                .map_err(|error| Doubt::Unavailable(format!("cannot sync the refs to disk: {error}")))?;
+            directory::sync_refs(request.git_dir, chains.keys().map(Vec::as_slice))
+                .map_err(|error| PrepareError::Unavailable(format!("cannot sync the refs to disk: {error}")))?;
         }
         let batch = Prepared {
-            high_water: folder::read_high_water(question.git_dir),
-            default_branch: folder::default_branch(question.git_dir),
+            high_water: directory::read_high_water(request.git_dir),
+            default_branch: directory::default_branch(request.git_dir),
             found,
             ..Prepared::default()
         };
-        let mut backlog = Backlog::new(batch, merge(chains), question.cursors);
+        let mut backlog = Backlog::new(batch, merge(chains), request.cursors);
         backlog.fill(&repository, limits, cache);
         Ok(backlog)
     }
 }
 
 /// Reads the current value and reflog position of each ref, for use as initial cursors.
-pub fn baseline(question: &Question<'_>) -> Result<BTreeMap<Vec<u8>, (ObjectId, super::reflog::Place)>, Doubt> {
-    let repository = open(question)?;
-    snapshot::baseline(question.git_dir, repository.object_hash()).map_err(Doubt::Unavailable)
+pub fn baseline(
+    request: &PrepareRequest<'_>,
+) -> Result<BTreeMap<Vec<u8>, (ObjectId, super::reflog::Position)>, PrepareError> {
+    let repository = open(request)?;
+    snapshot::baseline(request.git_dir, repository.object_hash()).map_err(PrepareError::Unavailable)
 }
 
-fn open(question: &Question<'_>) -> Result<gix::Repository, Doubt> {
-    let repository = folder::open(question.git_dir, question.repository_id).map_err(Doubt::Unavailable)?;
+fn open(request: &PrepareRequest<'_>) -> Result<gix::Repository, PrepareError> {
+    let repository = directory::open(request.git_dir, request.repository_id).map_err(PrepareError::Unavailable)?;
     let format = repository.object_hash().to_string();
-    if format != question.object_format {
-        return Err(Doubt::Unavailable(format!(
+    if format != request.object_format {
+        return Err(PrepareError::Unavailable(format!(
             "{} has object format {format}, not {}",
-            question.git_dir.display(),
-            question.object_format
+            request.git_dir.display(),
+            request.object_format
         )));
     }
     Ok(repository)

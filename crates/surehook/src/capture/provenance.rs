@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::prepare::PreparedStep;
-use super::read::Noted;
+use super::prepare::PreparedUpdate;
+use super::read::PushRecords;
 use super::transitions::{Evidence, RefTransition};
 use crate::model::push::NotedPush;
 use crate::payload::facts::Person;
@@ -22,10 +22,10 @@ impl<'n> Provenance<'n> {
     /// A fetch shows only the latest value of a ref, not who pushed it or in how many steps.
     pub(super) const FETCHED: Self = Self { pusher: None, options: &[], reconstructed: true };
 
-    pub(super) fn of(prepared: &PreparedStep, noted: &'n Noted) -> Self {
+    pub(super) fn of(prepared: &PreparedUpdate, push_records: &'n PushRecords) -> Self {
         let RefTransition { name, transition } = &prepared.step;
-        let push = push_of(prepared, &noted.pushes);
-        let hook = noted.hook_records.find(name, transition.after, transition.seconds);
+        let push = push_of(prepared, &push_records.pushes);
+        let hook = push_records.hook_records.find(name, transition.after, transition.seconds);
         let from_push = push.and_then(|push| push.pusher.clone()).map(|name| Person { name, email: None });
         let from_hook = || {
             let record = hook.as_ref().map(|hook| hook.record).filter(|record| !record.pusher.is_empty())?;
@@ -52,14 +52,14 @@ impl<'n> Provenance<'n> {
 }
 
 /// The push that requested this update. Among several, prefers the one whose pusher is in the reflog, then the newest.
-fn push_of<'p>(prepared: &PreparedStep, pushes: &'p [Arc<NotedPush>]) -> Option<&'p NotedPush> {
+fn push_of<'p>(prepared: &PreparedUpdate, pushes: &'p [Arc<NotedPush>]) -> Option<&'p NotedPush> {
     let RefTransition { name, transition } = &prepared.step;
-    let mut asked =
+    let mut requested =
         pushes.iter().map(AsRef::as_ref).filter(|push: &&NotedPush| push.updates.get(name) == Some(&transition.after));
     // git leaves out some of the punctuation.
     let plain = |name: &[u8]| name.iter().copied().filter(u8::is_ascii_alphanumeric).collect::<Vec<u8>>();
     let who = transition.identity.as_ref().map(|identity| plain(&identity.name));
-    let newest = asked.next()?;
-    let is_in_the_log = |push: &&NotedPush| push.pusher.as_deref().map(|name| plain(name.as_bytes())) == who;
-    std::iter::once(newest).chain(asked).find(is_in_the_log).or(Some(newest))
+    let newest = requested.next()?;
+    let matches_reflog = |push: &&NotedPush| push.pusher.as_deref().map(|name| plain(name.as_bytes())) == who;
+    std::iter::once(newest).chain(requested).find(matches_reflog).or(Some(newest))
 }

@@ -8,7 +8,8 @@ use std::io;
 use gix::ObjectId;
 use sha2::{Digest, Sha256};
 
-pub use crate::model::cursor::Place;
+pub use crate::compat::in_reflog::*;
+pub use crate::model::cursor::Position;
 
 /// How many bytes are read at once.
 pub(crate) const BLOCK_BYTES: usize = 16 * 1024;
@@ -39,7 +40,7 @@ pub struct Update {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// The position of its end.
-    pub place: Place,
+    pub place: Position,
     /// Its content; `None` if it is malformed.
     pub update: Option<Update>,
 }
@@ -48,7 +49,7 @@ pub struct Line {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begins {
     /// After the requested position, which may have moved to another offset.
-    AfterPlace(Place),
+    AfterPlace(Position),
     /// At the first line, because the position was not given or not found.
     AtFirstLine,
 }
@@ -94,68 +95,69 @@ impl Source for std::fs::File {
 
 impl Log {
     /// An empty or missing reflog.
-    pub const EMPTY: Self = Self { begins: Begins::AfterPlace(Place::START), lines: Vec::new() };
+    pub const EMPTY: Self = Self { begins: Begins::AfterPlace(Position::START), lines: Vec::new() };
 
-    /// Reads the lines after `place`, or all lines if it cannot be found.
+    /// Reads the lines after `position`, or all lines if it cannot be found.
     ///
     /// If the line at that offset has changed, the reflog was rewritten. Rewriting only removes lines, so the position
     /// is the last identical line at or before the old offset. A match is ignored if the reflog now starts with a
     /// different creation in the same second: a script that deletes and recreates a ref can write identical lines.
-    pub fn read<S: Source + ?Sized>(source: &S, place: Option<Place>, kind: gix::hash::Kind) -> io::Result<Self> {
+    pub fn read<S: Source + ?Sized>(source: &S, position: Option<Position>, kind: gix::hash::Kind) -> io::Result<Self> {
         let mut log = Self { begins: Begins::AtFirstLine, lines: Vec::new() };
         let first = first_line(source)?;
         let birth_hash = first.as_deref().map(hash);
         let mut from = 0;
         let mut wanted = None;
-        match place {
+        match position {
             Some(found) if is_line_unchanged(source, first.as_deref(), &found, kind)? => {
-                log.begins = Begins::AfterPlace(if found.offset == 0 { found } else { Place { birth_hash, ..found } });
+                log.begins =
+                    Begins::AfterPlace(if found.offset == 0 { found } else { Position { birth_hash, ..found } });
                 from = found.offset;
             }
             other => wanted = other,
         }
         each_line(source, from, |end, text| {
-            let place = Place { offset: end, line_hash: Some(hash(text)), birth_hash };
+            let position = Position { offset: end, line_hash: Some(hash(text)), birth_hash };
             if let Some(wanted) = wanted
-                && place.line_hash == wanted.line_hash
+                && position.line_hash == wanted.line_hash
                 && (end <= wanted.offset || log.begins == Begins::AtFirstLine)
                 && !is_recreated(first.as_deref(), &wanted, text, kind)
             {
-                log.begins = Begins::AfterPlace(place);
+                log.begins = Begins::AfterPlace(position);
                 log.lines.clear();
             } else {
-                log.lines.push(Line { place, update: parse(text, kind) });
+                log.lines.push(Line { place: position, update: parse(text, kind) });
             }
         })?;
         Ok(log)
     }
 }
 
-/// Whether a reflog of `bytes` bytes ends exactly at `place`, so that all of it is captured.
-pub fn is_all_told<S: Source + ?Sized>(
+/// Whether a reflog of `bytes` bytes ends exactly at `position`, so that all of it is captured.
+pub fn is_fully_captured<S: Source + ?Sized>(
     source: &S,
     bytes: u64,
-    place: &Place,
+    position: &Position,
     kind: gix::hash::Kind,
 ) -> io::Result<bool> {
-    Ok(bytes == place.offset && is_line_unchanged(source, first_line(source)?.as_deref(), place, kind)?)
+    Ok(bytes == position.offset && is_line_unchanged(source, first_line(source)?.as_deref(), position, kind)?)
 }
 
-/// Whether the line that ends at `place` is unchanged.
+/// Whether the line that ends at `position` is unchanged.
 fn is_line_unchanged<S: Source + ?Sized>(
     source: &S,
     first: Option<&[u8]>,
-    place: &Place,
+    position: &Position,
     kind: gix::hash::Kind,
 ) -> io::Result<bool> {
-    let Some(expected) = place.line_hash else { return Ok(place.offset == 0) };
-    let line = line_before(source, place.offset)?;
-    Ok(line.is_some_and(|line| hash(&line) == expected && !is_recreated(first, place, &line, kind)))
+    let Some(expected) = position.line_hash else { return Ok(position.offset == 0) };
+    let line = line_before(source, position.offset)?;
+    Ok(line.is_some_and(|line| hash(&line) == expected && !is_recreated(first, position, &line, kind)))
 }
 
-/// Whether the reflog starts with a different creation than `place` recorded, dated no earlier than `line`.
-fn is_recreated(first: Option<&[u8]>, place: &Place, line: &[u8], kind: gix::hash::Kind) -> bool {
-    let (Some(first), Some(birth)) = (first, place.birth_hash) else { return false };
+/// Whether the reflog starts with a different creation than `position` recorded, dated no earlier than `line`.
+fn is_recreated(first: Option<&[u8]>, position: &Position, line: &[u8], kind: gix::hash::Kind) -> bool {
+    let (Some(first), Some(birth)) = (first, position.birth_hash) else { return false };
     first != line
         && hash(first) != birth
         && match (parse(first, kind), parse(line, kind)) {
@@ -320,44 +322,44 @@ mod tests {
         let mut bytes = line(A, B, 1);
         bytes.extend_from_slice(&line(B, A, 2));
         bytes.pop();
-        let log = Log::read(bytes.as_slice(), Some(Place::START), KIND).unwrap();
+        let log = Log::read(bytes.as_slice(), Some(Position::START), KIND).unwrap();
         assert_eq!(log.lines.len(), 1);
-        assert_eq!(log.begins, Begins::AfterPlace(Place::START));
+        assert_eq!(log.begins, Begins::AfterPlace(Position::START));
     }
 
     #[test]
-    fn the_place_is_found_where_it_was_or_where_it_moved_to() {
+    fn position_is_found_in_unchanged_and_trimmed_logs() {
         let (one, two, three) = (line(A, B, 1), line(B, A, 2), line(A, B, 3));
         let bytes = [one.clone(), two.clone(), three.clone()].concat();
         let all = Log::read(bytes.as_slice(), None, KIND).unwrap();
         assert_eq!((all.begins, all.lines.len()), (Begins::AtFirstLine, 3));
-        let place = all.lines[1].place;
-        let after = Log::read(bytes.as_slice(), Some(place), KIND).unwrap();
-        assert_eq!((after.begins, after.lines.len()), (Begins::AfterPlace(place), 1));
+        let position = all.lines[1].place;
+        let after = Log::read(bytes.as_slice(), Some(position), KIND).unwrap();
+        assert_eq!((after.begins, after.lines.len()), (Begins::AfterPlace(position), 1));
         let trimmed = [two.clone(), three.clone()].concat();
-        let moved = Log::read(trimmed.as_slice(), Some(place), KIND).unwrap();
-        let there = Place { offset: two.len() as u64, birth_hash: place.line_hash, ..place };
-        assert_eq!((moved.begins, moved.lines.len()), (Begins::AfterPlace(there), 1));
-        let gone = Log::read(three.as_slice(), Some(place), KIND).unwrap();
+        let moved = Log::read(trimmed.as_slice(), Some(position), KIND).unwrap();
+        let stored = Position { offset: two.len() as u64, birth_hash: position.line_hash, ..position };
+        assert_eq!((moved.begins, moved.lines.len()), (Begins::AfterPlace(stored), 1));
+        let gone = Log::read(three.as_slice(), Some(position), KIND).unwrap();
         assert_eq!((gone.begins, gone.lines.len()), (Begins::AtFirstLine, 1));
     }
 
     #[test]
     fn an_identical_line_of_a_recreated_ref_does_not_match() {
         let zeros = "0".repeat(40);
-        let first_life = [line(&zeros, A, 5), line(A, B, 5), line(B, A, 5)].concat();
-        let place = Log::read(first_life.as_slice(), None, KIND).unwrap().lines[2].place;
-        let second_life = [line(&zeros, B, 5), line(B, A, 5)].concat();
-        let log = Log::read(second_life.as_slice(), Some(place), KIND).unwrap();
+        let original = [line(&zeros, A, 5), line(A, B, 5), line(B, A, 5)].concat();
+        let position = Log::read(original.as_slice(), None, KIND).unwrap().lines[2].place;
+        let recreated = [line(&zeros, B, 5), line(B, A, 5)].concat();
+        let log = Log::read(recreated.as_slice(), Some(position), KIND).unwrap();
         assert_eq!((log.begins, log.lines.len()), (Begins::AtFirstLine, 2));
         // gc has taken a line out of the middle of an old log.
         let thinned = [line(&zeros, A, 5), line(B, A, 5), line(A, B, 6)].concat();
-        let log = Log::read(thinned.as_slice(), Some(place), KIND).unwrap();
+        let log = Log::read(thinned.as_slice(), Some(position), KIND).unwrap();
         assert_eq!(log.lines.len(), 1);
     }
 
     #[test]
-    fn long_lines_and_long_logs_cross_the_blocks() {
+    fn lines_that_span_blocks_are_read_whole() {
         let mut bytes = Vec::new();
         let mut ends = Vec::new();
         for number in 0..40_u32 {
@@ -369,8 +371,8 @@ mod tests {
         let log = Log::read(bytes.as_slice(), None, KIND).unwrap();
         assert_eq!(log.lines.iter().map(|line| line.place.offset).collect::<Vec<_>>(), ends);
         for line in &log.lines {
-            let there = line_before(bytes.as_slice(), line.place.offset).unwrap().unwrap();
-            assert_eq!(line.place.line_hash, Some(hash(&there)));
+            let stored = line_before(bytes.as_slice(), line.place.offset).unwrap().unwrap();
+            assert_eq!(line.place.line_hash, Some(hash(&stored)));
         }
     }
 }

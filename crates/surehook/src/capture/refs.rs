@@ -36,7 +36,7 @@ pub enum RefState {
 pub struct Refs {
     found: BTreeMap<Vec<u8>, RefState>,
     /// Name prefixes that could not be read, with the reason. The empty prefix represents packed-refs.
-    doubts: Vec<(Vec<u8>, String)>,
+    read_errors: Vec<(Vec<u8>, String)>,
 }
 
 impl Refs {
@@ -51,7 +51,7 @@ impl Refs {
                     refs.found.entry(name).or_insert_with(|| packed_state(git_dir, value));
                 }
             }
-            Err(reason) => refs.doubts.push((Vec::new(), reason)),
+            Err(reason) => refs.read_errors.push((Vec::new(), reason)),
         }
         refs
     }
@@ -61,7 +61,7 @@ impl Refs {
         if let Some(state) = self.found.get(name) {
             return state.clone();
         }
-        match self.doubts.iter().find(|(prefix, _)| name.starts_with(prefix)) {
+        match self.read_errors.iter().find(|(prefix, _)| name.starts_with(prefix)) {
             Some((_, reason)) => RefState::Unknown(reason.clone()),
             None => RefState::Absent,
         }
@@ -79,19 +79,20 @@ impl Refs {
 
     /// The errors from reading directories and packed-refs.
     pub fn doubts(&self) -> impl Iterator<Item = &str> {
-        self.doubts.iter().map(|(_, reason)| reason.as_str())
+        self.read_errors.iter().map(|(_, reason)| reason.as_str())
     }
 
     /// The error from reading packed-refs or `refs/` itself, which leaves every missing ref unknown.
     pub fn doubt_of_all(&self) -> Option<&str> {
         let of_all = |prefix: &[u8]| b"refs/".starts_with(prefix);
-        self.doubts.iter().find(|(prefix, _)| of_all(prefix)).map(|(_, reason)| reason.as_str())
+        self.read_errors.iter().find(|(prefix, _)| of_all(prefix)).map(|(_, reason)| reason.as_str())
     }
 
     fn read_directory(&mut self, directory: &Path, name: Vec<u8>, kind: gix::hash::Kind, depth: usize) {
-        let doubt = |error: io::Error| ([name.as_slice(), b"/"].concat(), format!("{}: {error}", directory.display()));
+        let read_error =
+            |error: io::Error| ([name.as_slice(), b"/"].concat(), format!("{}: {error}", directory.display()));
         if depth > DEPTH_MAX {
-            self.doubts.push(doubt(io::Error::other("nested too deep")));
+            self.read_errors.push(read_error(io::Error::other("nested too deep")));
             return;
         }
         let entries = match std::fs::read_dir(directory) {
@@ -99,7 +100,7 @@ impl Refs {
             // Git removes an empty directory when a ref needs its name.
             Err(error) if error.kind() == io::ErrorKind::NotFound && depth > 0 => return,
             Err(error) => {
-                self.doubts.push(doubt(error));
+                self.read_errors.push(read_error(error));
                 return;
             }
         };
@@ -107,7 +108,7 @@ impl Refs {
             let entry = match entry {
                 Ok(entry) => entry,
                 Err(error) => {
-                    self.doubts.push(doubt(error));
+                    self.read_errors.push(read_error(error));
                     return;
                 }
             };
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn loose_refs_come_before_packed_ones() {
+    fn loose_refs_override_packed_refs() {
         let directory = tempfile::tempdir().unwrap();
         let dir = directory.path();
         put(dir, b"refs/heads/both", &format!("{}\n", id('b')));

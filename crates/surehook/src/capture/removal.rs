@@ -7,9 +7,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::announce::AnnounceError;
 use super::backlog::Backlog;
-use super::folder;
+use super::capturer::CaptureError;
+use super::directory;
 use super::run::{Confirmed, Run};
 use super::snapshot::log_path;
 use super::transitions::{Evidence, RefTransition};
@@ -24,11 +24,7 @@ const QUIET_WITH_REFLOG: Duration = Duration::from_secs(5);
 
 impl Run<'_> {
     /// Fails if the repository's removal caused the updates. `records` were read before and after the refs.
-    pub(super) async fn rule_out_removal(
-        &self,
-        backlog: &Backlog,
-        records: [&Records; 2],
-    ) -> Result<(), AnnounceError> {
+    pub(super) async fn rule_out_removal(&self, backlog: &Backlog, records: [&Records; 2]) -> Result<(), CaptureError> {
         if self.repository.origin == Origin::Hosted || self.confirmed == Confirmed::Yes {
             return Ok(());
         }
@@ -46,13 +42,13 @@ impl Run<'_> {
     }
 
     /// The time for which no file may disappear before these refs are captured, if they have to wait.
-    async fn quiet_period(&self, names: Vec<Vec<u8>>) -> Result<Option<Duration>, AnnounceError> {
+    async fn quiet_period(&self, names: Vec<Vec<u8>>) -> Result<Option<Duration>, CaptureError> {
         if names.is_empty() {
             return Ok(None);
         }
         let id = self.repository.repository_id;
         self.read_as_owner(move |git_dir| {
-            let repository = folder::open(git_dir, id).map_err(AnnounceError::Unavailable)?;
+            let repository = directory::open(git_dir, id).map_err(CaptureError::Unavailable)?;
             let is_watched = repository.config_snapshot().string(WATCHED_BY_KEY).is_some();
             let has_reflog = names.iter().any(|name| log_path(git_dir, name).is_file());
             Ok(is_watched.then_some(if has_reflog { QUIET_WITH_REFLOG } else { QUIET }))
@@ -61,11 +57,11 @@ impl Run<'_> {
     }
 
     /// Fails once the directory is no longer this repository.
-    async fn count_files(&self) -> Result<usize, AnnounceError> {
+    async fn count_files(&self) -> Result<usize, CaptureError> {
         let id = self.repository.repository_id;
         self.read_as_owner(move |git_dir| {
             let count = count_entries(git_dir);
-            folder::open(git_dir, id).map(|_| count).map_err(AnnounceError::Unavailable)
+            directory::open(git_dir, id).map(|_| count).map_err(CaptureError::Unavailable)
         })
         .await
     }

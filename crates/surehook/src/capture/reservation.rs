@@ -11,7 +11,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::folder::{HighWater, SECTOR_BYTES, write_durably};
+use super::directory::{HighWater, SECTOR_BYTES, write_durably};
 use super::refs::open_file;
 
 /// Name of the file in the repository. It is written only while the repository's row is locked.
@@ -58,17 +58,17 @@ impl Reservation {
 
     /// Orders `steps` so that, numbered from `committed`, every reserved number goes to the event it was reserved for.
     /// Returns false and changes nothing if that is impossible; the caller must then start a new epoch.
-    pub(super) fn arrange<T>(&self, committed: HighWater, steps: &mut [T], event_id: impl Fn(&T) -> Uuid) -> bool {
+    pub(super) fn arrange<T>(&self, committed: HighWater, updates: &mut [T], event_id: impl Fn(&T) -> Uuid) -> bool {
         if self.epoch != committed.epoch {
             return false;
         }
         let Ok(used) = usize::try_from(committed.sequence.saturating_sub(self.after)) else { return false };
         let open: HashMap<Uuid, usize> = self.events.iter().copied().skip(used).zip(0..).collect();
-        let position = |step: &T| open.get(&event_id(step)).copied();
-        if steps.iter().filter_map(position).count() < open.len() {
+        let position = |update: &T| open.get(&event_id(update)).copied();
+        if updates.iter().filter_map(position).count() < open.len() {
             return false;
         }
-        steps.sort_by_cached_key(|step| position(step).unwrap_or(usize::MAX));
+        updates.sort_by_cached_key(|update| position(update).unwrap_or(usize::MAX));
         true
     }
 }

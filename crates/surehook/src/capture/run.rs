@@ -2,19 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
+use parking_lot::Mutex;
 use surehook_outbox::crash::point;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
 
-use super::announce::{AnnounceError, Announced, Announcer};
 use super::backlog::Backlog;
+use super::capturer::{CaptureError, Captured, Capturer};
 use super::prepare::FactsCache;
-use super::read::Noted;
+use super::read::PushRecords;
 use crate::payload::text::text;
 use crate::store::repositories::{self, Repository, RepositoryState, StateChange};
-use crate::store::{announce as store, sequence};
+use crate::store::{cursors as store, sequence};
 
 /// After losing this many races, a capture locks the repository before reading it.
 const RACES_MAX: usize = 3;
@@ -50,10 +51,10 @@ pub(super) enum Scope<'a> {
 
 /// One capture of one repository.
 pub(super) struct Run<'a> {
-    pub(super) announcer: &'a Announcer,
+    pub(super) capturer: &'a Capturer,
     pub(super) repository: Repository,
     pub(super) git_dir: PathBuf,
-    pub(super) noted: Mutex<Noted>,
+    pub(super) push_records: Mutex<PushRecords>,
     pub(super) confirmed: Confirmed,
     pub(super) cache: FactsCache,
     /// The refs for which a creation or update was committed.
@@ -72,40 +73,38 @@ pub(super) struct Findings {
 
 impl Run<'_> {
     /// Captures all pending updates. `changed` lists the refs that can have any, if that is known.
-    pub(super) async fn all(&self, changed: Option<&[Vec<u8>]>) -> Result<Announced, AnnounceError> {
-        let mut announced = Announced::default();
-        let findings = match self.scope(changed.map_or(Scope::Healthy, Scope::Changed), &mut announced).await {
+    pub(super) async fn all(&self, changed: Option<&[Vec<u8>]>) -> Result<Captured, CaptureError> {
+        let mut result = Captured::default();
+        let findings = match self.scope(changed.map_or(Scope::Healthy, Scope::Changed), &mut result).await {
             Ok(findings) => findings,
-            Err((error, findings)) if is_data_error(&error) => {
-                self.one_by_one(&error, findings, &mut announced).await?
-            }
+            Err((error, findings)) if is_data_error(&error) => self.one_by_one(&error, findings, &mut result).await?,
             Err((error, _)) => return Err(error),
         };
         for name in &findings.aside {
-            match self.scope(Scope::Only(name), &mut announced).await {
+            match self.scope(Scope::Only(name), &mut result).await {
                 Ok(_) => {}
-                Err((error, _)) if is_data_error(&error) => announced.set_aside += 1,
+                Err((error, _)) if is_data_error(&error) => result.set_aside += 1,
                 Err((error, _)) => return Err(error),
             }
         }
-        announced.unsettled = findings.unsettled;
-        announced.unknown = findings.unknown;
-        for reason in &announced.unknown {
+        result.unsettled = findings.unsettled;
+        result.unknown = findings.unknown;
+        for reason in &result.unknown {
             tracing::error!(repository = %self.repository.name, reason, "skipped an unreadable ref");
         }
-        Ok(announced)
+        Ok(result)
     }
 
     /// Retries a rejected transaction ref by ref, and sets aside the refs that still fail.
     async fn one_by_one(
         &self,
-        error: &AnnounceError,
+        error: &CaptureError,
         findings: Findings,
-        announced: &mut Announced,
-    ) -> Result<Findings, AnnounceError> {
+        result: &mut Captured,
+    ) -> Result<Findings, CaptureError> {
         tracing::error!(repository = %self.repository.name, error = %error_chain(error), "the database rejected a capture; retrying each ref separately");
         for name in &findings.names {
-            match self.scope(Scope::Only(name), announced).await {
+            match self.scope(Scope::Only(name), result).await {
                 Ok(_) => {}
                 Err((error, _)) if is_data_error(&error) => {
                     self.set_aside(name, &error_chain(&error)).await?;
@@ -114,31 +113,27 @@ impl Run<'_> {
             }
         }
         // Continue with the updates that did not fit. This terminates, because each pass records or sets aside a ref.
-        match Box::pin(self.scope(Scope::Healthy, announced)).await {
+        match Box::pin(self.scope(Scope::Healthy, result)).await {
             Ok(left) => {
-                announced.set_aside = left.aside.len();
+                result.set_aside = left.aside.len();
                 Ok(Findings { aside: Vec::new(), ..left })
             }
             Err((error, left)) if is_data_error(&error) && left.names != findings.names => {
-                Box::pin(self.one_by_one(&error, left, announced)).await
+                Box::pin(self.one_by_one(&error, left, result)).await
             }
             Err((error, _)) => Err(error),
         }
     }
 
-    async fn set_aside(&self, name: &[u8], reason: &str) -> Result<(), AnnounceError> {
+    async fn set_aside(&self, name: &[u8], reason: &str) -> Result<(), CaptureError> {
         tracing::error!(repository = %self.repository.name, name = %text(name), reason, "cannot record a ref; it is set aside and other refs continue");
-        let session = self.announcer.database.session().await?;
+        let session = self.capturer.database.session().await?;
         let kind = self.repository.hash_kind();
         Ok(store::set_aside(&session, self.repository.repository_id, name, kind.null(), reason).await?)
     }
 
     /// Runs rounds until no update is left.
-    async fn scope(
-        &self,
-        mut scope: Scope<'_>,
-        announced: &mut Announced,
-    ) -> Result<Findings, (AnnounceError, Findings)> {
+    async fn scope(&self, mut scope: Scope<'_>, result: &mut Captured) -> Result<Findings, (CaptureError, Findings)> {
         let (mut races, mut unsettled_rounds) = (0, 0);
         let mut findings = Findings::default();
         let mut backlog = None;
@@ -150,9 +145,9 @@ impl Run<'_> {
             }
             match round {
                 Ok(Round::Committed { events, sequence, rest }) => {
-                    announced.events += events;
-                    announced.last_sequence = Some(sequence);
-                    (self.announcer.wake)();
+                    result.events += events;
+                    result.last_sequence = Some(sequence);
+                    (self.capturer.wake)();
                     // Committed facts are not needed again, and a large push would exhaust memory.
                     self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
                     races = 0;
@@ -166,7 +161,7 @@ impl Run<'_> {
                     continue;
                 }
                 Ok(Round::Nothing) => {}
-                Err(AnnounceError::Database(error)) if store::is_contention(&error) && races < RACES_MAX => {
+                Err(CaptureError::Database(error)) if store::is_contention(&error) && races < RACES_MAX => {
                     races += 1;
                     continue;
                 }
@@ -187,7 +182,7 @@ impl Run<'_> {
         lock_first: bool,
         backlog: Option<Backlog>,
         findings: &mut Findings,
-    ) -> Result<Round, AnnounceError> {
+    ) -> Result<Round, CaptureError> {
         let backlog = match backlog {
             Some(backlog) => Some(self.next_batch(backlog).await?),
             None if lock_first => None,
@@ -198,7 +193,7 @@ impl Run<'_> {
             Some(_) => point("announce.disk_read"),
             None => {}
         }
-        let mut session = self.announcer.database.session().await?;
+        let mut session = self.capturer.database.session().await?;
         let transaction = session.transaction().await?;
         store::bound_lock_waits(&transaction).await?;
         let repository = sequence::lock(&transaction, self.repository.repository_id).await?;
@@ -215,19 +210,16 @@ impl Run<'_> {
         };
         let existing =
             backlog.remove_committed(events, last).filter(|prepared| !prepared.step.transition.after.is_null());
-        self.captured
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend(existing.map(|prepared| prepared.step.name));
+        self.captured.lock().extend(existing.map(|prepared| prepared.step.name));
         Ok(Round::Committed { events, sequence: last.sequence, rest: Box::new(backlog) })
     }
 
     /// Saves the state in which the capture found the repository.
-    pub(super) async fn set_state(&self, state: RepositoryState, reason: Option<&str>) -> Result<(), AnnounceError> {
+    pub(super) async fn set_state(&self, state: RepositoryState, reason: Option<&str>) -> Result<(), CaptureError> {
         if self.repository.state == state && self.repository.state_reason.as_deref() == reason {
             return Ok(());
         }
-        let (database, repository) = (&self.announcer.database, &self.repository);
+        let (database, repository) = (&self.capturer.database, &self.repository);
         let change = repositories::set_observed_state(database, repository, state, reason).await?;
         match (change, state) {
             (StateChange::Unchanged, _) => {}
@@ -247,21 +239,21 @@ impl Run<'_> {
     }
 }
 
-/// Runs `work` on the blocking thread pool.
-pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, AnnounceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| AnnounceError::Broken(error.to_string()))
+/// The error for blocking work that panicked or was cancelled.
+pub(super) fn interrupted(error: std::io::Error) -> CaptureError {
+    CaptureError::Broken(error.to_string())
 }
 
 /// The error for a failure to switch to the owner of an imported repository.
-pub(super) fn owner_error(error: std::io::Error) -> AnnounceError {
-    AnnounceError::Unavailable(format!("it cannot be read as its owner: {error}"))
+pub(super) fn owner_error(error: std::io::Error) -> CaptureError {
+    CaptureError::Unavailable(format!("it cannot be read as its owner: {error}"))
 }
 
 /// Whether the transaction's data caused the failure, as opposed to a full, stopping, corrupt or read-only server.
-fn is_data_error(error: &AnnounceError) -> bool {
+fn is_data_error(error: &CaptureError) -> bool {
     let of_the_server = |code: &str| ["25", "53", "57", "58", "XX"].iter().any(|class| code.starts_with(class));
     match error {
-        AnnounceError::Database(error) => {
+        CaptureError::Database(error) => {
             !error.is_away()
                 && !store::is_contention(error)
                 && error.sqlstate() != Some(FORMAT_NOT_RENDERED)

@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
 
-use super::reflog::{self, Log, Place};
+use super::reflog::{self, Log, Position};
 use super::refs::{self, RefState, Refs, absent_is_none};
 use super::transitions::{
     Cursor, Derived, Disappearance, Evidence, Transition, derive, derive_symbolic, judge_disappearance,
 };
+pub use crate::compat::in_snapshot::*;
 use crate::git::scope::RefScope;
-use crate::store::announce::REF_NAME_BYTES_MAX;
+use crate::store::cursors::REF_NAME_BYTES_MAX;
 
 /// The most attempts to read a ref that keeps changing.
 const ROUNDS_MAX: usize = 8;
@@ -29,7 +30,7 @@ pub struct Found {
     /// The uncaptured updates of each ref.
     pub chains: BTreeMap<Vec<u8>, Vec<Transition>>,
     /// New positions for unchanged refs whose reflog was rewritten.
-    pub moved: BTreeMap<Vec<u8>, Place>,
+    pub moved: BTreeMap<Vec<u8>, Position>,
     /// A description of each unreadable ref or directory. These refs are skipped.
     pub unknown: Vec<String>,
     /// The number of refs that changed while they were read, and must be read again.
@@ -47,17 +48,17 @@ pub fn log_path(git_dir: &Path, name: &[u8]) -> PathBuf {
 
 /// Derives the uncaptured updates of every ref. `deletions` are the refs that a push asked to delete. The caller
 /// verifies the repository's identity before and after.
-pub fn look(
+pub fn scan(
     git_dir: &Path,
     kind: gix::hash::Kind,
     cursors: &BTreeMap<Vec<u8>, Cursor>,
     deletions: &BTreeSet<Vec<u8>>,
 ) -> Found {
-    look_within(git_dir, kind, RefScope::All, cursors, deletions)
+    scan_within(git_dir, kind, RefScope::All, cursors, deletions)
 }
 
-/// Like [`look`], for the refs in `scope`.
-pub(super) fn look_within(
+/// Like [`scan`], for the refs in `scope`.
+pub(super) fn scan_within(
     git_dir: &Path,
     kind: gix::hash::Kind,
     scope: RefScope,
@@ -74,8 +75,8 @@ pub(super) fn look_within(
     compare(git_dir, kind, scope, states, cursors, deletions, found)
 }
 
-/// Like [`look_within`], for only these refs.
-pub(super) fn look_at(
+/// Like [`scan_within`], for only these refs.
+pub(super) fn scan_refs(
     git_dir: &Path,
     kind: gix::hash::Kind,
     scope: RefScope,
@@ -143,20 +144,21 @@ fn mass_disappearance(
     // An imported repository that joins a watch keeps the cursors of refs that are no longer read.
     let known = cursors.iter().filter(|(name, cursor)| scope.includes(name) && !cursor.value.is_null());
     let expected = known.clone().map(|(name, _)| name.as_slice()).filter(|name| !deletions.contains(*name));
-    let is_gone =
-        |name: &&[u8]| found.chains.get(*name).and_then(|chain| chain.last()).is_some_and(|step| step.after.is_null());
+    let is_gone = |name: &&[u8]| {
+        found.chains.get(*name).and_then(|chain| chain.last()).is_some_and(|update| update.after.is_null())
+    };
     let (gone, remaining): (Vec<_>, Vec<_>) = expected.partition(is_gone);
     if gone.is_empty() {
         return None;
     }
     // Refs are read one by one, so the others may have been read just before they disappeared too.
     let also_gone = refs::read_some(git_dir, kind, remaining).into_values().filter(|state| *state == RefState::Absent);
-    let judged = judge_disappearance(known.count(), gone.len() + also_gone.count());
-    (judged != Disappearance::Ordinary).then_some(judged)
+    let disappearance = judge_disappearance(known.count(), gone.len() + also_gone.count());
+    (disappearance != Disappearance::Ordinary).then_some(disappearance)
 }
 
 /// The current value and reflog position of every ref, except symbolic refs.
-pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, (gix::ObjectId, Place)>, String> {
+pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8>, (gix::ObjectId, Position)>, String> {
     let all = Refs::read(git_dir, kind);
     let mut found = Found::default();
     let names: Vec<&[u8]> = all.names().filter(|name| name.len() <= REF_NAME_BYTES_MAX).collect();
@@ -165,8 +167,8 @@ pub fn baseline(git_dir: &Path, kind: gix::hash::Kind) -> Result<BTreeMap<Vec<u8
     for (name, settled) in settle(git_dir, kind, &names, &none, &mut found) {
         match settled.state {
             RefState::Value(value) => {
-                let place = super::transitions::baseline_place(value, &settled.log);
-                baseline.insert(name.to_vec(), (value, place));
+                let position = super::transitions::baseline_position(value, &settled.log);
+                baseline.insert(name.to_vec(), (value, position));
             }
             RefState::Unknown(reason) => return Err(reason),
             RefState::Absent | RefState::Symbolic => {}
@@ -204,11 +206,11 @@ fn matches_cursor(git_dir: &Path, name: &[u8], cursor: &Cursor, state: &RefState
         RefState::Absent | RefState::Symbolic => cursor.value.is_null(),
         RefState::Unknown(_) => true,
     };
-    let Some(place) = cursor.place.filter(|_| same_value) else { return false };
+    let Some(position) = cursor.place.filter(|_| same_value) else { return false };
     match open_log(git_dir, name) {
-        Ok(None) => place == Place::START,
+        Ok(None) => position == Position::START,
         Ok(Some((file, stamp))) => {
-            reflog::is_all_told(&file, stamp.bytes, &place, cursor.value.kind()).is_ok_and(|captured| captured)
+            reflog::is_fully_captured(&file, stamp.bytes, &position, cursor.value.kind()).is_ok_and(|captured| captured)
         }
         Err(_) => false,
     }
@@ -283,8 +285,8 @@ fn settle<'a>(
             while files < files_max
                 && let Some(name) = remaining.next()
             {
-                let place = cursors.get(name).map_or(Some(Place::START), |cursor| cursor.place);
-                match read_log(git_dir, kind, name, place) {
+                let position = cursors.get(name).map_or(Some(Position::START), |cursor| cursor.place);
+                match read_log(git_dir, kind, name, position) {
                     Err(error) => found.unknown.push(format!("{}: {error}", log_path(git_dir, name).display())),
                     Ok(read) => match refs::read_loose(git_dir, kind, name) {
                         RefState::Absent => {
@@ -309,8 +311,8 @@ fn settle<'a>(
 fn keep(found: &mut Found, name: &[u8], derived: Derived) {
     if !derived.transitions.is_empty() {
         found.chains.insert(name.to_vec(), derived.transitions);
-    } else if let Some(place) = derived.moved {
-        found.moved.insert(name.to_vec(), place);
+    } else if let Some(position) = derived.moved {
+        found.moved.insert(name.to_vec(), position);
     }
 }
 
@@ -319,12 +321,12 @@ fn confirm(git_dir: &Path, kind: gix::hash::Kind, found: &mut Found) {
     let unexplained: Vec<Vec<u8>> = found
         .chains
         .iter()
-        .filter(|(_, chain)| chain.iter().any(|step| step.evidence == Evidence::Unexplained))
+        .filter(|(_, chain)| chain.iter().any(|update| update.evidence == Evidence::Unexplained))
         .map(|(name, _)| name.clone())
         .collect();
     let states = refs::read_some(git_dir, kind, unexplained.iter().map(Vec::as_slice));
     for name in &unexplained {
-        let captured = found.chains.get(name).and_then(|chain| chain.last()).map(|step| step.after);
+        let captured = found.chains.get(name).and_then(|chain| chain.last()).map(|update| update.after);
         let confirmed = match states.get(name.as_slice()) {
             Some(RefState::Value(value)) => captured == Some(*value),
             Some(RefState::Absent | RefState::Symbolic) => captured.is_some_and(|value| value.is_null()),
@@ -337,9 +339,9 @@ fn confirm(git_dir: &Path, kind: gix::hash::Kind, found: &mut Found) {
     }
 }
 
-fn read_log(git_dir: &Path, kind: gix::hash::Kind, name: &[u8], place: Option<Place>) -> io::Result<OpenLog> {
+fn read_log(git_dir: &Path, kind: gix::hash::Kind, name: &[u8], position: Option<Position>) -> io::Result<OpenLog> {
     let file = open_log(git_dir, name)?;
-    let log = file.as_ref().map_or(Ok(Log::EMPTY), |(file, _)| Log::read(file, place, kind))?;
+    let log = file.as_ref().map_or(Ok(Log::EMPTY), |(file, _)| Log::read(file, position, kind))?;
     Ok(OpenLog { log, file })
 }
 
@@ -373,7 +375,7 @@ mod tests {
         let cursor = Cursor { value: gix::ObjectId::from_bytes_or_panic(&[1; 20]), ..Cursor::new(kind) };
         let names = (0..20).flat_map(|number| [format!("refs/heads/{number}"), format!("refs/pull/{number}/head")]);
         let cursors: BTreeMap<_, _> = names.map(|name| (name.into_bytes(), cursor)).collect();
-        let found = look_within(git_dir.path(), kind, RefScope::BranchesAndTags, &cursors, &BTreeSet::new());
+        let found = scan_within(git_dir.path(), kind, RefScope::BranchesAndTags, &cursors, &BTreeSet::new());
         assert_eq!(found.disappearance, Some(Disappearance::Mass { known: 20, gone: 20 }));
     }
 
@@ -394,7 +396,7 @@ mod tests {
         let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
         let cursors = captured_branches(git_dir.path(), 24);
         std::fs::remove_dir_all(git_dir.path().join("refs/heads")).unwrap();
-        let judge = |already_read, pushed_deletions| {
+        let classify = |already_read, pushed_deletions| {
             let states = cursors.iter().enumerate().map(|(index, (name, cursor))| {
                 (name.as_slice(), if index < already_read { RefState::Value(cursor.value) } else { RefState::Absent })
             });
@@ -402,8 +404,8 @@ mod tests {
             compare(git_dir.path(), kind, RefScope::All, states, &cursors, &deletions, Found::default()).disappearance
         };
         for already_read in (0..24).rev() {
-            assert_eq!(judge(already_read, 0), Some(Disappearance::Mass { known: 24, gone: 24 }), "{already_read}");
-            assert_eq!(judge(already_read, 12), None, "{already_read}");
+            assert_eq!(classify(already_read, 0), Some(Disappearance::Mass { known: 24, gone: 24 }), "{already_read}");
+            assert_eq!(classify(already_read, 12), None, "{already_read}");
         }
     }
 
@@ -412,7 +414,7 @@ mod tests {
         let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
         let cursors = captured_branches(git_dir.path(), 200);
         let (heads, moved) = (git_dir.path().join("refs/heads"), git_dir.path().join("moved"));
-        let read = || look(git_dir.path(), kind, &cursors, &BTreeSet::new());
+        let read = || scan(git_dir.path(), kind, &cursors, &BTreeSet::new());
         let mut escaped = Vec::new();
         for percent in 0..100 {
             for (direction, from, to) in [("out", &heads, &moved), ("back", &moved, &heads)] {

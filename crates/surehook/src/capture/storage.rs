@@ -45,16 +45,9 @@ pub fn check(root: &Path, storage_id: Uuid) -> Result<(), String> {
 /// The id of the storage at `root`; `None` if there is no storage.
 pub fn read_id(root: &Path) -> io::Result<Option<Uuid>> {
     let path = root.join(STORAGE_ID_FILE);
-    match std::fs::read_to_string(&path) {
-        Ok(text) => text.trim().parse().map(Some).map_err(|_| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("{} does not contain a valid storage id", path.display()),
-            )
-        }),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-        Err(error) => Err(error),
-    }
+    let Some(text) = super::refs::absent_is_none(std::fs::read_to_string(&path))? else { return Ok(None) };
+    let problem = format!("{} does not contain a valid storage id", path.display());
+    text.trim().parse().map(Some).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, problem))
 }
 
 #[cfg(test)]
@@ -62,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_storage_keeps_its_id() {
+    fn storage_id_is_stable_across_reads() {
         let directory = tempfile::tempdir().unwrap();
         let id = read_or_create_id(directory.path()).unwrap();
         assert_eq!(read_or_create_id(directory.path()).unwrap(), id);

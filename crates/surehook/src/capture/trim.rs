@@ -9,9 +9,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::reflog::{Log, Place, is_all_told};
+use super::reflog::{Log, Position, is_fully_captured};
 use super::refs::ref_path;
 use super::snapshot::log_path;
+pub use crate::compat::in_trim::*;
 
 /// Recently written reflogs are skipped, because lines from the same second can be identical.
 const QUIET: Duration = Duration::from_secs(60);
@@ -20,9 +21,9 @@ const NEW_LOG: &str = "surehook-log";
 
 /// The lines of a reflog that may be removed.
 #[derive(Clone, Copy, Debug)]
-pub enum Told {
+pub enum Removable {
     /// All before the one that ends here, if that is the last.
-    Before(Place),
+    Before(Position),
     /// All but the last. For refs that are not captured, such as HEAD.
     All,
 }
@@ -39,9 +40,9 @@ pub enum Trimmed {
 }
 
 /// The offset of the first line to keep.
-pub fn keep_from(log: &[u8], captured: Told, older_than_s: i64, kind: gix::hash::Kind) -> io::Result<u64> {
-    if let Told::Before(place) = captured
-        && (place.line_hash.is_none() || !is_all_told(log, log.len() as u64, &place, kind)?)
+pub fn keep_from(log: &[u8], captured: Removable, older_than_s: i64, kind: gix::hash::Kind) -> io::Result<u64> {
+    if let Removable::Before(position) = captured
+        && (position.line_hash.is_none() || !is_fully_captured(log, log.len() as u64, &position, kind)?)
     {
         return Ok(0);
     }
@@ -57,7 +58,7 @@ pub fn keep_from(log: &[u8], captured: Told, older_than_s: i64, kind: gix::hash:
 pub fn trim(
     git_dir: &Path,
     name: &[u8],
-    captured: Told,
+    captured: Removable,
     older_than_s: i64,
     kind: gix::hash::Kind,
 ) -> io::Result<Trimmed> {
@@ -136,7 +137,7 @@ mod tests {
         entries.iter().flat_map(line).collect()
     }
 
-    fn lines_left(bytes: &[u8], captured: Told, older_than_s: i64) -> usize {
+    fn lines_left(bytes: &[u8], captured: Removable, older_than_s: i64) -> usize {
         let from = usize::try_from(keep_from(bytes, captured, older_than_s, KIND).unwrap()).unwrap();
         bytes[from..].split_inclusive(|byte| *byte == b'\n').count()
     }
@@ -144,19 +145,19 @@ mod tests {
     #[test]
     fn only_old_captured_lines_are_removed() {
         let bytes = log(&[('0', 'a', 1), ('a', 'b', 2), ('b', 'c', 3), ('c', 'd', 9)]);
-        let places: Vec<Place> =
+        let positions: Vec<Position> =
             Log::read(bytes.as_slice(), None, KIND).unwrap().lines.iter().map(|line| line.place).collect();
-        let captured = Told::Before(places[3]);
+        let captured = Removable::Before(positions[3]);
         assert_eq!(lines_left(&bytes, captured, 1), 4);
         assert_eq!(lines_left(&bytes, captured, 3), 2);
         assert_eq!(lines_left(&bytes, captured, 100), 1);
-        assert_eq!(lines_left(&bytes, Told::Before(places[2]), 100), 4, "a line is not captured yet");
-        assert_eq!(lines_left(&bytes, Told::Before(Place::START), 100), 4);
-        assert_eq!(lines_left(&bytes, Told::All, 100), 1);
+        assert_eq!(lines_left(&bytes, Removable::Before(positions[2]), 100), 4, "a line is not captured yet");
+        assert_eq!(lines_left(&bytes, Removable::Before(Position::START), 100), 4);
+        assert_eq!(lines_left(&bytes, Removable::All, 100), 1);
         let recreated = log(&[('0', 'a', 1), ('a', 'b', 2), ('0', 'c', 3)]);
-        assert_eq!(lines_left(&recreated, Told::All, 100), 2, "no creation may come first");
+        assert_eq!(lines_left(&recreated, Removable::All, 100), 2, "no creation may come first");
         let garbage = [b"garbage\n".to_vec(), bytes].concat();
-        assert_eq!(lines_left(&garbage, Told::All, 100), 5, "malformed lines are kept");
+        assert_eq!(lines_left(&garbage, Removable::All, 100), 5, "malformed lines are kept");
     }
 
     #[test]
@@ -166,7 +167,7 @@ mod tests {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         let bytes = log(&[('0', 'a', 1), ('a', 'b', 2), ('b', 'c', 3)]);
         fs::write(&path, &bytes).unwrap();
-        let trim = || trim(directory.path(), b"refs/heads/main", Told::All, 100, KIND).unwrap();
+        let trim = || trim(directory.path(), b"refs/heads/main", Removable::All, 100, KIND).unwrap();
         assert_eq!(trim(), Trimmed::Busy, "written just now");
         File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         let lock = directory.path().join("refs/heads/main.lock");

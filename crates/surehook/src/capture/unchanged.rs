@@ -9,11 +9,15 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
+
+use crate::files::if_exists;
+
+pub use crate::compat::in_unchanged::*;
 
 /// Coarser than the times of any usual file system.
 const RACY: Duration = Duration::from_secs(2);
@@ -22,7 +26,7 @@ const SKIPS_MAX: u32 = 15;
 
 /// A fingerprint of a repository's ref files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Print {
+pub struct Fingerprint {
     digest: [u8; 32],
     /// Nothing changed in the last moments before it was taken.
     settled: bool,
@@ -33,7 +37,7 @@ pub type Row = (i64, Uuid);
 
 #[derive(Clone, Copy, Debug)]
 struct Remembered {
-    print: Print,
+    fingerprint: Fingerprint,
     row: Row,
     skips: u32,
 }
@@ -44,10 +48,10 @@ pub struct Unchanged(Mutex<HashMap<Uuid, Remembered>>);
 
 impl Unchanged {
     /// Whether the scan can skip this repository.
-    pub fn spares(&self, repository_id: Uuid, print: &Print, row: Row) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn spares(&self, repository_id: Uuid, fingerprint: &Fingerprint, row: Row) -> bool {
+        let mut all = self.0.lock();
         match all.get_mut(&repository_id) {
-            Some(known) if known.print == *print && known.row == row && known.skips < SKIPS_MAX => {
+            Some(known) if known.fingerprint == *fingerprint && known.row == row && known.skips < SKIPS_MAX => {
                 known.skips += 1;
                 true
             }
@@ -56,10 +60,10 @@ impl Unchanged {
     }
 
     /// Records that a full capture, started after `print` was taken, found nothing.
-    pub fn remember(&self, repository_id: Uuid, print: Print, row: Row) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if print.settled {
-            all.insert(repository_id, Remembered { print, row, skips: 0 });
+    pub fn remember(&self, repository_id: Uuid, fingerprint: Fingerprint, row: Row) {
+        let mut all = self.0.lock();
+        if fingerprint.settled {
+            all.insert(repository_id, Remembered { fingerprint, row, skips: 0 });
         } else {
             all.remove(&repository_id);
         }
@@ -67,31 +71,26 @@ impl Unchanged {
 
     /// Discards the fingerprint, so that the next scan captures the repository.
     pub fn forget(&self, repository_id: Uuid) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&repository_id);
+        self.0.lock().remove(&repository_id);
     }
 }
 
 /// Takes a fingerprint. On an error, run a full capture, which reports the cause.
-pub fn print(git_dir: &Path) -> io::Result<Print> {
+pub fn fingerprint(git_dir: &Path) -> io::Result<Fingerprint> {
     let mut fingerprinter = Fingerprinter { hasher: Sha256::new(), newest: SystemTime::UNIX_EPOCH };
     fingerprinter.add(b".", &fs::metadata(git_dir)?);
     // The config contains the repository's id.
     for name in ["config", "HEAD"] {
         fingerprinter.add(name.as_bytes(), &fs::symlink_metadata(git_dir.join(name))?);
     }
-    match fs::symlink_metadata(git_dir.join("packed-refs")) {
-        Ok(found) => fingerprinter.add(b"packed-refs", &found),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
+    if let Some(found) = if_exists(fs::symlink_metadata(git_dir.join("packed-refs")))? {
+        fingerprinter.add(b"packed-refs", &found);
     }
     fingerprinter.directory(&git_dir.join("refs"))?;
-    match fingerprinter.directory(&git_dir.join("logs")) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    if_exists(fingerprinter.directory(&git_dir.join("logs")))?;
     // A timestamp in the future counts as recent.
     let settled = fingerprinter.newest.elapsed().is_ok_and(|passed| passed > RACY);
-    Ok(Print { digest: fingerprinter.hasher.finalize().into(), settled })
+    Ok(Fingerprint { digest: fingerprinter.hasher.finalize().into(), settled })
 }
 
 struct Fingerprinter {
@@ -157,12 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn every_change_changes_the_print() {
+    fn every_ref_change_alters_the_fingerprint() {
         let directory = repository();
         let path = directory.path();
-        let mut last = print(path).unwrap();
+        let mut last = fingerprint(path).unwrap();
         assert!(!last.settled, "written just now");
-        assert_eq!(print(path).unwrap(), last);
+        assert_eq!(fingerprint(path).unwrap(), last);
         let changes: [&dyn Fn() -> io::Result<()>; 6] = [
             &|| fs::write(path.join("logs/refs/heads/main"), "xy"),
             &|| fs::write(path.join("refs/heads/new"), "x"),
@@ -173,28 +172,31 @@ mod tests {
         ];
         for (index, change) in changes.iter().enumerate() {
             change().unwrap();
-            let now = print(path).unwrap();
+            let now = fingerprint(path).unwrap();
             assert_ne!(now.digest, last.digest, "change {index}");
             last = now;
         }
         fs::remove_dir_all(path.join("refs")).unwrap();
-        assert!(print(path).is_err());
+        assert!(fingerprint(path).is_err());
     }
 
     #[test]
     fn only_settled_repositories_are_skipped_and_not_forever() {
         let (unchanged, id, row) = (Unchanged::default(), Uuid::from_u128(1), (7, Uuid::from_u128(2)));
-        let print = Print { digest: [1; 32], settled: true };
-        assert!(!unchanged.spares(id, &print, row));
-        unchanged.remember(id, Print { settled: false, ..print }, row);
-        assert!(!unchanged.spares(id, &print, row));
-        unchanged.remember(id, print, row);
-        assert!(!unchanged.spares(id, &Print { digest: [2; 32], ..print }, row));
-        assert!(!unchanged.spares(id, &print, (8, row.1)), "the database was restored, or another process captured");
-        assert!((0..SKIPS_MAX).all(|_| unchanged.spares(id, &print, row)));
-        assert!(!unchanged.spares(id, &print, row), "a full capture is due");
-        unchanged.remember(id, print, row);
+        let fingerprint = Fingerprint { digest: [1; 32], settled: true };
+        assert!(!unchanged.spares(id, &fingerprint, row));
+        unchanged.remember(id, Fingerprint { settled: false, ..fingerprint }, row);
+        assert!(!unchanged.spares(id, &fingerprint, row));
+        unchanged.remember(id, fingerprint, row);
+        assert!(!unchanged.spares(id, &Fingerprint { digest: [2; 32], ..fingerprint }, row));
+        assert!(
+            !unchanged.spares(id, &fingerprint, (8, row.1)),
+            "the database was restored, or another process captured"
+        );
+        assert!((0..SKIPS_MAX).all(|_| unchanged.spares(id, &fingerprint, row)));
+        assert!(!unchanged.spares(id, &fingerprint, row), "a full capture is due");
+        unchanged.remember(id, fingerprint, row);
         unchanged.forget(id);
-        assert!(!unchanged.spares(id, &print, row));
+        assert!(!unchanged.spares(id, &fingerprint, row));
     }
 }

@@ -49,8 +49,8 @@ pub(super) async fn detach(client: Client<'_>, name: &str, force: bool, out: Out
 }
 
 /// Notifies the server of a push. The exit code shows whether a server is listening; the hook ignores it.
-pub(super) fn ring(args: &RingArgs) -> ExitCode {
-    match crate::repository::hook_socket::ring(&args.socket, args.repository_id) {
+pub(super) fn notify(args: &RingArgs) -> ExitCode {
+    match crate::repository::hook_socket::notify(&args.socket, args.repository_id) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {}: {error}", args.socket.display());

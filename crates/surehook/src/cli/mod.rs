@@ -235,7 +235,7 @@ pub enum Command {
     ManPages(reference::ManPagesArgs),
 }
 
-/// Parses the arguments of this process and runs them. Unlike parsing a [`Cli`] directly, this accepts id prefixes.
+/// Runs the `surehook` command line with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
     let (cli, abbreviated) = ids::parse();
     run_with(cli, abbreviated)
@@ -254,7 +254,7 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     // These need neither the configuration nor the async runtime.
     let cli = match cli.command {
         Command::ReceiveRunner(args) => return runner::main(args),
-        Command::Ring(args) => return import::ring(&args),
+        Command::Ring(args) => return import::notify(&args),
         Command::Completions(args) => return exit_code(reference::completions(&args, Out::new(cli.globals.json))),
         Command::ManPages(args) => return exit_code(reference::man_pages(&args, Out::new(cli.globals.json))),
         command => Cli { command, ..cli },
@@ -359,7 +359,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Tail(args) => tail::run(&globals, args, out).await,
         Command::Audit(command) => audit::run(&globals, command, out).await,
         Command::ReceiveRunner(args) => Ok(runner::main(args)),
-        Command::Ring(args) => Ok(import::ring(&args)),
+        Command::Ring(args) => Ok(import::notify(&args)),
         Command::Completions(args) => reference::completions(&args, out),
         Command::ManPages(args) => reference::man_pages(&args, out),
     }

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_is_one_clean_line() {
+    fn table_cells_are_single_lines_without_control_characters() {
         assert_eq!(cell("a\nb\u{1b}[2Jc", 20), "a b [2Jc");
         assert_eq!(cell("abcdef", 4), "abc…");
     }

@@ -11,7 +11,7 @@ use super::client::{Client, all_pages, with_client};
 use super::follow::{self, FollowCommand};
 use super::import::{self, ImportArgs};
 use super::output::Out;
-use super::values::ask;
+use super::values::read_input;
 use super::watch::{self, UnwatchArgs, WatchArgs};
 use super::{CliError, Globals};
 use crate::app::AppError;
@@ -240,7 +240,7 @@ async fn list(client: Client<'_>, out: Out) -> Result<(), CliError> {
 async fn confirm_deletion(name: &str, purge: bool) -> Result<(), CliError> {
     let effect = if purge { "This cannot be undone".into() } else { format!("It is kept for {TRASH_DAYS} days") };
     eprint!("Delete {name}? {effect}. Type its name to confirm: ");
-    let typed = ask(|| Ok(std::io::stdin().lock().lines().next().and_then(Result::ok))).await?;
+    let typed = read_input(|| Ok(std::io::stdin().lock().lines().next().and_then(Result::ok))).await?;
     if typed.is_some_and(|typed| typed.trim() == name) {
         Ok(())
     } else {

@@ -98,16 +98,16 @@ impl SecretArgs {
 }
 
 /// Runs a blocking read on its own thread, so that signals are still handled.
-pub(super) async fn ask<Answer: Send + 'static>(
-    question: impl FnOnce() -> Result<Answer, CliError> + Send + 'static,
-) -> Result<Answer, CliError> {
+pub(super) async fn read_input<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, CliError> + Send + 'static,
+) -> Result<T, CliError> {
     let failed = |error| CliError::new(format!("Cannot read the input: {error}."), "Please report this.");
-    tokio::task::spawn_blocking(question).await.map_err(failed)?
+    crate::blocking::run(read).await.map_err(failed)?
 }
 
 /// Reads a secret from a file.
 pub(super) async fn read_secret_file(file: PathBuf) -> Result<SecretString, CliError> {
-    ask(move || read_secret(&file)).await
+    read_input(move || read_secret(&file)).await
 }
 
 fn read_secret(file: &std::path::Path) -> Result<SecretString, CliError> {
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations() {
+    fn valid_durations_parse_and_others_are_rejected() {
         for (text, ms) in [
             ("500ms", 500),
             ("10s", 10_000),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn points_in_time() {
+    fn times_parse_as_ages_or_timestamps() {
         assert!(matches!(parse_since("2h"), Ok(Since::AgoMs(7_200_000))));
         assert!(matches!(parse_since("2026-01-31T08:00:00Z"), Ok(Since::At(_))));
         assert!(parse_since("yesterday").is_err());

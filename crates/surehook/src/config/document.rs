@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renamed_keys_keep_their_former_names() {
+    fn renamed_keys_accept_their_former_names() {
         for (former, current) in [
             ("worker.window_start", "worker.initial_concurrency"),
             ("worker.still_after_s", "worker.stall_timeout_s"),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_is_the_default() {
+    fn reference_file_matches_the_defaults() {
         assert_eq!(Document::new(Path::new("test.toml"), reference()).parse().unwrap(), Config::default());
     }
 }

@@ -14,6 +14,7 @@ use super::document::Document;
 pub use super::network::{HttpConfig, MetricsConfig, OutboundConfig};
 use super::watchdog::Hidden;
 pub use super::watchdog::WatchdogConfig;
+pub use crate::compat::in_config::*;
 
 /// The contents of the configuration file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -43,7 +44,7 @@ pub struct Config {
     pub follow: FollowConfig,
     /// Maintenance of hosted repositories.
     #[serde(rename = "maintenance", alias = "upkeep")]
-    pub upkeep: UpkeepConfig,
+    pub upkeep: MaintenanceConfig,
     /// Retention of finished events and deliveries.
     pub retention: RetentionConfig,
     /// Alert thresholds.
@@ -150,7 +151,7 @@ pub struct FollowConfig {
 /// Maintenance of hosted repositories.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct UpkeepConfig {
+pub struct MaintenanceConfig {
     /// The interval between checks of a repository, in seconds.
     pub every_s: u64,
     /// Loose refs are packed above this number.
@@ -252,7 +253,7 @@ impl Default for FollowConfig {
     }
 }
 
-impl Default for UpkeepConfig {
+impl Default for MaintenanceConfig {
     fn default() -> Self {
         Self {
             every_s: 60,

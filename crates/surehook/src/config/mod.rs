@@ -11,7 +11,8 @@ pub(crate) mod validate;
 mod watchdog;
 
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock};
+
+use parking_lot::RwLock;
 
 /// The configuration that the service and commands share.
 pub(crate) const SYSTEM_FILE: &str = "/etc/surehook/surehook.toml";
@@ -88,12 +89,12 @@ pub fn search_path() -> std::ffi::OsString {
 
 /// Sets the result of [`default_git_program`].
 pub(crate) fn use_git_program(configured: &str) {
-    *GIT_PROGRAM.write().unwrap_or_else(PoisonError::into_inner) = configured.into();
+    *GIT_PROGRAM.write() = configured.into();
 }
 
 /// The git program of this process's configuration.
 pub(crate) fn default_git_program() -> PathBuf {
-    git_program(&GIT_PROGRAM.read().unwrap_or_else(PoisonError::into_inner))
+    git_program(&GIT_PROGRAM.read())
 }
 
 /// The git program to run: `SUREHOOK_GIT`, else `configured` unless it is empty, else `git`.

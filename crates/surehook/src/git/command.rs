@@ -19,7 +19,8 @@ use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
 use super::process::{Dropped, GitProcess};
-use crate::git::owner::{Owner, Standing};
+pub use crate::compat::in_command::*;
+use crate::git::owner::{Owner, Relation};
 
 const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
 /// The time between SIGTERM and SIGKILL.
@@ -115,7 +116,7 @@ pub(crate) enum Phase {
 
 /// A maintenance task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GitUpkeep {
+pub enum GitMaintenance {
     /// Packs loose refs.
     PackRefs,
     /// Loose objects and small packs become larger ones; each pack is then at least twice as large as the next.
@@ -154,7 +155,7 @@ impl Git {
     /// Returns a copy that runs as `owner` if this process is root, so that new files belong to the owner.
     #[must_use]
     pub fn acting_as(&self, owner: Owner) -> Self {
-        let run_as = (owner.standing() == Standing::Root).then_some(owner);
+        let run_as = (owner.relation() == Relation::Root).then_some(owner);
         Self { settings: Arc::new(GitSettings { run_as, ..(*self.settings).clone() }) }
     }
 
@@ -290,26 +291,26 @@ impl Git {
     pub async fn keep_up(
         &self,
         repository: &Path,
-        task: GitUpkeep,
-        asked: &CancellationToken,
+        task: GitMaintenance,
+        interrupt: &CancellationToken,
     ) -> Result<bool, GitError> {
         // Maintenance is not urgent, so it uses one thread.
         let mut command = self.command(Some(repository), &[("pack.threads", "1".into())]);
         command.arg(joined("--git-dir=", repository)).stdin(Stdio::null());
         let name = match task {
-            GitUpkeep::PackRefs => {
+            GitMaintenance::PackRefs => {
                 command.args(["pack-refs", "--all"]);
                 "pack-refs"
             }
-            GitUpkeep::Repack => {
+            GitMaintenance::Repack => {
                 command.args(["repack", "-d", "-l", "-q", "--geometric=2"]);
                 "repack"
             }
-            GitUpkeep::Prune { unreachable_days } => {
+            GitMaintenance::Prune { unreachable_days } => {
                 command.arg("prune").arg(format!("--expire={unreachable_days}.days.ago"));
                 "prune"
             }
-            GitUpkeep::RepackAll { unreachable_days } => {
+            GitMaintenance::RepackAll { unreachable_days } => {
                 command.args(["repack", "-d", "-l", "-q", "--cruft"]);
                 command.arg(format!("--cruft-expiration={unreachable_days}.days.ago"));
                 "repack"
@@ -320,7 +321,7 @@ impl Git {
         let mut stderr = process.stderr.take().expect("piped at the start");
         let status = tokio::select! {
             status = process.wait() => Some(status.map_err(GitError::Run)?),
-            () = asked.cancelled() => None,
+            () = interrupt.cancelled() => None,
             never = stderr.drain() => match never {},
         };
         let Some(status) = status else {

@@ -6,10 +6,10 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use gix::bstr::{BString, ByteSlice as _};
 use gix::refs::FullName;
+use parking_lot::Mutex;
 
 use super::backend::Origin;
 use crate::git::owner::Owner;
@@ -31,7 +31,7 @@ pub(crate) struct Creating(PathBuf);
 
 impl Drop for Creating {
     fn drop(&mut self) {
-        let mut creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut creating = CREATING.lock();
         if let Some(index) = creating.iter().position(|repository| *repository == self.0) {
             creating.swap_remove(index);
         }
@@ -61,7 +61,7 @@ pub(crate) fn adopt(repository: &Path, incoming: &[BString]) -> io::Result<Optio
     if unborn_target(repository)?.is_none() || repository.join(PINNED_FILE).exists() {
         return Ok(None);
     }
-    let mut creating = CREATING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut creating = CREATING.lock();
     let Some(mut target) = unborn_target(repository)? else { return Ok(None) };
     if !incoming.contains(&target) && !creating.iter().any(|other| other == repository) {
         let existing = branches(repository)?;

@@ -14,6 +14,8 @@ use super::backend::ObjectFormat;
 use super::command::{Git, GitError};
 use super::lock::LOCK_FILE;
 use super::name::RepoName;
+use crate::blocking;
+use crate::files::if_exists;
 use crate::git::owner::hand_over;
 
 /// The config key that carries a repository's id.
@@ -129,16 +131,17 @@ impl HostedRepositories {
     pub async fn create(&self, id: Uuid, object_format: ObjectFormat) -> Result<NewRepository, HostedError> {
         let directory = self.root.join(NEW_DIRECTORY);
         let path = directory.join(format!("{id}.git"));
-        blocking({
+        blocking::run({
             let path = path.clone();
             move || {
-                make_folders(&directory)?;
+                create_directories(&directory)?;
                 remove_all(&path)
             }
         })
-        .await?;
+        .await
+        .map_err(interrupted)??;
         self.git.init_bare(&path, object_format.as_str()).await?;
-        blocking({
+        blocking::run({
             let path = path.clone();
             move || {
                 write_settings(&path, id)?;
@@ -146,7 +149,8 @@ impl HostedRepositories {
                 sync_all(&path)
             }
         })
-        .await?;
+        .await
+        .map_err(interrupted)??;
         Ok(NewRepository { id, path })
     }
 
@@ -160,11 +164,12 @@ impl HostedRepositories {
             return Ok(target);
         }
         let (from, to) = (new.path.clone(), target.clone());
-        blocking(move || {
-            make_folders(parent(&to))?;
+        blocking::run(move || {
+            create_directories(parent(&to))?;
             move_to(&from, &to)
         })
-        .await?;
+        .await
+        .map_err(interrupted)??;
         Ok(target)
     }
 
@@ -173,7 +178,7 @@ impl HostedRepositories {
     /// # Errors
     /// The file system fails.
     pub async fn discard(&self, new: NewRepository) -> Result<(), HostedError> {
-        blocking(move || remove_all(&new.path)).await
+        blocking::run(move || remove_all(&new.path)).await.map_err(interrupted)?
     }
 
     /// Starts a deletion by moving the repository out of the served tree.
@@ -190,11 +195,12 @@ impl HostedRepositories {
             return Err(HostedError::Foreign { path: source, expected: id });
         }
         let to = path.clone();
-        blocking(move || {
-            make_folders(&directory)?;
+        blocking::run(move || {
+            create_directories(&directory)?;
             move_to(&source, &to)
         })
-        .await?;
+        .await
+        .map_err(interrupted)??;
         Ok(GoneRepository { id, path })
     }
 
@@ -202,7 +208,7 @@ impl HostedRepositories {
     pub(crate) fn withdraw_from(&self, source: &Path, id: Uuid) -> Result<GoneRepository, HostedError> {
         let path = self.root.join(GONE_DIRECTORY).join(format!("{id}.git"));
         if source.exists() {
-            make_folders(parent(&path))?;
+            create_directories(parent(&path))?;
             move_to(source, &path)?;
         }
         Ok(GoneRepository { id, path })
@@ -214,7 +220,7 @@ impl HostedRepositories {
     /// The file system fails. The call can be retried.
     pub async fn erase(&self, gone: &GoneRepository) -> Result<(), HostedError> {
         let path = gone.path.clone();
-        blocking(move || remove_all(&path)).await
+        blocking::run(move || remove_all(&path)).await.map_err(interrupted)?
     }
 
     /// Lists interrupted creations and deletions. Call it only while no others are in progress.
@@ -223,13 +229,14 @@ impl HostedRepositories {
     /// The storage root cannot be read.
     pub async fn leftovers(&self) -> Result<Leftovers, HostedError> {
         let (new, gone) = (self.root.join(NEW_DIRECTORY), self.root.join(GONE_DIRECTORY));
-        blocking(move || {
+        blocking::run(move || {
             Ok(Leftovers {
                 new: list(&new)?.into_iter().map(|(id, path)| NewRepository { id, path }).collect(),
                 gone: list(&gone)?.into_iter().map(|(id, path)| GoneRepository { id, path }).collect(),
             })
         })
         .await
+        .map_err(interrupted)?
     }
 
     /// Reads the id of the repository at `path`; `None` if it has no valid id.
@@ -264,11 +271,11 @@ fn write_settings(repository: &Path, id: Uuid) -> Result<(), HostedError> {
 }
 
 /// Creates a directory and its parents, durably.
-pub(crate) fn make_folders(directory: &Path) -> Result<(), HostedError> {
+pub(crate) fn create_directories(directory: &Path) -> Result<(), HostedError> {
     if directory.is_dir() {
         return Ok(());
     }
-    make_folders(parent(directory))?;
+    create_directories(parent(directory))?;
     match fs::create_dir(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(failed("creating", directory)(error)),
         Err(_) => {}
@@ -288,10 +295,7 @@ pub(crate) fn move_to(from: &Path, to: &Path) -> Result<(), HostedError> {
 }
 
 fn remove_all(path: &Path) -> Result<(), HostedError> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other.map_err(failed("removing", path)),
-    }
+    if_exists(fs::remove_dir_all(path)).map(drop).map_err(failed("removing", path))
 }
 
 fn sync_all(path: &Path) -> Result<(), HostedError> {
@@ -308,12 +312,9 @@ pub(crate) fn sync(path: &Path) -> Result<(), HostedError> {
 }
 
 pub(crate) fn list(directory: &Path) -> Result<Vec<(Uuid, PathBuf)>, HostedError> {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        other => other.map_err(failed("reading", directory))?,
-    };
+    let entries = if_exists(fs::read_dir(directory)).map_err(failed("reading", directory))?;
     let mut found = Vec::new();
-    for entry in entries {
+    for entry in entries.into_iter().flatten() {
         let path = entry.map_err(failed("reading", directory))?.path();
         if let Some(id) = path.file_stem().and_then(|stem| Uuid::parse_str(stem.to_str()?).ok()) {
             found.push((id, path));
@@ -331,13 +332,8 @@ pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
     move |source| HostedError::Io { action, path, source }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, HostedError> + Send + 'static,
-) -> Result<T, HostedError> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => Err(failed("working on", Path::new("the storage"))(io::Error::other(error))),
-    }
+fn interrupted(error: io::Error) -> HostedError {
+    failed("working on", Path::new("the storage"))(error)
 }
 
 #[cfg(test)]
@@ -349,7 +345,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn create_publish_withdraw_and_erase() {
+    async fn repositories_are_created_and_deleted_in_two_phases() {
         let directory = tempfile::tempdir().unwrap();
         let (store, id, name) = (store(directory.path()), Uuid::new_v4(), RepoName::parse("group/sub/x").unwrap());
         let new = store.create(id, ObjectFormat::Sha1).await.unwrap();
@@ -395,7 +391,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn config_values_come_and_go() {
+    async fn config_values_can_be_set_and_unset() {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path());
         let new = store.create(Uuid::new_v4(), ObjectFormat::Sha1).await.unwrap();

@@ -14,7 +14,9 @@ use super::hooks::{self, IMPORT_MARK, POST_RECEIVE};
 use super::hosted::ID_KEY;
 use super::network_disk;
 use super::scope::{RefScope, SCOPE_KEY};
-use crate::git::owner::{Owner, Standing};
+pub use crate::compat::in_imported::*;
+use crate::files::if_exists;
+use crate::git::owner::{Owner, Relation};
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
 const LOG_ALWAYS: &str = "always";
@@ -94,7 +96,7 @@ pub enum Hook {
 
 /// The command with which the hook notifies the server.
 #[derive(Clone, Debug)]
-pub struct Ringer {
+pub struct NotifyCommand {
     /// This program, by an absolute path.
     pub program: PathBuf,
     /// The server's hook socket.
@@ -124,7 +126,7 @@ impl ImportedRepository {
             return Err(ImportedError::NetworkDisk { path, kind });
         }
         let owner = Owner::of(&path).map_err(failed("accessing", &path))?;
-        if owner.standing() == Standing::Stranger {
+        if owner.relation() == Relation::Stranger {
             return Err(ImportedError::NotOwner { path, owner });
         }
         let git = git.acting_as(owner);
@@ -147,7 +149,7 @@ impl ImportedRepository {
     /// Refers to a registered repository without validating its content.
     pub fn known(git: &Git, path: PathBuf, object_format: ObjectFormat) -> Result<Self, ImportedError> {
         let owner = Owner::of(&path).map_err(failed("accessing", &path))?;
-        if owner.standing() == Standing::Stranger {
+        if owner.relation() == Relation::Stranger {
             return Err(ImportedError::NotOwner { path, owner });
         }
         Ok(Self { git: git.acting_as(owner), path, owner, object_format, id: None })
@@ -206,10 +208,10 @@ impl ImportedRepository {
     ///
     /// # Errors
     /// As [`Self::adopt`].
-    pub async fn install_hook(&self, id: Uuid, ringer: &Ringer) -> Result<Hook, ImportedError> {
+    pub async fn install_hook(&self, id: Uuid, notify_command: &NotifyCommand) -> Result<Hook, ImportedError> {
         let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
         let hook = self.path.join("hooks").join(POST_RECEIVE);
-        let line = notify_command(id, ringer);
+        let line = hook_line_for(id, notify_command);
         if let Some(elsewhere) = elsewhere {
             // Other repositories may share that directory.
             return Ok(Hook::Line { hook: self.path.join(elsewhere).join(POST_RECEIVE), line });
@@ -225,7 +227,7 @@ impl ImportedRepository {
         if location != hook {
             self.install_recording_hooks()?;
         }
-        let program = ringer.program.clone();
+        let program = notify_command.program.clone();
         let can_run = || Ok(rustix::fs::access(&program, rustix::fs::Access::EXEC_OK)?);
         Ok(if self.owner.act(can_run).is_ok() { Hook::Installed } else { Hook::Mute { program } })
     }
@@ -255,10 +257,7 @@ impl ImportedRepository {
         git.unset_config_value(path, ID_KEY).await?;
         let removed = self.owner.act(|| {
             for file in files {
-                match std::fs::remove_file(path.join(file)) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
+                if_exists(std::fs::remove_file(path.join(file)))?;
             }
             Ok(())
         });
@@ -307,7 +306,7 @@ pub async fn keeps_logs(git: &Git, repository: &Path) -> bool {
 }
 
 /// Whether the repository has an executable `post-receive` hook, or one in `post-receive.d`, that mentions this id.
-pub async fn rings(git: &Git, repository: &Path, id: Uuid) -> bool {
+pub async fn has_notify_hook(git: &Git, repository: &Path, id: Uuid) -> bool {
     let elsewhere = git.config_value(repository, "core.hooksPath").await.ok().flatten();
     let hook = repository.join(elsewhere.as_deref().unwrap_or("hooks")).join(POST_RECEIVE);
     let parts = std::fs::read_dir(hook.with_extension("d")).into_iter().flatten().flatten();
@@ -316,8 +315,8 @@ pub async fn rings(git: &Git, repository: &Path, id: Uuid) -> bool {
 }
 
 /// A shell command that notifies the server and never fails.
-fn notify_command(id: Uuid, ringer: &Ringer) -> String {
-    let (program, socket) = (quoted(&ringer.program), quoted(&ringer.socket));
+fn hook_line_for(id: Uuid, notify_command: &NotifyCommand) -> String {
+    let (program, socket) = (quoted(&notify_command.program), quoted(&notify_command.socket));
     format!("{program} ring --socket {socket} {id} </dev/null >/dev/null 2>&1 || true")
 }
 

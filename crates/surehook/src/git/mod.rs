@@ -1,12 +1,12 @@
 //! Git processes, the wire protocol and repositories on disk.
 //!
 //! [`command`] starts all Git processes. [`hosted`] creates and deletes repositories, [`imported`] configures existing
-//! ones, and [`stale`] cleans up after killed processes. [`name`], [`pktline`], [`push_request`] and [`push_answer`]
+//! ones, and [`stale`] cleans up after killed processes. [`name`], [`pktline`], [`push_request`] and [`push_response`]
 //! are pure.
 
 pub mod backend;
 pub mod command;
-pub(crate) mod gate;
+pub(crate) mod directory_lock;
 pub(crate) mod head;
 pub(crate) mod hooks;
 pub mod hosted;
@@ -19,8 +19,8 @@ pub mod pktline;
 pub mod presence;
 pub(crate) mod process;
 pub(crate) mod protection;
-pub mod push_answer;
 pub mod push_request;
+pub mod push_response;
 pub(crate) mod ref_lock;
 pub(crate) mod remote;
 pub(crate) mod scope;

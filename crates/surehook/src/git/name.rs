@@ -139,7 +139,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn good_names() {
+    fn valid_names_are_accepted() {
         for (text, name) in [
             ("a", "a"),
             ("a.git", "a"),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_names() {
+    fn invalid_names_are_rejected() {
         for (text, error) in [
             ("", NameError::Empty),
             (".git", NameError::Empty),
@@ -197,7 +197,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_accepted_stays_below_the_root(text in "[a./_\\-g\\\\%\0it ]{0,24}|.{0,40}") {
+        fn accepted_names_stay_below_the_root(text in "[a./_\\-g\\\\%\0it ]{0,24}|.{0,40}") {
             if let Ok(name) = RepoName::parse(&text) {
                 let relative = name.relative_path();
                 prop_assert!(relative.is_relative());

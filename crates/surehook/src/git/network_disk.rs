@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn network_disks_are_known_by_their_numbers() {
+    fn network_file_systems_are_detected_by_magic_number() {
         // ext4, xfs, btrfs, tmpfs, overlayfs, zfs
         for local in [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1] {
             assert_eq!(name_of(local), None);

@@ -11,6 +11,8 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, chownat, fstat, openat};
 use rustix::process::{Gid, Uid, geteuid};
 
+pub use crate::compat::in_owner::*;
+
 /// The account that a directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
@@ -22,7 +24,7 @@ pub struct Owner {
 
 /// The relation of this process to an owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Relation {
     /// It is the owner.
     Same,
     /// It is root, and switches to the owner to write.
@@ -44,14 +46,14 @@ impl Owner {
     }
 
     /// The relation of this process to the owner.
-    pub fn standing(self) -> Standing {
+    pub fn relation(self) -> Relation {
         let us = geteuid();
         if us.as_raw() == self.user {
-            Standing::Same
+            Relation::Same
         } else if us.is_root() {
-            Standing::Root
+            Relation::Root
         } else {
-            Standing::Stranger
+            Relation::Stranger
         }
     }
 
@@ -69,13 +71,13 @@ impl Owner {
 
     /// Runs blocking work as the owner. Fails with `PermissionDenied` unless this process is the owner or root.
     pub fn act<T: Send>(self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        match self.standing() {
-            Standing::Same => work(),
-            Standing::Stranger => Err(io::Error::new(
+        match self.relation() {
+            Relation::Same => work(),
+            Relation::Stranger => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
                 format!("it belongs to {}, and only that account and root may write there", self.name()),
             )),
-            Standing::Root => std::thread::scope(|scope| {
+            Relation::Root => std::thread::scope(|scope| {
                 let thread = scope.spawn(|| {
                     self.become_owner()?;
                     work()
@@ -90,7 +92,7 @@ impl Owner {
     /// fails.
     pub fn read<T: Send>(path: &Path, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         match Self::of(path) {
-            Ok(owner) if owner.standing() == Standing::Root => owner.act(|| Ok(work())),
+            Ok(owner) if owner.relation() == Relation::Root => owner.act(|| Ok(work())),
             _ => Ok(work()),
         }
     }
@@ -119,7 +121,7 @@ pub fn hand_over(path: &Path) -> io::Result<()> {
     let above = openat(CWD, above, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let found = fstat(&above)?;
     let owner = Owner { user: found.st_uid, group: found.st_gid };
-    if owner.standing() == Standing::Root { owner.take(above.as_fd(), name) } else { Ok(()) }
+    if owner.relation() == Relation::Root { owner.take(above.as_fd(), name) } else { Ok(()) }
 }
 
 impl Owner {
@@ -151,16 +153,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_the_owners() {
+    fn files_written_as_the_owner_belong_to_the_owner() {
         let directory = tempfile::tempdir().unwrap();
         let ours = Owner::of(directory.path()).unwrap();
-        assert_eq!(ours.standing(), Standing::Same);
+        assert_eq!(ours.relation(), Relation::Same);
         ours.act(|| std::fs::write(directory.path().join("a"), "")).unwrap();
         if geteuid().is_root() {
             let other = Owner { user: 54_321, group: 54_322 };
             std::os::unix::fs::chown(directory.path(), Some(other.user), Some(other.group)).unwrap();
             let owner = Owner::of(directory.path()).unwrap();
-            assert_eq!((owner, owner.standing(), owner.name()), (other, Standing::Root, "user 54321".into()));
+            assert_eq!((owner, owner.relation(), owner.name()), (other, Relation::Root, "user 54321".into()));
             owner.act(|| std::fs::write(directory.path().join("b"), "")).unwrap();
             assert_eq!(Owner::of(&directory.path().join("b")).unwrap(), other);
             // This thread has kept its rights, and the owner has only the owner's.

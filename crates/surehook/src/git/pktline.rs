@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_of_each_kind() {
+    fn every_packet_kind_is_decoded() {
         let (packets, end) = decode(&[b"0000000100020004", b"0006a", b"b00"]);
         assert_eq!(
             packets,
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_packet() {
+    fn malformed_packets_are_rejected() {
         for bytes in [b"0003", b"fff1", b"ffff", b"00g0", b"PACK", b"+005", b" 005"] {
             assert_eq!(decode(&[bytes]).1, Err(BadPacket(*bytes)));
         }
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn bands() {
+    fn side_band_packets_are_classified_by_band() {
         assert_eq!(Band::of(Bytes::from_static(b"\x01a")), Band::Data(Bytes::from_static(b"a")));
         assert_eq!(Band::of(Bytes::from_static(b"\x02")), Band::Progress(Bytes::new()));
         assert_eq!(Band::of(Bytes::from_static(b"\x03e")), Band::Error(Bytes::from_static(b"e")));
@@ -224,14 +224,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_in_any_pieces_give_the_same(bytes in prop::collection::vec(any::<u8>(), 0..600), cut in 1_usize..50) {
+        fn decoding_is_independent_of_chunk_boundaries(bytes in prop::collection::vec(any::<u8>(), 0..600), cut in 1_usize..50) {
             let whole = decode(&[&bytes]);
             let pieces = decode(&bytes.chunks(cut).collect::<Vec<_>>());
             prop_assert_eq!(whole, pieces);
         }
 
         #[test]
-        fn what_was_encoded_comes_back(packets in prop::collection::vec(any_packet(), 0..20), cut in 1_usize..50) {
+        fn encoded_packets_round_trip(packets in prop::collection::vec(any_packet(), 0..20), cut in 1_usize..50) {
             let bytes = packets.iter().map(encode).collect::<Vec<_>>().concat();
             let (read, end) = decode(&bytes.chunks(cut).collect::<Vec<_>>());
             prop_assert_eq!(read, packets);

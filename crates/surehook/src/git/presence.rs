@@ -10,6 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+pub use crate::compat::in_presence::*;
+
 /// The other processes that use a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Presence {
@@ -24,7 +26,7 @@ pub enum Presence {
 }
 
 /// Searches for processes in the repository. Processes that start during the search may be missed.
-pub fn look(repository: &Path) -> Presence {
+pub fn scan(repository: &Path) -> Presence {
     let Ok(location) = Location::of(repository) else { return Presence::Unknown };
     let Ok(entries) = fs::read_dir("/proc") else { return Presence::Unknown };
     let own = std::process::id();
@@ -151,34 +153,34 @@ mod tests {
     }
 
     fn until(path: &Path, expected: Presence) {
-        let patience = std::time::Instant::now();
-        while look(path) != expected {
-            assert!(patience.elapsed().as_secs() < 30, "never {expected:?}, but {:?}", look(path));
+        let started_at = std::time::Instant::now();
+        while scan(path) != expected {
+            assert!(started_at.elapsed().as_secs() < 30, "never {expected:?}, but {:?}", scan(path));
             std::thread::yield_now();
         }
     }
 
     #[test]
-    fn a_git_is_seen_wherever_it_was_started() {
+    fn git_processes_are_found_in_any_working_directory() {
         let directory = tempfile::tempdir().unwrap();
         let repository = directory.path().join("app.git");
         let status =
             Command::new("git").args(["init", "--quiet", "--bare", "app.git"]).current_dir(&directory).status();
         assert!(status.unwrap().success());
         // Another account may be running a Git process that cannot be inspected.
-        let nobody = look(&repository);
-        assert!(nobody <= Presence::Unknown);
+        let unused = scan(&repository);
+        assert!(unused <= Presence::Unknown);
         let in_it = waiting(&["update-ref", "--stdin"], &repository);
         until(&repository, Presence::Git);
         drop(in_it);
-        until(&repository, nobody);
+        until(&repository, unused);
         let above = waiting(&["--git-dir=app.git", "update-ref", "--stdin"], directory.path());
         until(&repository, Presence::Git);
         drop(above);
         let shell = Ended(Command::new("cat").current_dir(&repository).stdin(Stdio::piped()).spawn().unwrap());
         until(&repository, Presence::Somebody);
         drop(shell);
-        until(&repository, nobody);
-        assert_eq!(look(&directory.path().join("none")), Presence::Unknown);
+        until(&repository, unused);
+        assert_eq!(scan(&directory.path().join("none")), Presence::Unknown);
     }
 }

@@ -1,12 +1,13 @@
 //! A running Git process with its pipes and process group. [`super::command`] builds the commands.
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::convert::Infallible;
 use std::io;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 
 /// The most bytes of standard error to keep. The first lines are the most informative.
@@ -73,13 +74,13 @@ pub(crate) struct ProcessGroup(Arc<Mutex<Option<Pid>>>);
 impl ProcessGroup {
     /// Does nothing if the process has exited.
     pub(crate) fn signal(&self, signal: Signal) {
-        if let Some(pid) = *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(pid) = *self.0.lock() {
             let _ = kill_process_group(pid, signal);
         }
     }
 
     fn forget(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.lock() = None;
     }
 }
 
@@ -105,12 +106,12 @@ impl StderrHead {
     async fn read_to_end(&mut self) {
         while let Some(pipe) = &mut self.pipe {
             let mut buffer = [0; 4096];
-            match read_some(pipe, &mut buffer).await {
-                Some(read) => {
+            match pipe.read(&mut buffer).await {
+                Ok(read @ 1..) => {
                     let room = STDERR_BYTES_MAX.saturating_sub(self.head.len());
                     self.head.extend_from_slice(&buffer[..read.min(room)]);
                 }
-                None => self.pipe = None,
+                _ => self.pipe = None,
             }
         }
     }
@@ -118,8 +119,4 @@ impl StderrHead {
     pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(&self.head).trim().to_owned()
     }
-}
-
-async fn read_some(pipe: &mut (impl AsyncRead + Unpin), buffer: &mut [u8]) -> Option<usize> {
-    pipe.read(buffer).await.ok().filter(|read| *read > 0)
 }

@@ -32,7 +32,7 @@ pub(crate) async fn enforce(git: &Git, repository: &Path, patterns: &[String]) -
         return Err(io::Error::other("core.hooksPath is set; unset it"));
     }
     let directory = repository.join("hooks");
-    tokio::task::spawn_blocking(move || install(&directory)).await??;
+    crate::blocking::run(move || install(&directory)).await??;
     Ok((PATTERNS_KEY, patterns.join(" ")))
 }
 

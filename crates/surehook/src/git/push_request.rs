@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_push_with_options_in_any_pieces() {
+    fn push_options_parse_at_any_chunk_boundary() {
         let body = [
             packet(b"shallow 1111111111111111111111111111111111111111").to_vec(),
             command("refs/heads/a", " report-status side-band-64k push-options agent=git/2"),
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_and_unfinished() {
+    fn plain_and_incomplete_requests_are_recognized() {
         let body = [command("refs/heads/a", "report-status"), FLUSH.to_vec(), b"PACK".to_vec()].concat();
         let head = read(&body, 5).unwrap().1;
         assert_eq!((head.commands, head.framing, head.options.len()), (1, Framing::Plain, 0));
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_is_seen_with_the_value_that_it_names() {
+    fn a_deletion_records_its_old_value() {
         let delete = OLD_NEW.split(' ').rev().collect::<Vec<_>>().join(" ");
         let body =
             [command("refs/heads/a", ""), packet(format!("{delete} refs/heads/b").as_bytes()).to_vec(), FLUSH.to_vec()];
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn limits() {
+    fn requests_over_a_limit_are_rejected() {
         let many = [command("refs/heads/a", ""), packet(OLD_NEW.as_bytes()).repeat(3), FLUSH.to_vec()].concat();
         assert_eq!(read(&many, 4096), Err(HeadError::TooManyRefs));
         let long = [command(&"r".repeat(31), ""), FLUSH.to_vec()].concat();
@@ -360,13 +360,13 @@ mod tests {
     }
 
     #[test]
-    fn capabilities_end_where_git_lets_them_end() {
+    fn capabilities_are_delimited_as_in_git() {
         let body = [command("refs/heads/a", " side-band-64k\0 push-options"), FLUSH.to_vec()].concat();
         assert_eq!(read(&body, 9).unwrap().0, Progress::Complete, "git does not wait for options, and goes on");
     }
 
     #[test]
-    fn what_git_would_keep_in_memory_has_a_limit() {
+    fn request_data_that_git_buffers_is_limited() {
         let shallow = packet(b"shallow 1111111111111111111111111111111111111111");
         assert!(read(&shallow.repeat(30), 64).is_ok());
         assert_eq!(read(&shallow.repeat(40), 64), Err(HeadError::TooLong));
@@ -395,7 +395,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_panics(body in prop::collection::vec(any::<u8>(), 0..400), cut in 1_usize..40) {
+        fn arbitrary_input_never_panics(body in prop::collection::vec(any::<u8>(), 0..400), cut in 1_usize..40) {
             let _ = read(&body, cut);
         }
     }

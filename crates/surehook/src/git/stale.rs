@@ -14,6 +14,8 @@ use tokio::time::Instant;
 
 use super::lock::{self, Locked};
 use super::presence::{self, Presence};
+use crate::blocking;
+use crate::files::if_exists;
 
 /// The age at which a ref lock is stale if the process search is inconclusive. Git holds such locks only briefly.
 const LOCK_AGE: Duration = Duration::from_secs(60);
@@ -54,7 +56,7 @@ struct Leftover {
 /// The repository cannot be read or locked.
 pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
     let path = repository.to_path_buf();
-    let found = blocking(move || find(&path)).await?;
+    let found = blocking::run(move || find(&path)).await??;
     if found.is_empty() {
         return Ok(Cleaned::default());
     }
@@ -65,7 +67,7 @@ pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
         match lock::exclusive_now(repository)? {
             Locked::Held(exclusive) => {
                 let path = repository.to_path_buf();
-                return blocking(move || clean_alone(&path, &exclusive)).await;
+                return blocking::run(move || clean_alone(&path, &exclusive)).await?;
             }
             // The files may belong to a running push.
             Locked::Busy if Instant::now() >= deadline => {
@@ -83,7 +85,7 @@ pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
 /// process is just exiting. A running Git process soon releases its locks, which also ends the wait.
 pub(crate) async fn clean_for_push(repository: &Path, wait_max: Duration) -> io::Result<Cleaned> {
     let (path, deadline) = (repository.to_path_buf(), Instant::now() + wait_max);
-    let mut locks = blocking(move || find(&path)).await?;
+    let mut locks = blocking::run(move || find(&path)).await??;
     if locks.is_empty() {
         return Ok(Cleaned::default());
     }
@@ -92,7 +94,7 @@ pub(crate) async fn clean_for_push(repository: &Path, wait_max: Duration) -> io:
     loop {
         let cleaned = clean(repository).await?;
         removed.extend(cleaned.removed);
-        locks = blocking(move || Ok(locks.into_iter().filter(is_same).collect())).await?;
+        locks = blocking::run(move || locks.into_iter().filter(is_same).collect()).await?;
         if locks.is_empty() || Instant::now() >= deadline {
             return Ok(Cleaned { removed, kept: cleaned.kept });
         }
@@ -114,7 +116,7 @@ fn remove_unused(repository: &Path, found: Vec<Leftover>) -> io::Result<Cleaned>
     if found.is_empty() {
         return Ok(cleaned);
     }
-    let presence = presence::look(repository);
+    let presence = presence::scan(repository);
     for leftover in found {
         let is_unused = match presence {
             Presence::Nobody => true,
@@ -223,24 +225,12 @@ fn is_same(leftover: &Leftover) -> bool {
 fn remove(leftover: &Leftover) -> io::Result<bool> {
     let removed =
         if leftover.found.is_dir() { fs::remove_dir_all(&leftover.path) } else { fs::remove_file(&leftover.path) };
-    match removed {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(if_exists(removed)?.is_some())
 }
 
 /// Lists a directory. A missing one is empty, because Git removes empty directories under `refs/`.
 fn entries(directory: &Path) -> io::Result<Vec<fs::DirEntry>> {
-    match fs::read_dir(directory) {
-        Ok(entries) => entries.collect(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+    if_exists(fs::read_dir(directory))?.into_iter().flatten().collect()
 }
 
 #[cfg(test)]
@@ -322,7 +312,7 @@ mod tests {
         command.arg("stripspace").current_dir(directory.path()).stdin(std::process::Stdio::piped());
         let mut git = command.spawn().unwrap();
         // The new process gets its name slightly after `spawn` returns.
-        while presence::look(directory.path()) != Presence::Git {
+        while presence::scan(directory.path()) != Presence::Git {
             assert!(git.try_wait().unwrap().is_none());
         }
         assert_push_waits(directory.path(), || assert!(git.wait().unwrap().success())).await;

@@ -1,8 +1,9 @@
 //! Tracks which connections are idle, so that a full listener can close one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// A client always gets this long to send its request.
@@ -36,7 +37,7 @@ impl Activity {
     }
 
     pub(super) fn begin_request(self: &Arc<Self>) -> InFlight {
-        self.state().requests += 1;
+        self.state.lock().requests += 1;
         InFlight(Arc::clone(self))
     }
 
@@ -52,18 +53,14 @@ impl Activity {
     }
 
     fn evictable_since(&self) -> Option<Instant> {
-        let state = self.state();
+        let state = self.state.lock();
         (state.requests == 0 && state.idle_since.elapsed() >= IDLE_MIN).then_some(state.idle_since)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let mut state = self.0.state();
+        let mut state = self.0.state.lock();
         *state = State { requests: state.requests - 1, idle_since: Instant::now() };
     }
 }

@@ -1,9 +1,10 @@
 //! The server's certificate, which is reloaded when its files change.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -33,7 +34,7 @@ impl Tls {
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        self.current().acceptor.clone()
+        self.current.lock().acceptor.clone()
     }
 
     /// Never returns. Unusable files, as in the middle of a renewal, leave the current certificate in place.
@@ -51,17 +52,13 @@ impl Tls {
 
     async fn reload(&self) -> Result<(), String> {
         let chain = read_chain(&self.cert_file).await?;
-        if chain == self.current().chain {
+        if chain == self.current.lock().chain {
             return Ok(());
         }
         let renewed = Identity::new(chain, &self.key_file).await?;
-        *self.current() = renewed;
+        *self.current.lock() = renewed;
         tracing::info!(path = %self.cert_file.display(), "reloaded the TLS certificate");
         Ok(())
-    }
-
-    fn current(&self) -> MutexGuard<'_, Identity> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,7 +9,7 @@ pub struct Cursor {
     /// The value; zeros if the ref does not exist.
     pub value: ObjectId,
     /// The position in its reflog, if known.
-    pub place: Option<Place>,
+    pub place: Option<Position>,
     /// The number of captured updates.
     pub seq: i64,
 }
@@ -17,13 +17,13 @@ pub struct Cursor {
 impl Cursor {
     /// The cursor of a ref that was never captured.
     pub fn new(kind: gix::hash::Kind) -> Self {
-        Self { value: kind.null(), place: Some(Place::START), seq: 0 }
+        Self { value: kind.null(), place: Some(Position::START), seq: 0 }
     }
 }
 
 /// A position in a reflog: the end of the last captured line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Position {
     /// The offset after the line's newline; 0 before the first line.
     pub offset: u64,
     /// SHA-256 of the line without its newline; `None` before the first line.
@@ -32,7 +32,7 @@ pub struct Place {
     pub birth_hash: Option<[u8; 32]>,
 }
 
-impl Place {
+impl Position {
     /// The position in an empty or missing reflog. Every line comes after it.
     pub const START: Self = Self { offset: 0, line_hash: None, birth_hash: None };
 }

@@ -2,6 +2,7 @@
 
 use super::alert::AlertKind;
 use super::remote::RemoteProblem;
+pub use crate::compat::in_runbook::*;
 
 /// The urgency of an alert, in PagerDuty's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,10 +138,10 @@ fn remote_advice(problem: RemoteProblem) -> [&'static str; 2] {
 }
 
 /// The alert kind for an unavailable database. It cannot be stored, so only the watchdog sends it.
-pub const DATABASE_AWAY: &str = "database_away";
+pub const DATABASE_UNAVAILABLE: &str = "database_away";
 
 /// The first steps to take when the database is unavailable.
-pub fn database_away() -> Vec<String> {
+pub fn database_unavailable() -> Vec<String> {
     vec![
         "Check that PostgreSQL is running, reachable and has disk space, and read its log.".into(),
         "Pushes are rejected and deliveries wait, but nothing is lost. For details: surehook doctor".into(),
@@ -148,7 +149,7 @@ pub fn database_away() -> Vec<String> {
 }
 
 /// Loops that make progress every few seconds in a healthy process.
-pub const MUST_COME_ROUND: [&str; 5] = ["claims", "recorder", "heartbeat", "watch", "runtime"];
+pub const FREQUENT_LOOPS: [&str; 5] = ["claims", "recorder", "heartbeat", "watch", "runtime"];
 
 /// A link to the kind's section of the runbook at the URL `base`, or of the manual if `base` is empty.
 pub fn link(base: &str, kind: AlertKind) -> String {

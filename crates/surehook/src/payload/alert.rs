@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resolve_carries_the_key_of_its_trigger_and_a_summary_fits() {
+    fn resolve_reuses_the_trigger_key_and_summaries_are_truncated() {
         let read = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
         let trigger = read(&render(&alert(false), "node", "https://wiki.example.com/surehook").pagerduty);
         let resolve = read(&render(&alert(true), "node", "").pagerduty);

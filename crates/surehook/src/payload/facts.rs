@@ -11,6 +11,7 @@ use super::object;
 use super::objects::{Objects, Unreadable};
 use super::text::{Encoding, convert, shortened, text};
 use super::{files, range};
+pub use crate::compat::in_facts::*;
 
 /// Limits on the size of a payload.
 #[derive(Clone, Copy, Debug)]
@@ -124,7 +125,7 @@ impl Facts {
 
 /// A ref update to read.
 #[derive(Clone, Copy, Debug)]
-pub struct Step<'a> {
+pub struct RefUpdate<'a> {
     /// Full ref name.
     pub name: &'a [u8],
     /// Value before; zeros for a creation.
@@ -136,13 +137,13 @@ pub struct Step<'a> {
 }
 
 /// Reads the facts of an update. Read errors are reported in [`Facts::incomplete`].
-pub fn read(objects: &mut Objects<'_>, step: Step<'_>, limits: &Limits) -> Facts {
+pub fn read(objects: &mut Objects<'_>, update: RefUpdate<'_>, limits: &Limits) -> Facts {
     let mut known = KnownCommits::default();
-    known.add(step.known.iter().copied());
-    read_update(objects, Update { name: step.name, before: step.before, after: step.after }, &mut known, limits)
+    known.add(update.known.iter().copied());
+    read_update(objects, Update { name: update.name, before: update.before, after: update.after }, &mut known, limits)
 }
 
-/// A [`Step`] without the values of the other refs.
+/// A [`RefUpdate`] without the values of the other refs.
 #[derive(Clone, Copy)]
 pub(crate) struct Update<'a> {
     pub(crate) name: &'a [u8],
@@ -164,14 +165,14 @@ impl Update<'_> {
 /// Like [`read`], reusing the history that earlier calls explored.
 pub(crate) fn read_update(
     objects: &mut Objects<'_>,
-    step: Update<'_>,
+    update: Update<'_>,
     known: &mut KnownCommits,
     limits: &Limits,
 ) -> Facts {
     let mut reading = Reading { objects, limits, files_left: limits.files_per_event_max, facts: Facts::default() };
-    if !step.after.is_null() {
-        reading.head(step.after);
-        reading.commits(step, known);
+    if !update.after.is_null() {
+        reading.head(update.after);
+        reading.commits(update, known);
     }
     reading.facts
 }
@@ -191,12 +192,12 @@ impl Reading<'_, '_> {
         }
     }
 
-    fn commits(&mut self, step: Update<'_>, known: &mut KnownCommits) {
-        let is_tag = step.is_tag();
-        let before = self.peeled_before(step.before);
-        self.facts.forced = !step.before.is_null();
+    fn commits(&mut self, update: Update<'_>, known: &mut KnownCommits) {
+        let is_tag = update.is_tag();
+        let before = self.peeled_before(update.before);
+        self.facts.forced = !update.before.is_null();
         let Some(head) = self.facts.head_id else { return };
-        if is_tag && step.before.is_null() {
+        if is_tag && update.before.is_null() {
             self.facts.head_commit = self.commit(head);
             return;
         }
@@ -207,7 +208,7 @@ impl Reading<'_, '_> {
             }
             None => known.range(self.objects, head, listed_max, self.limits.visits_max),
         };
-        self.facts.forced = !step.before.is_null() && !found.ancestor_reached;
+        self.facts.forced = !update.before.is_null() && !found.ancestor_reached;
         // The head comes first, so that its files have priority under the limit.
         self.facts.head_commit = self.commit(head);
         if is_tag {

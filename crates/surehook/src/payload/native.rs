@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn every_size_stays_under_the_limit_with_its_flags() {
+    fn oversized_payloads_are_truncated_and_flagged() {
         for (count, message, files) in
             [(1, 10, 3), (100, 60_000, 3000), (100, 8_000, 0), (3, 10, 40_000), (100, 900, 100)]
         {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn event_ids_differ_in_every_part_and_repeat() {
+    fn event_ids_are_deterministic_and_depend_on_every_input() {
         let (a, b) = (ObjectId::from_bytes_or_panic(&[1; 20]), ObjectId::from_bytes_or_panic(&[2; 20]));
         let id = |name: &[u8], seq, before, after| event_id(Uuid::nil(), name, seq, before, after);
         let first = id(b"refs/heads/x", 1, a, b);

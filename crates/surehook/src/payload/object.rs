@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn odd_commits_are_read() {
+    fn unusual_commits_are_parsed() {
         let id = "a".repeat(40);
         let text = format!(
             "tree {id}\nparent {id}\nauthor  <> 5 -0330\ncommitter C <c> 9 +0100\ngpgsig x\n parent nonsense\nencoding latin1\n\nm\0sg\n\nbody"

@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_push_is_about_its_ref() {
+    fn the_subject_of_a_push_names_its_ref() {
         assert_eq!(subject_of(br#"{"ref":"refs/heads/main","after":"1"}"#).as_deref(), Some("refs/heads/main"));
         assert_eq!(subject_of(br#"{"ref":"caf\ufffd","ref_base64":"Y2Fm6Q=="}"#).as_deref(), Some("base64:Y2Fm6Q=="));
         assert_eq!(subject_of(br#"{"answer":42}"#), None);

@@ -91,14 +91,7 @@ pub fn text(bytes: &[u8]) -> String {
 
 /// Truncates text to `bytes_max` at a character boundary. Also returns whether anything was cut.
 pub fn shortened(text: &str, bytes_max: usize) -> (&str, bool) {
-    if text.len() <= bytes_max {
-        return (text, false);
-    }
-    let mut end = bytes_max;
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    (&text[..end], true)
+    (&text[..text.floor_char_boundary(bytes_max)], text.len() > bytes_max)
 }
 
 #[cfg(test)]
@@ -106,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_become_text() {
+    fn bytes_are_decoded_in_their_declared_encoding() {
         assert_eq!(text(b"caf\xc3\xa9"), "café");
         assert_eq!(text(b"caf\xe9\xff\0"), "caf\u{fffd}\u{fffd}\0");
         assert_eq!(text(b"\xed\xa0\x80"), "\u{fffd}\u{fffd}\u{fffd}");

@@ -10,7 +10,7 @@ use rustix::fs::Mode;
 use rustix::process::geteuid;
 
 use super::account::{Account, accounts};
-use crate::git::owner::{Owner, Standing};
+use crate::git::owner::{Owner, Relation};
 
 /// The account that the packages create.
 const SERVICE_ACCOUNT: &str = "surehook";
@@ -20,7 +20,7 @@ pub(crate) fn account_of(data: &Path) -> Option<Owner> {
     let data = std::path::absolute(data).ok()?;
     let by_home = || find_account(|account| account.name == SERVICE_ACCOUNT && account.home == data);
     let owner = Owner::of(&data).ok().or_else(|| enclosing_account(&data)).or_else(by_home);
-    owner.filter(|owner| owner.standing() == Standing::Root)
+    owner.filter(|owner| owner.relation() == Relation::Root)
 }
 
 /// Creates a missing data directory if it is meant for [an account](account_of). Otherwise the caller creates it.

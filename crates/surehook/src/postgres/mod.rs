@@ -42,7 +42,7 @@ pub use error::EmbeddedError;
 use existing_data::ExistingData;
 use layout::Layout;
 use locks::{LockAttempt, Locks};
-use supervision::{Duty, Supervision};
+use supervision::{Supervision, SupervisionState};
 
 /// How long [`open`] waits for a server that another process is starting or stopping.
 const OPEN_WITHIN: Duration = Duration::from_secs(90);
@@ -108,7 +108,7 @@ pub(crate) fn is_absent(data: &Path, role: Role) -> bool {
 async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<String, EmbeddedError> {
     let deadline = Instant::now() + OPEN_WITHIN;
     let socket = loop {
-        if supervision.try_supervise()? == Duty::Supervisor {
+        if supervision.try_supervise()? == SupervisionState::Supervisor {
             break supervision.bring_up().await?;
         }
         // Only the user lock guarantees that the server stays up.

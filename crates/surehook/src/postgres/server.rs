@@ -163,7 +163,7 @@ enum Started {
 }
 
 async fn until_ready(layout: &Layout, slot: &mut Option<Server>, socket: &Path) -> Result<Started, EmbeddedError> {
-    let (cluster, started_at, mut hurried) = (layout.cluster(), Instant::now(), false);
+    let (cluster, started_at, mut is_stop_requested) = (layout.cluster(), Instant::now(), false);
     while let Some(server) = slot {
         let probe = database::probe(socket).await;
         if !server.is_running(&cluster) {
@@ -173,9 +173,9 @@ async fn until_ready(layout: &Layout, slot: &mut Option<Server>, socket: &Path) 
         match probe {
             Readiness::Ready => return Ok(Started::Ready),
             // A smart shutdown could wait for clients forever, so make it a fast one.
-            Readiness::ShuttingDown if !hurried => {
+            Readiness::ShuttingDown if !is_stop_requested => {
                 processes::signal(server.pid, Signal::INT);
-                hurried = true;
+                is_stop_requested = true;
             }
             Readiness::ShuttingDown | Readiness::NotYet => {}
         }

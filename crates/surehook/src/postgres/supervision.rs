@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// A handle's responsibility for the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum SupervisionState {
     /// Starts, monitors and stops it.
     Supervisor,
     /// Uses it, and takes over if the supervisor exits.
@@ -33,7 +33,7 @@ pub(super) struct Supervision {
     layout: Layout,
     locks: Locks,
     role: Role,
-    duty: Duty,
+    state: SupervisionState,
     server: Option<Server>,
     /// [`Supervision::leave`] has been called, successfully or not.
     has_left: bool,
@@ -41,7 +41,7 @@ pub(super) struct Supervision {
 
 impl Supervision {
     pub(super) fn new(layout: Layout, locks: Locks, role: Role) -> Self {
-        Self { layout, locks, role, duty: Duty::Joined, server: None, has_left: false }
+        Self { layout, locks, role, state: SupervisionState::Joined, server: None, has_left: false }
     }
 
     pub(super) fn layout(&self) -> &Layout {
@@ -53,11 +53,11 @@ impl Supervision {
     }
 
     /// Becomes the supervisor if there is none.
-    pub(super) fn try_supervise(&mut self) -> Result<Duty, EmbeddedError> {
-        if self.duty == Duty::Joined && self.locks.supervise()? == LockAttempt::Taken {
-            self.duty = Duty::Supervisor;
+    pub(super) fn try_supervise(&mut self) -> Result<SupervisionState, EmbeddedError> {
+        if self.state == SupervisionState::Joined && self.locks.supervise()? == LockAttempt::Taken {
+            self.state = SupervisionState::Supervisor;
         }
-        Ok(self.duty)
+        Ok(self.state)
     }
 
     /// Starts or adopts the server, and returns its socket directory. Only the supervisor calls this.
@@ -73,16 +73,16 @@ impl Supervision {
 
     /// Restarts the server if it has exited, or takes over if the supervisor has.
     async fn poll(&mut self) -> Result<(), EmbeddedError> {
-        match self.duty {
-            Duty::Supervisor => {
+        match self.state {
+            SupervisionState::Supervisor => {
                 if self.server.as_mut().is_some_and(|server| server.is_running(&self.layout.cluster())) {
                     return Ok(());
                 }
                 tracing::warn!(data = %self.layout.data().display(), "PostgreSQL exited; restarting it");
                 self.server = None;
             }
-            Duty::Joined => {
-                if self.try_supervise()? == Duty::Joined {
+            SupervisionState::Joined => {
+                if self.try_supervise()? == SupervisionState::Joined {
                     return Ok(());
                 }
                 tracing::info!(data = %self.layout.data().display(), "PostgreSQL's supervisor exited; taking over");
@@ -104,7 +104,7 @@ impl Supervision {
         }
         self.locks.stop_using()?;
         while self.locks.supervise()? == LockAttempt::Taken {
-            self.duty = Duty::Joined;
+            self.state = SupervisionState::Joined;
             if self.locks.exclude_users()? == LockAttempt::Taken {
                 let ended = server::stop(&self.layout, &mut self.server).await;
                 if ended.is_ok() {

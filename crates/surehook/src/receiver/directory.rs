@@ -1,7 +1,7 @@
 //! A build's directory: its lock, log, payload and result.
 
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -10,6 +10,8 @@ use std::time::Duration;
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+use crate::files::if_exists;
 
 /// The result file that a runner writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,10 +92,7 @@ impl BuildDirectory {
     pub(super) fn prepare(&self, attempt: i32, payload: &[u8]) -> io::Result<File> {
         if attempt == 1 {
             for stale in [self.result(), self.log()] {
-                match std::fs::remove_file(stale) {
-                    Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
+                if_exists(std::fs::remove_file(stale))?;
             }
         }
         if attempt == 1 || !self.work().is_dir() {
@@ -126,10 +125,7 @@ impl BuildDirectory {
 
     /// Reads the result of the build `run_key` and its age by the local clock. Another build's result is ignored.
     pub(super) fn read_result(&self, run_key: Uuid) -> io::Result<Option<(RunResult, Duration)>> {
-        let file = match File::open(self.result()) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
-        };
+        let Some(file) = if_exists(File::open(self.result()))? else { return Ok(None) };
         let age = file.metadata()?.modified()?.elapsed().unwrap_or_default();
         match serde_json::from_reader::<_, RunResult>(io::BufReader::new(file)) {
             Ok(result) if result.run_key == run_key && result.exit_code.is_some() != result.exit_signal.is_some() => {

@@ -74,7 +74,7 @@ async fn remove(directory: PathBuf) -> io::Result<()> {
         }
         result => result,
     };
-    tokio::task::spawn_blocking(remove).await?
+    crate::blocking::run(remove).await?
 }
 
 /// Tools such as Go and Bazel leave read-only directories. Symbolic links are not followed.

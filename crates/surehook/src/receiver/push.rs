@@ -9,6 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::payload::text::shortened;
+
 /// Longer values are truncated, because Linux rejects a variable over 128 KiB. Standard input has the full payload.
 const VALUE_BYTES_MAX: usize = 32 * 1024;
 /// Longer text is truncated in the columns that are stored for display.
@@ -185,21 +187,13 @@ fn is_zeros(id: &str) -> bool {
 }
 
 fn one_line(text: &str) -> String {
-    cut(text, VALUE_BYTES_MAX).chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+    shortened(text, VALUE_BYTES_MAX).0.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
 /// PostgreSQL's `text` cannot contain NUL.
 fn column(text: &str) -> Cow<'_, str> {
-    let text = cut(text, COLUMN_BYTES_MAX);
+    let text = shortened(text, COLUMN_BYTES_MAX).0;
     if text.contains('\0') { text.replace('\0', "\u{fffd}").into() } else { text.into() }
-}
-
-fn cut(text: &str, bytes_max: usize) -> &str {
-    let mut end = text.len().min(bytes_max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }
 
 #[cfg(test)]
@@ -239,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn formats_of_forges_are_understood_as_far_as_they_go() {
+    fn forge_payloads_yield_the_fields_that_they_contain() {
         let push = Push::parse(
             body(r#","repository":{"id":42,"name":"app","full_name":"team/app"},"pusher":{"name":"eve","email":"e@x"},"commits":[{"id":"x"}]"#)
                 .as_bytes(),
@@ -254,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_one_line_without_nul_and_not_endless() {
+    fn values_are_bounded_single_lines_without_nul() {
         let long = "x".repeat(200_000);
         let more =
             format!(r#","pusher":{{"name":"a\u0000b\nc"}},"event_id":"{long}","repository":{{"name":"n\u0000"}}"#);

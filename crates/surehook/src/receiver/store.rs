@@ -13,6 +13,8 @@ use surehook_webhook::BodyHash;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+pub use crate::compat::in_receiver_store::*;
+
 /// The receiver's migrations.
 pub const INBOX: &[Migration] = &[
     Migration { name: "20261202_inbox", sql: include_str!("../../migrations/20261202_inbox.sql") },
@@ -206,7 +208,7 @@ pub enum Exit {
 
 /// The outcome of a build.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct BuildOutcome {
     /// How the command ended.
     pub exit: Exit,
     /// Whether it exceeded the timeout.
@@ -220,7 +222,7 @@ pub struct Outcome {
 }
 
 /// Records a build's outcome. Repeated calls keep the first one.
-pub async fn finish(database: &Database, build_id: i64, outcome: &Outcome) -> Result<Changed, DatabaseError> {
+pub async fn finish(database: &Database, build_id: i64, outcome: &BuildOutcome) -> Result<Changed, DatabaseError> {
     let (code, signal) = match outcome.exit {
         Exit::Code(code) => (Some(code), None),
         Exit::Signal(signal) => (None, Some(signal)),
@@ -404,7 +406,7 @@ mod tests {
 
     /// With a long history and a long queue of one repository, the claim reads neither.
     #[tokio::test]
-    async fn the_claim_reads_the_heads_of_the_repositories_only() {
+    async fn claim_reads_only_the_first_build_of_each_repository() {
         let test_database = surehook_testkit::postgres::empty_database().await;
         let database = Database::connect(test_database.url(), "test", 1).unwrap();
         surehook_outbox::store::migrate::migrate(&database, "inbox", INBOX).await.unwrap();

@@ -16,7 +16,7 @@ use super::Shared;
 use super::directory::{BuildDirectory, Locking, RunResult};
 use super::push::Push;
 use super::runner;
-use crate::receiver::store::{self, Changed, Exit, Outcome, RunningBuild};
+use crate::receiver::store::{self, BuildOutcome, Changed, Exit, RunningBuild};
 
 /// A build that loses this many runners is abandoned, because it may be killing them.
 const ATTEMPTS_MAX: i32 = 5;
@@ -212,7 +212,7 @@ async fn start_runner(
         ("SUREHOOK_ATTEMPT", build.attempt.to_string().into()),
     ]);
     let (shared, build, directory) = (Arc::clone(shared), build.clone(), directory.clone());
-    let started = tokio::task::spawn_blocking(move || {
+    let started = crate::blocking::run(move || {
         let start = runner::Start {
             directory: &directory,
             run_key: build.run_key,
@@ -225,7 +225,7 @@ async fn start_runner(
         };
         runner::start(&shared.runner, start, lock)
     });
-    started.await.map_err(std::io::Error::other)?
+    started.await?
 }
 
 enum Next {
@@ -266,7 +266,7 @@ async fn record_end(shared: &Shared, build: &RunningBuild, result: RunResult, en
         duration_ms = result.duration_ms,
         "build finished"
     );
-    let outcome = Outcome {
+    let outcome = BuildOutcome {
         exit,
         timed_out: result.timed_out,
         duration: Duration::from_millis(result.duration_ms),
@@ -296,8 +296,5 @@ where
 }
 
 async fn pause(shared: &Shared, duration: Duration) {
-    tokio::select! {
-        () = tokio::time::sleep(duration) => {}
-        () = shared.shutdown.cancelled() => {}
-    }
+    shared.shutdown.run_until_cancelled(tokio::time::sleep(duration)).await;
 }

@@ -13,6 +13,10 @@ use std::time::{Duration, Instant};
 use rustix::process::geteuid;
 use uuid::Uuid;
 
+use crate::files::if_exists;
+
+pub use crate::compat::in_hook_socket::*;
+
 /// `sun_path` holds 108 bytes, including the terminating NUL.
 const PATH_BYTES_MAX: usize = 107;
 /// How long a notification waits for space in a busy server's queue.
@@ -38,15 +42,15 @@ pub fn socket_path(storage_root: &Path, storage_id: Uuid) -> PathBuf {
 
 /// A bound hook socket. Dropping it removes the socket file.
 #[derive(Debug)]
-pub struct Bell {
+pub struct HookSocket {
     socket: UnixDatagram,
     path: PathBuf,
     inode: u64,
 }
 
-impl Bell {
+impl HookSocket {
     /// Binds the socket, replacing any that an earlier process left.
-    pub fn hang(path: &Path) -> io::Result<Self> {
+    pub fn bind(path: &Path) -> io::Result<Self> {
         let shared = geteuid().is_root();
         if let Some(directory) = path.parent() {
             prepare_directory(directory, shared)?;
@@ -58,7 +62,7 @@ impl Bell {
         let mut fresh = path.as_os_str().to_owned();
         fresh.push(format!(".{}", std::process::id()));
         let fresh = PathBuf::from(fresh);
-        remove(&fresh)?;
+        if_exists(std::fs::remove_file(&fresh))?;
         let socket = UnixDatagram::bind(&fresh)?;
         let mode = if shared { 0o666 } else { 0o600 };
         std::fs::set_permissions(&fresh, std::fs::Permissions::from_mode(mode))?;
@@ -79,10 +83,10 @@ impl Bell {
     }
 }
 
-impl Drop for Bell {
+impl Drop for HookSocket {
     fn drop(&mut self) {
         // Another server may have replaced the socket.
-        if std::fs::symlink_metadata(&self.path).is_ok_and(|there| there.ino() == self.inode) {
+        if std::fs::symlink_metadata(&self.path).is_ok_and(|file| file.ino() == self.inode) {
             let _ = std::fs::remove_file(&self.path);
         }
     }
@@ -90,7 +94,7 @@ impl Drop for Bell {
 
 /// Notifies the server that a repository's refs have changed. Fails within 200 ms if no server is listening or its
 /// queue is full.
-pub fn ring(socket: &Path, repository_id: Uuid) -> io::Result<()> {
+pub fn notify(socket: &Path, repository_id: Uuid) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
     let text = repository_id.to_string();
@@ -106,7 +110,7 @@ pub fn ring(socket: &Path, repository_id: Uuid) -> io::Result<()> {
 }
 
 /// Parses a notification into a repository id.
-pub fn parse_ring(bytes: &[u8]) -> Option<Uuid> {
+pub fn parse_notification(bytes: &[u8]) -> Option<Uuid> {
     Uuid::parse_str(std::str::from_utf8(bytes).ok()?.trim_end()).ok()
 }
 
@@ -142,13 +146,6 @@ fn remove_stale_sockets(directory: &Path) {
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,21 +155,21 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("bell");
         let id = Uuid::from_u128(7);
-        assert!(ring(&path, id).is_err());
-        let first = Bell::hang(&path).unwrap();
-        let bell = Bell::hang(&path).unwrap();
+        assert!(notify(&path, id).is_err());
+        let first = HookSocket::bind(&path).unwrap();
+        let bound = HookSocket::bind(&path).unwrap();
         drop(first);
-        ring(&path, id).unwrap();
+        notify(&path, id).unwrap();
         let mut bytes = [0; 64];
-        let read = bell.socket().unwrap().recv(&mut bytes).unwrap();
-        assert_eq!(parse_ring(&bytes[..read]), Some(id));
+        let read = bound.socket().unwrap().recv(&mut bytes).unwrap();
+        assert_eq!(parse_notification(&bytes[..read]), Some(id));
         // Without a reader the queue fills up, but the sender does not block.
-        let full = (0..100_000).find_map(|_| ring(&path, id).err()).expect("the queue has an end");
+        let full = (0..100_000).find_map(|_| notify(&path, id).err()).expect("the queue has an end");
         assert_eq!(full.kind(), io::ErrorKind::WouldBlock);
-        drop(bell);
+        drop(bound);
         assert!(!path.exists());
         for nonsense in [&b""[..], b"x", &[0xff; 36], &[b'0'; 64]] {
-            assert_eq!(parse_ring(nonsense), None);
+            assert_eq!(parse_notification(nonsense), None);
         }
     }
 

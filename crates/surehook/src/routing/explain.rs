@@ -11,7 +11,7 @@ use super::preview;
 
 /// The outcome of an event at one endpoint.
 #[derive(Debug, Serialize)]
-pub(crate) struct Outcome {
+pub(crate) struct RoutingOutcome {
     pub(crate) endpoint_id: Uuid,
     pub(crate) name: String,
     pub(crate) deliveries: Vec<DeliveryStatus>,
@@ -20,14 +20,14 @@ pub(crate) struct Outcome {
 }
 
 /// The outcome at every endpoint that exists or has a delivery of the event. Those in scope come first.
-pub(crate) async fn outcomes(database: &Database, event: &Event) -> Result<Vec<Outcome>, DatabaseError> {
+pub(crate) async fn outcomes(database: &Database, event: &Event) -> Result<Vec<RoutingOutcome>, DatabaseError> {
     let endpoints = audience::endpoint_matches(&database.session().await?, event).await?;
     let mut outcomes = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let reason =
             if endpoint.deliveries.is_empty() { Some(reason(database, event, &endpoint).await?) } else { None };
         let EndpointMatch { endpoint_id, name, deliveries, .. } = endpoint;
-        outcomes.push(Outcome { endpoint_id, name, deliveries, reason });
+        outcomes.push(RoutingOutcome { endpoint_id, name, deliveries, reason });
     }
     Ok(outcomes)
 }

@@ -2,25 +2,26 @@
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use gix::ObjectId;
+use parking_lot::Mutex;
 use secrecy::ExposeSecret;
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::drift::Drift;
-use crate::capture::announce::{AnnounceError, Announcer};
-use crate::capture::folder;
+use crate::capture::capturer::{CaptureError, Capturer};
+use crate::capture::directory;
 use crate::git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
 use crate::git::name::RepoName;
-use crate::git::owner::{Owner, Standing};
+use crate::git::owner::{Owner, Relation};
 use crate::git::{ref_lock, stale};
 use crate::repository::hosted::Storage;
-use crate::repository::maintenance::GiveWay;
+use crate::repository::maintenance::Preemption;
 use crate::store::repositories::{self, Repository, RepositoryState};
 use crate::store::repository_access;
 use crate::store::tokens::{self, Verdict};
@@ -32,8 +33,8 @@ pub(super) struct Backend {
     database: Database,
     storage_id: Uuid,
     storage_root: PathBuf,
-    announcer: Arc<Announcer>,
-    give_way: GiveWay,
+    capturer: Arc<Capturer>,
+    preemption: Preemption,
     drift: Drift,
     /// As configured; may be empty.
     public_url: String,
@@ -45,13 +46,14 @@ impl Backend {
     pub(super) fn new(
         database: Database,
         storage: &Storage,
-        announcer: Arc<Announcer>,
-        give_way: GiveWay,
+        capturer: Arc<Capturer>,
+        preemption: Preemption,
         drift: Drift,
         public_url: String,
     ) -> Self {
         let (storage_id, storage_root) = (storage.storage_id, storage.root.clone());
-        Self { database, storage_id, storage_root, announcer, give_way, drift, public_url, caught_up: Mutex::default() }
+        let caught_up = Mutex::default();
+        Self { database, storage_id, storage_root, capturer, preemption, drift, public_url, caught_up }
     }
 
     async fn authorize_request(
@@ -103,18 +105,18 @@ impl Backend {
         if found.storage_id != self.storage_id {
             return Err(Refusal::Unavailable("this repository is served by another machine".into()));
         }
-        let why = || found.state_reason.clone().unwrap_or_else(|| "no reason is recorded".into());
+        let reason = || found.state_reason.clone().unwrap_or_else(|| "no reason is recorded".into());
         match found.state {
             RepositoryState::Active => {}
             RepositoryState::Held if access == Access::Read => {}
             RepositoryState::Held => {
                 return Err(Refusal::Unavailable(format!(
                     "this repository is held until its operator confirms: {}",
-                    why()
+                    reason()
                 )));
             }
             RepositoryState::Unavailable => {
-                return Err(Refusal::Unavailable(format!("this repository is unavailable: {}", why())));
+                return Err(Refusal::Unavailable(format!("this repository is unavailable: {}", reason())));
             }
             _ => return Err(Refusal::NotFound),
         }
@@ -129,7 +131,7 @@ impl Backend {
                 .map_err(|error| Refusal::Unavailable(format!("cannot access the repository's directory: {error}")))?;
             // Under another account, Git would create files that the owner cannot write, and would run the owner's
             // hooks.
-            if owner.standing() != Standing::Same {
+            if owner.relation() != Relation::Same {
                 return Err(Refusal::Unavailable(
                     "this imported repository belongs to another account: push and fetch at its original URL; its \
                      webhooks are still sent"
@@ -143,25 +145,21 @@ impl Backend {
     /// Rejects requests if the volume was unmounted or swapped. The capture records the problem and opens the alert.
     async fn verify_identity(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
         let (path, id) = (repository.path.clone(), repository.id);
-        let opened = tokio::task::spawn_blocking(move || folder::open(&path, id).map(drop)).await;
+        let opened = crate::blocking::run(move || directory::open(&path, id).map(drop)).await;
         let Ok(Err(reason)) = opened else { return Ok(()) };
-        let Err(error) = self.announcer.announce(id).await else { return Ok(()) };
+        let Err(error) = self.capturer.capture(id).await else { return Ok(()) };
         tracing::debug!(repository = %repository.name, %error, "request rejected: the directory failed verification");
         Err(Refusal::Unavailable(format!("this repository is unavailable: {reason}")))
     }
 
     /// Captures earlier changes. Refs that cannot be captured are tolerated, except for those in `required`.
     async fn capture_earlier(&self, granted: &Granted, required: Vec<Vec<u8>>) -> Result<(), Refusal> {
-        let reason = match self.announcer.capture_refs(granted.repository.id, required).await {
+        let reason = match self.capturer.capture_refs(granted.repository.id, required).await {
             Ok(None) => return Ok(()),
             Ok(Some(name)) => format!("{} has updates that are not captured", String::from_utf8_lossy(&name)),
             Err(error) => error.to_string(),
         };
         Err(Refusal::Unavailable(format!("earlier changes could not be recorded yet: {reason}")))
-    }
-
-    fn caught_up(&self) -> std::sync::MutexGuard<'_, HashSet<Uuid>> {
-        self.caught_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -203,13 +201,13 @@ impl GitBackend for Backend {
         Box::pin(async move {
             let id = granted.repository.id;
             if granted.repository.origin == Origin::Hosted {
-                self.give_way.ask(id);
+                self.preemption.ask(id);
             }
-            if self.caught_up().contains(&id) {
+            if self.caught_up.lock().contains(&id) {
                 return Ok(());
             }
             self.capture_earlier(granted, Vec::new()).await?;
-            self.caught_up().insert(id);
+            self.caught_up.lock().insert(id);
             Ok(())
         })
     }
@@ -242,21 +240,21 @@ impl GitBackend for Backend {
         Box::pin(async move {
             let repository_id = granted.repository.id;
             let repository = granted.repository.name.as_str();
-            let announcing = self.drift.announcing(repository_id);
-            match self.announcer.capture_push(repository_id).await {
-                Ok(announced) => {
-                    announcing.done();
+            let capturing = self.drift.capturing(repository_id);
+            match self.capturer.capture_push(repository_id).await {
+                Ok(result) => {
+                    capturing.done();
                     // An unsettled ref may belong to this push, and the next capture needs the record.
-                    if announced.unsettled == 0
+                    if result.unsettled == 0
                         && let Err(error) = pushes::forget(&self.database, push_id).await
                     {
                         tracing::debug!(repository, %error, "cannot delete the push record; it expires in a day");
                     }
-                    PushOutcome::Announced(announced.events)
+                    PushOutcome::Announced(result.events)
                 }
                 Err(error) => {
                     // The next push waits until this one is recorded.
-                    self.caught_up().remove(&repository_id);
+                    self.caught_up.lock().remove(&repository_id);
                     let message = client_message(&error).to_owned();
                     let error = &error as &dyn std::error::Error;
                     tracing::warn!(repository, %repository_id, error, "push stored but not captured yet; its events will follow");
@@ -289,11 +287,11 @@ async fn remove_leftovers(granted: &Granted) {
 }
 
 /// The reason shown to the pusher. The details are logged.
-fn client_message(error: &AnnounceError) -> &'static str {
+fn client_message(error: &CaptureError) -> &'static str {
     match error {
-        AnnounceError::Held(_) => "many refs disappeared at once, and they are held until the operator confirms",
-        AnnounceError::Unavailable(_) => "the storage is unavailable",
-        AnnounceError::Database(_) => "the database is unavailable or rejected them",
+        CaptureError::Held(_) => "many refs disappeared at once, and they are held until the operator confirms",
+        CaptureError::Unavailable(_) => "the storage is unavailable",
+        CaptureError::Database(_) => "the database is unavailable or rejected them",
         _ => "they could not be recorded yet",
     }
 }

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::capture::announce::Announcer;
-use crate::repository::hook_socket::{Bell, parse_ring, socket_path};
+use crate::capture::capturer::Capturer;
+use crate::repository::hook_socket::{HookSocket, parse_notification, socket_path};
 use crate::repository::hosted::Storage;
 use crate::store::repositories::{self, Origin};
 
@@ -32,15 +32,15 @@ const COOLDOWN_MIN: Duration = Duration::from_millis(20);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Binds the socket and listens until stopped. If binding fails, the server relies on the scan.
-pub(super) async fn run(storage: Storage, announcer: Arc<Announcer>, database: Database, stop: CancellationToken) {
+pub(super) async fn run(storage: Storage, capturer: Arc<Capturer>, database: Database, stop: CancellationToken) {
     let path = socket_path(&storage.root, storage.storage_id);
-    let bound = Bell::hang(&path).and_then(|binding| Ok((UnixDatagram::from_std(binding.socket()?)?, binding)));
+    let bound = HookSocket::bind(&path).and_then(|binding| Ok((UnixDatagram::from_std(binding.socket()?)?, binding)));
     match bound {
         Ok((socket, binding)) => {
             tracing::info!(path = %binding.path().display(), "listening for hook notifications from imported repositories");
             let storage_id = storage.storage_id;
             let known = HashSet::new();
-            Listener { binding, database, storage_id, announcer, known, reloaded_at: None }.run(socket, stop).await;
+            Listener { binding, database, storage_id, capturer, known, reloaded_at: None }.run(socket, stop).await;
         }
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "cannot bind the hook socket; only the scan captures imported repositories");
@@ -50,10 +50,10 @@ pub(super) async fn run(storage: Storage, announcer: Arc<Announcer>, database: D
 }
 
 struct Listener {
-    binding: Bell,
+    binding: HookSocket,
     database: Database,
     storage_id: Uuid,
-    announcer: Arc<Announcer>,
+    capturer: Arc<Capturer>,
     known: HashSet<Uuid>,
     reloaded_at: Option<Instant>,
 }
@@ -89,7 +89,7 @@ impl Listener {
                 continue;
             }
             busy.insert(id, Notified::Once);
-            running.spawn(capture(Arc::clone(&self.announcer), id, Arc::clone(&slots)));
+            running.spawn(capture(Arc::clone(&self.capturer), id, Arc::clone(&slots)));
         }
         // Cancelling is safe: the next start finds any uncommitted updates.
         running.shutdown().await;
@@ -97,7 +97,7 @@ impl Listener {
 
     /// The imported repository that a notification names.
     async fn repository_of(&mut self, message: &[u8]) -> Option<Uuid> {
-        let id = parse_ring(message)?;
+        let id = parse_notification(message)?;
         if !self.known.contains(&id) && self.reloaded_at.is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL) {
             self.reloaded_at = Some(Instant::now());
             match repositories::list_of_storage(&self.database, self.storage_id).await {
@@ -116,11 +116,11 @@ impl Listener {
 }
 
 /// Captures the repository, then waits for the cooldown.
-async fn capture(announcer: Arc<Announcer>, repository_id: Uuid, slots: Arc<Semaphore>) -> Uuid {
+async fn capture(capturer: Arc<Capturer>, repository_id: Uuid, slots: Arc<Semaphore>) -> Uuid {
     // The semaphore is never closed.
     let slot = slots.acquire().await;
     let started = Instant::now();
-    if let Err(error) = announcer.capture_push(repository_id).await {
+    if let Err(error) = capturer.capture_push(repository_id).await {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(%repository_id, error, "cannot capture the repository");
     }

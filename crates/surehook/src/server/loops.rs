@@ -16,7 +16,7 @@ use super::follow::Follower;
 use super::scan::Scan;
 use crate::alerting;
 use crate::config::file::Config;
-use crate::repository::maintenance::{GiveWay, Upkeep};
+use crate::repository::maintenance::{Maintenance, Preemption};
 use crate::repository::remote::Poller;
 use crate::routing::EventRouter;
 use crate::telemetry::metrics::Metrics;
@@ -44,7 +44,7 @@ impl Supervisor {
     {
         let (loops, stop) = (self.loops.clone(), self.stop.clone());
         self.tasks.spawn(async move {
-            let start = |pulse| start(pulse, stop.clone());
+            let start = |progress| start(progress, stop.clone());
             loops.keep(name, stall_timeout, stop.clone(), start).await;
         });
     }
@@ -56,17 +56,17 @@ impl Supervisor {
         config: &Config,
         wake: &Wake,
         metrics: &Metrics,
-        pulse: &Liveness,
+        liveness: &Liveness,
     ) {
         let swept = database.clone();
-        self.supervise("sweep", Some(STALL_TIMEOUT), move |pulse, stop| sweep::run(swept.clone(), pulse, stop));
+        self.supervise("sweep", Some(STALL_TIMEOUT), move |progress, stop| sweep::run(swept.clone(), progress, stop));
         let (removed, settings) = (database.clone(), config.retention());
-        self.supervise("retention", Some(STALL_TIMEOUT), move |pulse, stop| {
-            retention::run(removed.clone(), settings, stop, move || pulse.works())
+        self.supervise("retention", Some(STALL_TIMEOUT), move |progress, stop| {
+            retention::run(removed.clone(), settings, stop, move || progress.works())
         });
         let counted = database.clone();
-        self.supervise("statistics", Some(STALL_TIMEOUT), move |pulse, stop| {
-            super::statistics::run(counted.clone(), pulse, stop)
+        self.supervise("statistics", Some(STALL_TIMEOUT), move |progress, stop| {
+            super::statistics::run(counted.clone(), progress, stop)
         });
         if config.worker.notify {
             let (listened, woken, observed) = (database.clone(), wake.clone(), metrics.clone());
@@ -76,7 +76,7 @@ impl Supervisor {
             });
         }
         let (watched, wake, alerts) = (database.clone(), wake.clone(), config.alerts.clone());
-        let beat = pulse.of("watch");
+        let beat = liveness.of("watch");
         self.supervise("alerting", None, move |_, stop| {
             let node = crate::config::node_name();
             alerting::run(watched.clone(), wake.clone(), node, alerts.clone(), beat.clone(), stop)
@@ -92,24 +92,24 @@ impl Supervisor {
     }
 
     /// Starts the loop that polls followed repositories.
-    pub(super) fn start_following(&self, config: &Config, scan: &Scan, give_way: GiveWay, metrics: &Metrics) {
-        let Scan { storage, announcer, database, .. } = scan.clone();
+    pub(super) fn start_following(&self, config: &Config, scan: &Scan, preemption: Preemption, metrics: &Metrics) {
+        let Scan { storage, capturer, database, .. } = scan.clone();
         let alert_after = Duration::from_secs(config.follow.alert_after_s);
-        let poller = Poller { storage, announcer, give_way, alert_after };
+        let poller = Poller { storage, capturer, preemption, alert_after };
         let follower = Follower { database, poller, metrics: metrics.clone(), polls_max: config.follow.polls_max };
         self.supervise("follow", None, move |_, stop| follower.clone().run(stop));
     }
 
     /// Starts the repository loops. They have no stall timeout, because their duration depends on the repositories.
-    pub(super) fn start_storage(&self, config: &Config, scan: Scan, maintenance: Upkeep) {
-        let Scan { storage, announcer, database, .. } = scan.clone();
+    pub(super) fn start_storage(&self, config: &Config, scan: Scan, maintenance: Maintenance) {
+        let Scan { storage, capturer, database, .. } = scan.clone();
         let every = Duration::from_secs(config.scan.every_s);
         let watched = scan.clone();
         self.supervise("discovery", None, move |_, stop| super::watch::run(watched.clone(), stop));
         self.supervise("scan", None, move |_, stop| scan.clone().run(every, stop));
         let maintained = storage.clone();
         self.supervise("doorbell", None, move |_, stop| {
-            super::hook_socket::run(storage.clone(), Arc::clone(&announcer), database.clone(), stop)
+            super::hook_socket::run(storage.clone(), Arc::clone(&capturer), database.clone(), stop)
         });
         let (maintenance, every) = (Arc::new(maintenance), Duration::from_secs(config.upkeep.every_s));
         self.supervise("upkeep", None, move |_, stop| {

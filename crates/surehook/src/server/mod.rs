@@ -37,13 +37,13 @@ use self::loops::Supervisor;
 use self::scan::Scan;
 pub use self::watchdog::WatchdogSettings;
 use self::watchdog::WatchdogThread;
-use crate::capture::announce::Announcer;
+use crate::capture::capturer::Capturer;
 use crate::config::file::Config;
 use crate::git::command::{Git, GitError, GitSettings};
 use crate::payload::facts::Limits;
 use crate::payload::subject::subject_of;
 use crate::repository::hosted::{HostingError, Storage};
-use crate::repository::maintenance::{GiveWay, Upkeep};
+use crate::repository::maintenance::{Maintenance, Preemption};
 use crate::store;
 use crate::telemetry::metrics::Metrics;
 use crate::web::git::{GitHttpSettings, GitService};
@@ -110,15 +110,15 @@ struct Engine {
     wake: Wake,
     metrics: Metrics,
     supervisor: Supervisor,
-    pulse: Pulse,
+    liveness: Pulse,
     ready: Arc<AtomicBool>,
     watchdog: Option<WatchdogThread>,
 }
 
 impl Engine {
     fn start(database: &Database, config: &Config, watchdog: Option<WatchdogSettings>) -> Result<Self, ServeError> {
-        let pulse = Pulse::default();
-        let metrics = Metrics::new(pulse.clone())?;
+        let liveness = Pulse::default();
+        let metrics = Metrics::new(liveness.clone())?;
         let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
         let node = format!("{} (process {})", crate::config::node_name(), std::process::id());
         let observed = metrics.clone();
@@ -133,7 +133,7 @@ impl Engine {
             node: node.clone(),
             observer: Some(Arc::new(move |seen| observed.observe(seen))),
             subscribers: Subscribers::default(),
-            pulse: pulse.clone(),
+            pulse: liveness.clone(),
             stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
         };
         let counted = metrics.clone();
@@ -147,15 +147,15 @@ impl Engine {
             node,
             observer: Some(Arc::new(move |kind, done, skipped| observed.observe_job(kind, done, skipped))),
         };
-        supervisor.start_outbox(database, config, &wake, &metrics, &pulse);
+        supervisor.start_outbox(database, config, &wake, &metrics, &liveness);
         supervisor.start_jobs(database, &wake, job_settings);
-        let beat = pulse.of("runtime");
+        let beat = liveness.of("runtime");
         supervisor.tasks.spawn(watchdog::runtime_heartbeat(beat, supervisor.stop.clone()));
         let watchdog = watchdog
-            .map(|settings| WatchdogThread::start(settings, config, &pulse, &metrics, &supervisor.stop))
+            .map(|settings| WatchdogThread::start(settings, config, &liveness, &metrics, &supervisor.stop))
             .transpose();
         let watchdog = watchdog.map_err(ServeError::Watchdog)?;
-        Ok(Self { workers, wake, metrics, supervisor, pulse, watchdog, ready: Arc::new(AtomicBool::new(false)) })
+        Ok(Self { workers, wake, metrics, supervisor, liveness, watchdog, ready: Arc::new(AtomicBool::new(false)) })
     }
 
     fn health(&self, database: &Database, config: &Config) -> Health {
@@ -163,7 +163,7 @@ impl Engine {
             database: database.clone(),
             metrics: self.metrics.clone(),
             loops: self.supervisor.loops.clone(),
-            pulse: self.pulse.clone(),
+            liveness: self.liveness.clone(),
             ready: Arc::clone(&self.ready),
             endpoints_max: config.metrics.endpoints_max,
         }
@@ -211,27 +211,27 @@ impl Server {
         store::identity::record_public_url(&database, storage.storage_id, &public_url).await?;
         let engine = Engine::start(&database, &config, watchdog)?;
         let wake = engine.wake.clone();
-        let announcer = Arc::new(Announcer::new(
+        let capturer = Arc::new(Capturer::new(
             database.clone(),
             storage.root.clone(),
             Arc::new(move || wake.wake()),
             Limits::default(),
         ));
-        let (give_way, drift) = (GiveWay::default(), Drift::default());
+        let (preemption, drift) = (Preemption::default(), Drift::default());
         let backend = backend::Backend::new(
             database.clone(),
             &storage,
-            Arc::clone(&announcer),
-            give_way.clone(),
+            Arc::clone(&capturer),
+            preemption.clone(),
             drift.clone(),
             config.public_url.clone(),
         );
         let backend = Arc::new(backend);
         let service = GitService::new(git.clone(), backend, git_settings(&config));
-        let maintenance = maintenance(&database, &storage, &config, &engine, git, give_way.clone());
-        let pulse = engine.pulse.of("scan");
-        let scan = Scan { announcer, storage: storage.clone(), database: database.clone(), drift, pulse };
-        engine.supervisor.start_following(&config, &scan, give_way, &engine.metrics);
+        let maintenance = maintenance(&database, &storage, &config, &engine, git, preemption.clone());
+        let beat = engine.liveness.of("scan");
+        let scan = Scan { capturer, storage: storage.clone(), database: database.clone(), drift, beat };
+        engine.supervisor.start_following(&config, &scan, preemption, &engine.metrics);
         engine.supervisor.start_storage(&config, scan, maintenance);
         let router = web::router(&database, Some(&storage), &config, &engine.supervisor).merge(service.router());
         let server = Self::listen(listeners, database, engine, Some(service), router, &config);
@@ -314,16 +314,16 @@ fn maintenance(
     config: &Config,
     engine: &Engine,
     git: Git,
-    give_way: GiveWay,
-) -> Upkeep {
+    preemption: Preemption,
+) -> Maintenance {
     let observed = engine.metrics.clone();
-    Upkeep {
+    Maintenance {
         database: database.clone(),
         storage_id: storage.storage_id,
         storage_root: storage.root.clone(),
         git,
         config: config.upkeep.clone(),
-        give_way,
+        give_way: preemption,
         observer: Arc::new(move |task, ended| observed.observe_upkeep(task, ended)),
     }
 }
@@ -333,7 +333,7 @@ fn git_settings(config: &Config) -> GitHttpSettings {
         fetches_max: config.git.fetches_max,
         pushes_max: config.git.pushes_max,
         pack_bytes_max: config.git.pack_bytes_max,
-        ref_name_bytes_max: store::announce::REF_NAME_BYTES_MAX,
+        ref_name_bytes_max: store::cursors::REF_NAME_BYTES_MAX,
         hold_max: Duration::from_secs(config.git.hold_max_s),
         ..GitHttpSettings::default()
     }

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::drift::Drift;
-use crate::capture::announce::{AnnounceError, Announced, Announcer};
+use crate::capture::capturer::{CaptureError, Captured, Capturer};
 use crate::repository::hosted::Storage;
 use crate::store::alerts::{self, AlertChange, AlertKind};
 use crate::store::remotes;
@@ -19,14 +19,14 @@ use crate::store::repositories::{self, Origin};
 /// The scan of one storage.
 #[derive(Clone)]
 pub(super) struct Scan {
-    pub(super) announcer: Arc<Announcer>,
+    pub(super) capturer: Arc<Capturer>,
     pub(super) storage: Storage,
     pub(super) database: Database,
     pub(super) drift: Drift,
-    pub(super) pulse: Beat,
+    pub(super) beat: Beat,
 }
 
-type Outcomes = Vec<(Uuid, Result<Announced, AnnounceError>)>;
+type ScanResults = Vec<(Uuid, Result<Captured, CaptureError>)>;
 
 impl Scan {
     /// Scans until stopped.
@@ -34,7 +34,7 @@ impl Scan {
         // The first scan finds updates made while the server was down, which are not drift.
         let mut is_first = true;
         loop {
-            self.pulse.beat();
+            self.beat.beat();
             let started = Instant::now();
             tokio::select! {
                 outcome = self.scan_once() => match outcome {
@@ -49,32 +49,31 @@ impl Scan {
                 // Cancelling is safe: the next scan finds any uncommitted updates.
                 () = stop.cancelled() => break,
             }
-            tokio::select! {
-                () = tokio::time::sleep(every) => {}
-                () = stop.cancelled() => break,
+            if stop.run_until_cancelled(tokio::time::sleep(every)).await.is_none() {
+                break;
             }
         }
-        self.pulse.rest();
+        self.beat.rest();
     }
 
     /// An unavailable storage raises one alert, not one per repository.
-    async fn scan_once(&self) -> Result<Outcomes, AnnounceError> {
+    async fn scan_once(&self) -> Result<ScanResults, CaptureError> {
         let storage_id = self.storage.storage_id;
         if let Err(reason) = self.storage.check() {
             if repositories::mark_storage_unavailable(&self.database, storage_id, &reason).await? == AlertChange::Opened
             {
                 tracing::error!(%storage_id, reason, "the storage is unavailable; its repositories are not served or captured");
             }
-            return Ok(Outcomes::new());
+            return Ok(ScanResults::new());
         }
         if repositories::mark_storage_available(&self.database, storage_id).await? == AlertChange::Resolved {
             tracing::info!(%storage_id, "the storage is available again");
         }
-        self.announcer.scan(storage_id).await
+        self.capturer.scan(storage_id).await
     }
 
     /// Logs the outcomes. With `scanned_at`, the start of the scan, its findings are candidates for drift.
-    async fn report(&self, outcomes: &Outcomes, scanned_at: Option<Instant>) {
+    async fn report(&self, outcomes: &ScanResults, scanned_at: Option<Instant>) {
         for (repository_id, events) in self.drift.confirm(scanned_at) {
             if let Err(error) = self.alert(repository_id, events).await {
                 let error = &error as &dyn std::error::Error;
@@ -83,8 +82,8 @@ impl Scan {
         }
         for (repository_id, outcome) in outcomes {
             match outcome {
-                Ok(announced) if announced.events > 0 => {
-                    let events = announced.events;
+                Ok(result) if result.events > 0 => {
+                    let events = result.events;
                     tracing::info!(%repository_id, events, "the scan captured ref updates that no push reported");
                     if let Some(scanned_at) = scanned_at {
                         self.drift.found(*repository_id, scanned_at, events);

@@ -10,13 +10,13 @@ use tokio_util::sync::CancellationToken;
 /// Also the interval between samples of the backlog.
 const EVERY: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(database: Database, pulse: Pulse, stop: CancellationToken) {
+pub(super) async fn run(database: Database, progress: Pulse, stop: CancellationToken) {
     let mut is_failing = false;
     let repeat = async {
         loop {
-            pulse.works();
+            progress.works();
             let result = roll_up(&database).await;
-            pulse.rests();
+            progress.rests();
             if let (Err(error), false) = (&result, is_failing) {
                 tracing::warn!(error = %error_chain(error), "cannot roll up statistics; retrying");
             }

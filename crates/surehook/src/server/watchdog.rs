@@ -1,8 +1,8 @@
 //! The watchdog's thread, and the heartbeat that shows it that the main runtime is responsive.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::supervision::liveness::Beat;
 use surehook_outbox::{Database, Pulse};
@@ -31,7 +31,7 @@ impl WatchdogThread {
     pub(super) fn start(
         settings: WatchdogSettings,
         config: &Config,
-        pulse: &Pulse,
+        liveness: &Pulse,
         metrics: &Metrics,
         stop: &CancellationToken,
     ) -> std::io::Result<Self> {
@@ -39,26 +39,26 @@ impl WatchdogThread {
         if watchdog.name.is_empty() {
             watchdog.name = crate::config::node_name();
         }
-        let dog = Watchdog {
+        let watchdog = Watchdog {
             config: watchdog,
             to: settings.to,
             database: settings.database,
-            pulse: pulse.clone(),
+            liveness: liveness.clone(),
             runbook_url: config.alerts.runbook_url.clone(),
             counts: metrics.watchdog(),
         };
         let stop = stop.child_token();
         let until = stop.clone();
-        let thread = std::thread::Builder::new().name("watchdog".into()).spawn(move || dog.run(&until))?;
+        let thread = std::thread::Builder::new().name("watchdog".into()).spawn(move || watchdog.run(&until))?;
         Ok(Self { thread: Mutex::new(Some(thread)), _stop: stop.drop_guard() })
     }
 
     /// Waits for the thread, which must have been cancelled.
     pub(super) async fn join(&self) {
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic has already been logged.
-            let _ = tokio::task::spawn_blocking(move || thread.join()).await;
+            let _ = crate::blocking::run(move || thread.join()).await;
         }
     }
 }
@@ -67,10 +67,7 @@ impl WatchdogThread {
 pub(super) async fn runtime_heartbeat(beat: Beat, stop: CancellationToken) {
     while !stop.is_cancelled() {
         beat.beat();
-        tokio::select! {
-            () = tokio::time::sleep(Duration::from_secs(1)) => {}
-            () = stop.cancelled() => {}
-        }
+        stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1))).await;
     }
     beat.rest();
 }

@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
 use super::repositories::{COLUMNS, Repository, from_row};
-use crate::model::cursor::Place;
+use crate::model::cursor::Position;
 
 /// A deleted repository that has not been purged.
 #[derive(Clone, Debug)]
@@ -80,13 +80,13 @@ pub(crate) async fn reset_cursors(
     transaction: &Transaction<'_>,
     id: Uuid,
     zero: ObjectId,
-    refs: &BTreeMap<Vec<u8>, (ObjectId, Place)>,
+    refs: &BTreeMap<Vec<u8>, (ObjectId, Position)>,
 ) -> Result<(), DatabaseError> {
     let removed =
         transaction.query("DELETE FROM repository_refs WHERE repository_id = $1 RETURNING ref, seq", &[&id]).await?;
     let names = removed.iter().map(|row| row.try_get(0)).collect::<Result<Vec<&[u8]>, _>>()?;
     let numbers = removed.iter().map(|row| row.try_get(1)).collect::<Result<Vec<i64>, _>>()?;
-    super::announce::insert_baseline(transaction, id, refs).await?;
+    super::cursors::insert_baseline(transaction, id, refs).await?;
     transaction
         .execute(
             "INSERT INTO repository_refs (repository_id, ref, value, seq, log_offset)

@@ -6,6 +6,7 @@ use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::repositories::{COLUMNS, Repository, from_row};
+pub use crate::compat::in_lookup::*;
 
 /// The id of the repository that has this name, or else of the newest one that had it.
 pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uuid>, DatabaseError> {
@@ -149,7 +150,7 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
 
 /// How an endpoint stands. Serialised with these names.
 #[derive(Clone, Debug, Serialize)]
-pub struct Standing {
+pub struct EndpointStatus {
     /// Deliveries that have not ended, plus published events that await fan-out.
     pub pending: i64,
     /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
@@ -173,9 +174,9 @@ pub struct Standing {
 }
 
 /// Reads it in one statement. A read: may be repeated.
-pub async fn standing(database: &Database, endpoint_id: Uuid) -> Result<Standing, DatabaseError> {
+pub async fn endpoint_status(database: &Database, endpoint_id: Uuid) -> Result<EndpointStatus, DatabaseError> {
     let backlog = surehook_outbox::store::monitor::endpoint_backlog(&database.session().await?, endpoint_id).await?;
-    Ok(Standing {
+    Ok(EndpointStatus {
         pending: backlog.pending,
         oldest_pending_at: backlog.oldest_pending_at,
         lanes_with_work: backlog.lanes_with_work,

@@ -3,8 +3,8 @@
 
 pub(crate) mod access;
 pub mod alerts;
-pub mod announce;
 pub(crate) mod audit;
+pub mod cursors;
 pub(crate) mod identity;
 pub(crate) mod ids;
 pub(crate) mod installation;

@@ -248,8 +248,7 @@ const TEXT_BYTES: usize = PREFIX.len() + 43;
 
 fn new_text() -> Result<String, TokenError> {
     use base64::Engine;
-    let mut bytes = [0_u8; 32];
-    getrandom::fill(&mut bytes).map_err(TokenError::Random)?;
+    let bytes = surehook_outbox::internal::random_key().map_err(TokenError::Random)?;
     Ok(format!("{PREFIX}{}", base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)))
 }
 
@@ -302,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_opens_what_it_was_granted_and_nothing_else() {
+    async fn a_token_authorizes_only_its_grants() {
         let (database, _kept) = database().await;
         let new = NewToken {
             note: Some("laptop".into()),

@@ -75,7 +75,7 @@ pub struct Metrics {
     listening: IntGauge,
     reconnects: IntCounter,
     auth_failures: IntCounter,
-    pulse: Pulse,
+    liveness: Pulse,
     watchdog: Counts,
     job_items: IntCounterVec,
     polls: IntCounterVec,
@@ -83,7 +83,7 @@ pub struct Metrics {
 
 impl Metrics {
     /// Creates the counters at zero. Loop ages are read from `pulse`.
-    pub fn new(pulse: Pulse) -> Result<Self, prometheus::Error> {
+    pub fn new(liveness: Pulse) -> Result<Self, prometheus::Error> {
         let attempts = IntCounterVec::new(
             Opts::new("surehook_attempts_total", "Delivery attempts by this process, by outcome."),
             &["outcome"],
@@ -147,7 +147,7 @@ impl Metrics {
             listening,
             reconnects,
             auth_failures,
-            pulse,
+            liveness,
             watchdog: Counts::default(),
         })
     }
@@ -257,7 +257,7 @@ impl Metrics {
         now.register(Box::new(dead))?;
         let ages = Opts::new("surehook_loop_age_seconds", "Time since a background loop last made progress.");
         let ages = GaugeVec::new(ages, &["loop"])?;
-        for age in self.pulse.ages() {
+        for age in self.liveness.ages() {
             ages.with_label_values(&[age.name]).set(age.age.as_secs_f64());
         }
         now.register(Box::new(ages))?;

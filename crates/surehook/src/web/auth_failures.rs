@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::{Request, State};
@@ -13,6 +13,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Router};
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, StatusCode};
+use parking_lot::Mutex;
 use surehook_outbox::model::ranges::AddressRanges;
 
 use super::api::{self, Problem};
@@ -63,7 +64,7 @@ impl FailureLimiter {
 
     /// Returns the client's failures in the current window, and the time until the next window.
     fn record(&self, client: IpAddr, now: Instant) -> (u32, Duration) {
-        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.window.lock();
         let Window { ends, failures } = &mut *window;
         if now >= *ends {
             *ends = now + WINDOW;
@@ -143,7 +144,7 @@ mod tests {
         for number in 0..5_000_u32 {
             limiter.record(number.to_be_bytes().into(), now);
         }
-        assert_eq!(limiter.window.lock().unwrap().failures.len(), CLIENTS_MAX + 1);
+        assert_eq!(limiter.window.lock().failures.len(), CLIENTS_MAX + 1);
         assert_eq!(limiter.record(ip("2001:db8::2"), now).0, 2);
         assert_eq!(limiter.record(ip("2001:db8::2"), now + WINDOW).0, 1);
     }

@@ -28,7 +28,7 @@ pub(crate) struct Health {
     pub(crate) database: Database,
     pub(crate) metrics: Metrics,
     pub(crate) loops: Loops,
-    pub(crate) pulse: Pulse,
+    pub(crate) liveness: Pulse,
     /// The most endpoints that get their own metrics.
     pub(crate) endpoints_max: u16,
     /// False during shutdown.
@@ -54,7 +54,7 @@ async fn ready(State(health): State<Health>) -> Response {
     if down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name)) {
         return (StatusCode::SERVICE_UNAVAILABLE, down.iter().map(named).collect::<String>()).into_response();
     }
-    let failures = health.pulse.failures().into_iter();
+    let failures = health.liveness.failures().into_iter();
     let failures: String =
         failures.map(|failure| format!("the {} loop keeps failing: {}\n", failure.name, failure.cause)).collect();
     match with_timeout(async || upkeep::ping(&health.database.session().await?).await).await {

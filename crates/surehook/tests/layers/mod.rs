@@ -19,11 +19,11 @@ const PRODUCT: Layers = &[
     &["routing"],
     &["payload"],
     &["store", "git", "postgres", "listener"],
-    &["model", "config", "telemetry"],
+    &["model", "config", "telemetry", "blocking", "files"],
 ];
 
 const OUTBOX: Layers = &[
-    &["client"],
+    &["client", "internal"],
     &["admin", "worker", "maintenance"],
     &["supervision"],
     &["http", "store"],

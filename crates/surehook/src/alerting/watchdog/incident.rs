@@ -37,7 +37,7 @@ pub(super) struct Due {
 
 /// The outcome of an attempt to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum SendOutcome {
     Accepted,
     /// It is invalid, and sending it again would not help.
     Rejected,
@@ -133,22 +133,22 @@ impl Incident {
     }
 
     /// Records the outcome of an attempt.
-    pub(super) fn record(&mut self, message: &Message, outcome: Outcome, now: Instant) {
+    pub(super) fn record(&mut self, message: &Message, outcome: SendOutcome, now: Instant) {
         match (outcome, message) {
-            (Outcome::Accepted, Message::Trigger(_)) => self.remote = Remote::Trigger,
-            (Outcome::Accepted, Message::Resolve) => self.remote = Remote::Resolved,
-            (Outcome::Failed { uncertain: true, .. }, _) => {
+            (SendOutcome::Accepted, Message::Trigger(_)) => self.remote = Remote::Trigger,
+            (SendOutcome::Accepted, Message::Resolve) => self.remote = Remote::Resolved,
+            (SendOutcome::Failed { uncertain: true, .. }, _) => {
                 (self.remote, self.may_have_arrived) = (Remote::Unknown, true);
             }
-            (Outcome::Rejected, _) => (self.remote, self.is_rejected) = (Remote::Unknown, true),
-            (Outcome::Failed { uncertain: false, .. }, _) => {}
+            (SendOutcome::Rejected, _) => (self.remote, self.is_rejected) = (Remote::Unknown, true),
+            (SendOutcome::Failed { uncertain: false, .. }, _) => {}
         }
         self.next_try = match outcome {
-            Outcome::Accepted | Outcome::Rejected => {
+            SendOutcome::Accepted | SendOutcome::Rejected => {
                 self.failures = 0;
                 None
             }
-            Outcome::Failed { wait, .. } => {
+            SendOutcome::Failed { wait, .. } => {
                 self.failures += 1;
                 let pause = Duration::from_secs(1 << self.failures.saturating_sub(1).min(6)).min(RETRY_MAX);
                 Some(now + pause.max(wait.unwrap_or_default().min(RETRY_MAX)))
@@ -189,7 +189,7 @@ mod tests {
         incident.observe(failing(), start + 10 * S, start + 10 * S);
         let due = incident.due(start + 10 * S).unwrap();
         assert_eq!((due.message.clone(), due.began), (Message::Trigger("unavailable".into()), start));
-        incident.record(&due.message, Outcome::Accepted, start + 10 * S);
+        incident.record(&due.message, SendOutcome::Accepted, start + 10 * S);
         incident.observe(failing(), start + 20 * S, start + 20 * S);
         assert_eq!(message(&incident, start + 20 * S), None, "once");
         incident.observe(Reading::Unknown, start + 21 * S, start + 21 * S);
@@ -198,7 +198,7 @@ mod tests {
         let resolve = incident.due(start + 22 * S).unwrap();
         assert_eq!(resolve.message, Message::Resolve);
         assert_ne!(resolve.message_id, due.message_id);
-        incident.record(&resolve.message, Outcome::Accepted, start + 22 * S);
+        incident.record(&resolve.message, SendOutcome::Accepted, start + 22 * S);
         assert_eq!(message(&incident, start + 99 * S), None);
     }
 
@@ -219,11 +219,11 @@ mod tests {
         let mut incident = Incident::new(Duration::ZERO, false);
         incident.observe(failing(), start, start);
         let first = incident.due(start).unwrap();
-        let not_arrived = Outcome::Failed { uncertain: false, wait: None };
+        let not_arrived = SendOutcome::Failed { uncertain: false, wait: None };
         incident.record(&first.message, not_arrived, start);
         assert_eq!(incident.due(start), None);
         assert_eq!(incident.due(start + S).unwrap().message_id, first.message_id);
-        incident.record(&first.message, Outcome::Failed { uncertain: false, wait: Some(20 * S) }, start + S);
+        incident.record(&first.message, SendOutcome::Failed { uncertain: false, wait: Some(20 * S) }, start + S);
         assert_eq!(incident.due(start + 20 * S), None, "Retry-After applies");
         incident.observe(Reading::Healthy, start + 5 * S, start + 5 * S);
         assert_eq!(incident.due(start + 30 * S), None, "the trigger never arrived");
@@ -231,7 +231,7 @@ mod tests {
         // A trigger that may have arrived must be resolved.
         incident.observe(failing(), start + 40 * S, start + 40 * S);
         let due = incident.due(start + 40 * S).unwrap();
-        incident.record(&due.message, Outcome::Failed { uncertain: true, wait: None }, start + 40 * S);
+        incident.record(&due.message, SendOutcome::Failed { uncertain: true, wait: None }, start + 40 * S);
         incident.observe(Reading::Healthy, start + 41 * S, start + 41 * S);
         assert_eq!(message(&incident, start + 41 * S), Some(Message::Resolve));
     }
@@ -241,9 +241,9 @@ mod tests {
         let start = Instant::now();
         let mut incident = Incident::new(Duration::ZERO, false);
         incident.observe(failing(), start, start);
-        incident.record(&Message::Trigger("unavailable".into()), Outcome::Accepted, start);
+        incident.record(&Message::Trigger("unavailable".into()), SendOutcome::Accepted, start);
         incident.observe(Reading::Healthy, start + S, start + S);
-        incident.record(&Message::Resolve, Outcome::Failed { uncertain: true, wait: None }, start + S);
+        incident.record(&Message::Resolve, SendOutcome::Failed { uncertain: true, wait: None }, start + S);
         incident.observe(failing(), start + 2 * S, start + 2 * S);
         assert_eq!(message(&incident, start + 2 * S), Some(Message::Trigger("unavailable".into())));
     }

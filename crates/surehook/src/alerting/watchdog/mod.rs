@@ -18,7 +18,7 @@ use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::{Database, Pulse};
 use tokio_util::sync::CancellationToken;
 
-use self::incident::{Due, Incident, Message, Outcome, Reading};
+use self::incident::{Due, Incident, Message, Reading, SendOutcome};
 use super::monitor::{self, Vitals};
 use crate::config::file::WatchdogConfig;
 use crate::model::alert::{ALERT_EVENT, AlertKind};
@@ -36,7 +36,7 @@ pub(crate) struct Watchdog {
     pub(crate) to: Direct,
     /// A pool that only the watchdog uses.
     pub(crate) database: Database,
-    pub(crate) pulse: Pulse,
+    pub(crate) liveness: Pulse,
     pub(crate) runbook_url: String,
     pub(crate) counts: Counts,
 }
@@ -63,7 +63,7 @@ impl Condition {
     }
 
     fn as_str(self) -> &'static str {
-        self.kind().map_or(runbook::DATABASE_AWAY, AlertKind::as_str)
+        self.kind().map_or(runbook::DATABASE_UNAVAILABLE, AlertKind::as_str)
     }
 
     /// At least that of the same kind sent through the outbox, because here delivery has stopped.
@@ -76,7 +76,7 @@ impl Condition {
 
     fn advice(self) -> Vec<String> {
         match self.kind() {
-            None => runbook::database_away(),
+            None => runbook::database_unavailable(),
             // The usual advice names an endpoint, which is unknown here.
             Some(AlertKind::OldestPending) => vec!["Find the cause: surehook doctor".into()],
             Some(kind) => runbook::advice(kind, ""),
@@ -117,10 +117,7 @@ impl Watchdog {
         let (sender, clock) = (Sender::new(), DatabaseClock::default());
         while !stop.is_cancelled() {
             let began = Instant::now();
-            let check = tokio::select! {
-                check = self.check(&clock) => check,
-                () = stop.cancelled() => break,
-            };
+            let Some(check) = stop.run_until_cancelled(self.check(&clock)).await else { break };
             let now = Instant::now();
             for (condition, incident) in &mut incidents {
                 let was_open = incident.is_open();
@@ -132,14 +129,10 @@ impl Watchdog {
             }
             let sends =
                 incidents.iter_mut().map(|(condition, incident)| self.send(&sender, &clock, *condition, incident));
-            tokio::select! {
-                _ = futures_util::future::join_all(sends) => {}
-                () = stop.cancelled() => break,
+            if stop.run_until_cancelled(futures_util::future::join_all(sends)).await.is_none() {
+                break;
             }
-            tokio::select! {
-                () = tokio::time::sleep(every) => {}
-                () = stop.cancelled() => {}
-            }
+            stop.run_until_cancelled(tokio::time::sleep(every)).await;
         }
         // One last attempt. The next process with this name resolves incidents that stay open.
         let sends = incidents.iter_mut().map(|(condition, incident)| self.send(&sender, &clock, *condition, incident));
@@ -149,7 +142,7 @@ impl Watchdog {
 
     async fn check(&self, clock: &DatabaseClock) -> Check {
         let stuck_after = Duration::from_secs(self.config.worker_stuck_s);
-        let ages = self.pulse.ages().into_iter().filter(|age| runbook::MUST_COME_ROUND.contains(&age.name));
+        let ages = self.liveness.ages().into_iter().filter(|age| runbook::FREQUENT_LOOPS.contains(&age.name));
         let stuck = ages
             .filter(|age| age.age >= stuck_after)
             .map(|age| format!("{} for {} s", age.name, age.age.as_secs()))
@@ -206,23 +199,23 @@ impl Watchdog {
         let body = self.render(condition, &due, clock);
         let sent = sender.send_direct(&self.to, due.message_id, body, clock.now()).await;
         let outcome = match sent.answer {
-            Answer::Status(200..=299, _) => Outcome::Accepted,
-            Answer::Status(409, _) if due.may_have_arrived => Outcome::Accepted,
-            Answer::Status(400, _) if self.to.format == PAGERDUTY => Outcome::Rejected,
-            Answer::Status(409 | 429, wait) => Outcome::Failed { uncertain: false, wait },
-            Answer::Status(_, wait) => Outcome::Failed { uncertain: true, wait },
-            Answer::Silence { sent } => Outcome::Failed { uncertain: sent, wait: None },
-            Answer::Unsendable => Outcome::Failed { uncertain: false, wait: None },
+            Answer::Status(200..=299, _) => SendOutcome::Accepted,
+            Answer::Status(409, _) if due.may_have_arrived => SendOutcome::Accepted,
+            Answer::Status(400, _) if self.to.format == PAGERDUTY => SendOutcome::Rejected,
+            Answer::Status(409 | 429, wait) => SendOutcome::Failed { uncertain: false, wait },
+            Answer::Status(_, wait) => SendOutcome::Failed { uncertain: true, wait },
+            Answer::Silence { sent } => SendOutcome::Failed { uncertain: sent, wait: None },
+            Answer::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
         incident.record(&due.message, outcome, Instant::now());
         let kind = condition.as_str();
-        if outcome == Outcome::Accepted {
+        if outcome == SendOutcome::Accepted {
             self.counts.accepted.fetch_add(1, Ordering::Relaxed);
             tracing::info!(kind, "delivered a watchdog alert");
         } else {
             self.counts.failed.fetch_add(1, Ordering::Relaxed);
             let error = sent.error.unwrap_or_default();
-            if outcome == Outcome::Rejected {
+            if outcome == SendOutcome::Rejected {
                 tracing::error!(kind, error, "PagerDuty rejected the watchdog's event; check the routing key");
             } else {
                 tracing::warn!(kind, error, "cannot deliver a watchdog alert; retrying");

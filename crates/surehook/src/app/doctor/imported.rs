@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::Finding;
 use crate::app::wording::shell_quote;
 use crate::git::command::{Git, GitSettings};
-use crate::git::imported::{keeps_logs, rings};
+use crate::git::imported::{has_notify_hook, keeps_logs};
 use crate::store::repositories::Repository;
 
 /// Directory entries inspected per repository.
@@ -23,7 +23,7 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Vec<Findin
         findings.push(Finding::warn("imported", format!("{}: {found}", repository.name), advice));
     };
     let git = Git::new(GitSettings::default());
-    if !rings(&git, git_dir, repository.repository_id).await {
+    if !has_notify_hook(&git, git_dir, repository.repository_id).await {
         let hook = git_dir.join("hooks/post-receive");
         warn(
             "no post-receive hook notifies the server, so webhooks wait for the periodic scan",

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_locks_of_refs_are_found() {
+    fn stale_ref_locks_are_found() {
         let directory = tempfile::tempdir().unwrap();
         let heads = directory.path().join("refs/heads/team");
         std::fs::create_dir_all(&heads).unwrap();

@@ -9,7 +9,6 @@ use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::jobs::{Backfill, create_backfill_in};
 use surehook_outbox::store::{options, undelivered};
-use surehook_webhook::Secret;
 use utoipa::ToSchema;
 
 use super::find;
@@ -152,10 +151,7 @@ async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppEr
         return Err(AppError::conflict(format!("Endpoint {name} already has a second secret."))
             .hint(format!("When the receiver uses it, run: surehook endpoint rotate-secret {name} --finish")));
     }
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes)
-        .map_err(|error| AppError::unavailable(format!("Cannot generate a secret: {error}.")))?;
-    let secret = Secret::generate(bytes).expose_text().to_owned();
+    let secret = surehook_outbox::internal::generate_secret()?.expose_text().to_owned();
     let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
     let endpoint = endpoints::set_in(&transaction, &id, change).await?;
     transaction.commit().await?;

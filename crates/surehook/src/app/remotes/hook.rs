@@ -58,8 +58,5 @@ impl InboundHook {
 }
 
 pub(super) fn generate_secret() -> Result<SecretString, AppError> {
-    let mut random = [0; 32];
-    getrandom::fill(&mut random)
-        .map_err(|error| AppError::unavailable(format!("Cannot generate a secret: {error}.")))?;
-    Ok(hex::encode(random).into())
+    Ok(hex::encode(surehook_outbox::internal::random_key()?).into())
 }

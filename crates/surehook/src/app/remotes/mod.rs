@@ -17,10 +17,10 @@ pub(crate) use self::requests::{
 pub(crate) use self::views::{FetchedRemote, RemoteView, SavedRemote};
 use super::repositories::{self, RepositoryDetails, lifecycle};
 use super::{App, AppError, Page, PageRequest, WithWarnings};
-use crate::capture::announce::Announcer;
+use crate::capture::capturer::Capturer;
 use crate::model::remote::{PollError, RemoteProblem, RemoteUrl};
 use crate::repository::hosted::HostingError;
-use crate::repository::maintenance::GiveWay;
+use crate::repository::maintenance::Preemption;
 use crate::repository::remote::{FollowError, NewMirror, PollMode, Poller, Synced};
 use crate::store::remotes::secrets::{self, SecretKind};
 use crate::store::remotes::{self, Remote};
@@ -50,7 +50,7 @@ pub(crate) async fn follow(app: &App, request: FollowRemote) -> Result<WithWarni
     let details = json!({ "url": new.settings.url.as_str(), "allow_private": new.settings.allow_private });
     let id = app.audited("remote.follow", &new.name, details, create).await?;
     if new.send_existing {
-        match Announcer::of_command(&app.database, &storage.root).announce(id).await {
+        match Capturer::of_command(&app.database, &storage.root).capture(id).await {
             Ok(_) => app.wake_workers().await,
             Err(error) => warnings.push(format!("the next scan will send the existing refs: {}", error_chain(&error))),
         }
@@ -115,9 +115,9 @@ pub(crate) async fn fetch(app: &App, name: &str, request: FetchRemote) -> Result
     let (remote, storage) = (find(app, name).await?, app.open_storage().await?);
     let name = remote.repository.name.clone();
     storage.require_local(remote.repository.storage_id, &name)?;
-    let announcer = Arc::new(Announcer::of_command(&app.database, &storage.root));
+    let capturer = Arc::new(Capturer::of_command(&app.database, &storage.root));
     // Only the server knows the configured threshold, and applies it at its next poll.
-    let poller = Poller { storage, announcer, give_way: GiveWay::default(), alert_after: Duration::MAX };
+    let poller = Poller { storage, capturer, preemption: Preemption::default(), alert_after: Duration::MAX };
     let poll = async {
         let outcome = poller.poll(&remote, if request.prune { PollMode::Prune } else { PollMode::Fetch }).await?;
         app.wake_workers().await;

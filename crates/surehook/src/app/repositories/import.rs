@@ -11,7 +11,7 @@ use super::lifecycle::drain;
 use super::{find, lost_by_rename, orphaned_endpoints};
 use crate::app::wording::{count, shell_quote};
 use crate::app::{App, AppError, WithWarnings};
-use crate::capture::announce::Baseline;
+use crate::capture::capturer::Baseline;
 use crate::git::imported::Hook;
 use crate::repository::hosted::Storage;
 use crate::repository::imported::{ImportError, Imported, Importer};

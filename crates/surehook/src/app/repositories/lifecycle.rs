@@ -12,7 +12,7 @@ use super::{
     without_suffix,
 };
 use crate::app::{App, AppError, WithWarnings};
-use crate::capture::announce::Announcer;
+use crate::capture::capturer::Capturer;
 use crate::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
 use crate::store::lifecycle::{self, Deleted};
 use crate::store::repositories::{self, Origin, Repository, RepositoryState};
@@ -157,7 +157,7 @@ pub(crate) async fn confirm(app: &App, name: &str) -> Result<ConfirmedRepository
     let storage = app.open_storage().await?;
     storage.require_local(storage_id, &name)?;
     let change = async {
-        let captured = Announcer::of_command(&app.database, &storage.root).confirm_held(repository_id).await;
+        let captured = Capturer::of_command(&app.database, &storage.root).confirm_held(repository_id).await;
         captured.map_err(|error| {
             AppError::unavailable(format!("Cannot record the ref deletions in {name}: {}.", error_chain(&error)))
                 .hint("Nothing was confirmed; try again.")

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use gix::ObjectId;
 
-use super::reflog::{Begins, Identity, Log, Place};
+use super::reflog::{Begins, Identity, Log, Position};
+pub use crate::compat::in_transitions::*;
 pub use crate::model::cursor::Cursor;
 
 /// How well a transition is known.
@@ -33,7 +34,7 @@ pub struct Transition {
     /// How well it is known.
     pub evidence: Evidence,
     /// The cursor's position after this update.
-    pub place: Place,
+    pub place: Position,
     /// The Unix time in the reflog line.
     pub seconds: Option<i64>,
     /// The person in the reflog line.
@@ -46,7 +47,7 @@ pub struct Derived {
     /// The updates, oldest first.
     pub transitions: Vec<Transition>,
     /// The cursor's new position, if it moved without any update.
-    pub moved: Option<Place>,
+    pub moved: Option<Position>,
 }
 
 /// Derives the updates from `cursor` to `disk`, which is zeros for a missing ref. `log` must be read from the cursor's
@@ -62,9 +63,9 @@ pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
         let (evidence, place) = match walk.bridge {
             Some(place) => (Evidence::Reconstructed, place),
             None if walk.lines.is_empty() => {
-                (Evidence::Unexplained, found.unwrap_or_else(|| baseline_place(disk, log)))
+                (Evidence::Unexplained, found.unwrap_or_else(|| baseline_position(disk, log)))
             }
-            None => (Evidence::Reconstructed, found.unwrap_or(Place::START)),
+            None => (Evidence::Reconstructed, found.unwrap_or(Position::START)),
         };
         transitions.push(Transition {
             before: cursor.value,
@@ -88,7 +89,7 @@ pub fn derive(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
             });
         }
     }
-    let position = found.unwrap_or_else(|| baseline_place(disk, log));
+    let position = found.unwrap_or_else(|| baseline_position(disk, log));
     let moved = (transitions.is_empty() && cursor.place != Some(position)).then_some(position);
     Derived { transitions, moved }
 }
@@ -98,7 +99,7 @@ pub fn derive_symbolic(cursor: &Cursor, log: &Log) -> Derived {
     let place = match (log.lines.last(), log.begins) {
         (Some(line), _) => line.place,
         (None, Begins::AfterPlace(place)) => place,
-        (None, Begins::AtFirstLine) => Place::START,
+        (None, Begins::AtFirstLine) => Position::START,
     };
     let transitions = if cursor.value.is_null() {
         Vec::new()
@@ -117,7 +118,7 @@ pub fn derive_symbolic(cursor: &Cursor, log: &Log) -> Derived {
 }
 
 /// The cursor position that treats the current value as already captured.
-pub fn baseline_place(disk: ObjectId, log: &Log) -> Place {
+pub fn baseline_position(disk: ObjectId, log: &Log) -> Position {
     producer(log, disk).unwrap_or_else(|| boundary(log, disk))
 }
 
@@ -127,7 +128,7 @@ struct Walk {
     /// The value that the oldest of them begins with.
     reached: ObjectId,
     /// Set if the walk stopped at a rename or copy.
-    bridge: Option<Place>,
+    bridge: Option<Position>,
 }
 
 fn walk_back(cursor: &Cursor, disk: ObjectId, log: &Log) -> Walk {
@@ -181,15 +182,15 @@ fn drop_captured_lines(walk: &mut Walk, newest_occurrence: Option<usize>, cursor
 }
 
 /// The end of the newest line that produced this value.
-fn producer(log: &Log, value: ObjectId) -> Option<Place> {
+fn producer(log: &Log, value: ObjectId) -> Option<Position> {
     let produced = |line: &&super::reflog::Line| line.update.as_ref().is_some_and(|update| update.new == value);
     log.lines.iter().rfind(produced).map(|line| line.place)
 }
 
 /// The end of the last finished line. Trailing lines that start from `value` may belong to running pushes.
-fn boundary(log: &Log, value: ObjectId) -> Place {
+fn boundary(log: &Log, value: ObjectId) -> Position {
     let may_be_running = |line: &&super::reflog::Line| line.update.as_ref().is_some_and(|update| update.old == value);
-    log.lines.iter().rev().find(|line| !may_be_running(line)).map_or(Place::START, |line| line.place)
+    log.lines.iter().rev().find(|line| !may_be_running(line)).map_or(Position::START, |line| line.place)
 }
 
 /// An update with the name of its ref.
@@ -208,16 +209,16 @@ pub struct RefTransition {
 pub fn merge(chains: BTreeMap<Vec<u8>, Vec<Transition>>) -> Vec<RefTransition> {
     let created: Vec<Vec<u8>> = chains
         .iter()
-        .filter(|(_, chain)| chain.iter().any(|step| step.before.is_null()))
+        .filter(|(_, chain)| chain.iter().any(|update| update.before.is_null()))
         .map(|(name, _)| name.clone())
         .collect();
     let mut heads: std::collections::BinaryHeap<std::cmp::Reverse<(i64, Vec<u8>)>> =
         std::collections::BinaryHeap::new();
     let mut rest: BTreeMap<Vec<u8>, std::collections::VecDeque<Transition>> = BTreeMap::new();
     let next_time = |name: &[u8], chain: &std::collections::VecDeque<Transition>| {
-        let timed = chain.iter().find_map(|step| step.seconds);
+        let timed = chain.iter().find_map(|update| update.seconds);
         timed.unwrap_or_else(|| {
-            let makes_room = chain.back().is_some_and(|step| step.after.is_null()) && makes_room(name, &created);
+            let makes_room = chain.back().is_some_and(|update| update.after.is_null()) && makes_room(name, &created);
             if makes_room { i64::MIN } else { i64::MAX }
         })
     };

@@ -41,7 +41,7 @@ enum Step {
     /// Maintenance trims old captured lines, which must not change any event.
     Forget { on: usize },
     /// A capture.
-    Announce,
+    Capture,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -56,7 +56,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (on, 0..6_usize).prop_map(|(on, keep)| Step::Trim { on, keep }),
         1 => (0..REFS, 1..6_u8).prop_map(|(on, out)| Step::Thin { on, out }),
         2 => (0..REFS).prop_map(|on| Step::Forget { on }),
-        5 => Just(Step::Announce),
+        5 => Just(Step::Capture),
     ];
     prop::collection::vec(step, 1..60)
 }
@@ -169,9 +169,9 @@ impl Git {
                     r.lines.retain(|_| kept.next() == Some(&true));
                 }
             }
-            Step::Announce => {
+            Step::Capture => {
                 for on in 0..REFS {
-                    self.announce(on)?;
+                    self.capture_and_verify(on)?;
                 }
             }
             _ => {}
@@ -223,7 +223,7 @@ impl Git {
         target.taken_over = Some(self.clock);
     }
 
-    fn announce(&mut self, on: usize) -> Result<(), TestCaseError> {
+    fn capture_and_verify(&mut self, on: usize) -> Result<(), TestCaseError> {
         let (captured, again) = self.capture(on);
         prop_assert!(again.transitions.is_empty(), "a second capture found updates: {:?}", again);
         let r = &mut self.refs[on];
@@ -274,7 +274,7 @@ impl Git {
 
     fn forget(&mut self, on: usize) {
         let (Some(place), r) = (self.cursors[on].place, &mut self.refs[on]) else { return };
-        let from = trim::keep_from(&r.log, trim::Told::Before(place), i64::MAX, KIND).unwrap();
+        let from = trim::keep_from(&r.log, trim::Removable::Before(place), i64::MAX, KIND).unwrap();
         let gone = r.log.drain(..usize::try_from(from).unwrap()).filter(|byte| *byte == b'\n').count();
         r.lines.drain(..gone);
     }
@@ -320,18 +320,18 @@ proptest! {
             git.advance(on);
             git.advance(on);
         }
-        git.run(&Step::Announce)?;
+        git.run(&Step::Capture)?;
     }
 }
 
-fn log_of(entries: &[(u8, u8)]) -> (Vec<u8>, Vec<Place>) {
+fn log_of(entries: &[(u8, u8)]) -> (Vec<u8>, Vec<Position>) {
     let mut git = Git::new();
     let bytes: Vec<u8> = entries.iter().flat_map(|(old, new)| git.line(*old, *new)).collect();
-    let places = Log::read(bytes.as_slice(), None, KIND).unwrap().lines.iter().map(|line| line.place).collect();
-    (bytes, places)
+    let positions = Log::read(bytes.as_slice(), None, KIND).unwrap().lines.iter().map(|line| line.place).collect();
+    (bytes, positions)
 }
 
-fn captured(cursor: u8, place: Option<Place>, disk: u8, bytes: &[u8]) -> Vec<(ObjectId, ObjectId, Evidence)> {
+fn captured(cursor: u8, place: Option<Position>, disk: u8, bytes: &[u8]) -> Vec<(ObjectId, ObjectId, Evidence)> {
     let log = Log::read(bytes, place, KIND).unwrap();
     let cursor = Cursor { value: value(cursor), place, seq: 1 };
     let steps = derive(&cursor, value(disk), &log).transitions;
@@ -340,29 +340,29 @@ fn captured(cursor: u8, place: Option<Place>, disk: u8, bytes: &[u8]) -> Vec<(Ob
 
 #[test]
 fn an_update_and_its_reversal_are_both_captured() {
-    let (bytes, places) = log_of(&[(0, 1), (1, 2), (2, 1)]);
+    let (bytes, positions) = log_of(&[(0, 1), (1, 2), (2, 1)]);
     let exact = |old, new| (value(old), value(new), Evidence::Exact);
-    assert_eq!(captured(1, Some(places[0]), 1, &bytes), [exact(1, 2), exact(2, 1)]);
-    assert_eq!(captured(1, Some(places[2]), 1, &bytes), []);
+    assert_eq!(captured(1, Some(positions[0]), 1, &bytes), [exact(1, 2), exact(2, 1)]);
+    assert_eq!(captured(1, Some(positions[2]), 1, &bytes), []);
     // Seen while the push back has its line, but not yet its rename.
-    assert_eq!(captured(1, Some(places[0]), 2, &bytes), [exact(1, 2)]);
+    assert_eq!(captured(1, Some(positions[0]), 2, &bytes), [exact(1, 2)]);
 }
 
 #[test]
 fn the_cursor_stops_before_a_running_push() {
-    let (bytes, places) = log_of(&[(0, 1), (1, 2)]);
-    let log = Log::read(bytes.as_slice(), Some(Place::START), KIND).unwrap();
+    let (bytes, positions) = log_of(&[(0, 1), (1, 2)]);
+    let log = Log::read(bytes.as_slice(), Some(Position::START), KIND).unwrap();
     let derived = derive(&Cursor::new(KIND), value(1), &log);
-    assert_eq!(derived.transitions.last().unwrap().place, places[0]);
-    assert_eq!(captured(1, Some(places[0]), 2, &bytes), [(value(1), value(2), Evidence::Exact)]);
+    assert_eq!(derived.transitions.last().unwrap().place, positions[0]);
+    assert_eq!(captured(1, Some(positions[0]), 2, &bytes), [(value(1), value(2), Evidence::Exact)]);
 }
 
 #[test]
 fn a_new_reflog_is_captured_in_full() {
-    let (_, places) = log_of(&[(0, 9), (9, 8), (8, 1)]);
+    let (_, positions) = log_of(&[(0, 9), (9, 8), (8, 1)]);
     let (bytes, _) = log_of(&[(0, 1), (1, 2)]);
     assert_eq!(
-        captured(1, Some(places[2]), 2, &bytes),
+        captured(1, Some(positions[2]), 2, &bytes),
         [
             (value(1), value(0), Evidence::Reconstructed),
             (value(0), value(1), Evidence::Exact),
@@ -373,55 +373,55 @@ fn a_new_reflog_is_captured_in_full() {
 
 #[test]
 fn a_truncated_reflog_is_resumed_or_bridged() {
-    let (_, places) = log_of(&[(0, 9), (9, 8), (8, 1)]);
+    let (_, positions) = log_of(&[(0, 9), (9, 8), (8, 1)]);
     let (bytes, _) = log_of(&[(5, 1), (1, 2), (2, 3)]);
     let exact = |old, new| (value(old), value(new), Evidence::Exact);
-    assert_eq!(captured(1, Some(places[2]), 3, &bytes), [exact(1, 2), exact(2, 3)]);
+    assert_eq!(captured(1, Some(positions[2]), 3, &bytes), [exact(1, 2), exact(2, 3)]);
     assert_eq!(
-        captured(7, Some(places[2]), 3, &bytes),
+        captured(7, Some(positions[2]), 3, &bytes),
         [(value(7), value(5), Evidence::Reconstructed), exact(5, 1), exact(1, 2), exact(2, 3)]
     );
 }
 
 #[test]
-fn without_a_log_there_is_one_step() {
-    let (_, places) = log_of(&[(0, 1)]);
-    assert_eq!(captured(1, Some(places[0]), 2, b""), [(value(1), value(2), Evidence::Unexplained)]);
-    assert_eq!(captured(1, Some(places[0]), 0, b""), [(value(1), value(0), Evidence::Unexplained)]);
+fn a_ref_without_a_reflog_yields_one_update() {
+    let (_, positions) = log_of(&[(0, 1)]);
+    assert_eq!(captured(1, Some(positions[0]), 2, b""), [(value(1), value(2), Evidence::Unexplained)]);
+    assert_eq!(captured(1, Some(positions[0]), 0, b""), [(value(1), value(0), Evidence::Unexplained)]);
     assert_eq!(captured(1, None, 1, b""), []);
 }
 
 #[test]
-fn a_renamed_branch_begins_with_a_bridge() {
+fn a_renamed_branch_starts_with_a_reconstructed_update() {
     let (bytes, _) = log_of(&[(0, 1), (1, 2), (2, 2), (2, 3)]);
     assert_eq!(
-        captured(0, Some(Place::START), 3, &bytes),
+        captured(0, Some(Position::START), 3, &bytes),
         [(value(0), value(2), Evidence::Reconstructed), (value(2), value(3), Evidence::Exact)]
     );
 }
 
 #[test]
-fn a_push_that_failed_at_the_start_of_what_is_left_hides_nothing() {
-    let (_, places) = log_of(&[(0, 2)]);
+fn a_failed_push_at_the_start_of_a_trimmed_log_hides_no_update() {
+    let (_, positions) = log_of(&[(0, 2)]);
     let (bytes, _) = log_of(&[(2, 3), (2, 3), (3, 2)]);
     let exact = |old, new| (value(old), value(new), Evidence::Exact);
-    assert_eq!(captured(2, Some(places[0]), 2, &bytes), [exact(2, 3), exact(3, 2)]);
+    assert_eq!(captured(2, Some(positions[0]), 2, &bytes), [exact(2, 3), exact(3, 2)]);
 }
 
 #[test]
 fn a_pruned_renamed_branch_is_not_captured_again() {
-    let (_, places) = log_of(&[(0, 2), (2, 2), (2, 1), (1, 3), (3, 1)]);
+    let (_, positions) = log_of(&[(0, 2), (2, 2), (2, 1), (1, 3), (3, 1)]);
     let (thinned, _) = log_of(&[(0, 2), (2, 2), (2, 1)]);
-    assert_eq!(captured(3, Some(places[3]), 1, &thinned), [(value(3), value(1), Evidence::Unexplained)]);
+    assert_eq!(captured(3, Some(positions[3]), 1, &thinned), [(value(3), value(1), Evidence::Unexplained)]);
 }
 
 fn step(before: u8, after: u8, seconds: Option<i64>) -> Transition {
     let (before, after) = (value(before), value(after));
-    Transition { before, after, evidence: Evidence::Exact, place: Place::START, seconds, identity: None }
+    Transition { before, after, evidence: Evidence::Exact, place: Position::START, seconds, identity: None }
 }
 
 #[test]
-fn steps_of_many_refs_come_in_the_order_of_their_times() {
+fn updates_of_several_refs_are_ordered_by_time() {
     let chains = BTreeMap::from([
         (b"refs/heads/a".to_vec(), vec![step(0, 1, Some(5)), step(1, 2, Some(3))]),
         (b"refs/heads/b".to_vec(), vec![step(0, 1, Some(4)), step(1, 2, Some(5))]),

@@ -28,7 +28,7 @@ use super::{CliError, Connected, Globals, dashboard};
 use crate::app::repositories::{self, CreateRepository, RepositorySummary};
 use crate::app::tokens::{self, CreateToken};
 use crate::app::wording::shell_quote;
-use crate::app::{App, ErrorKind, sessions};
+use crate::app::{App, AppError, ErrorKind, sessions};
 use crate::config::file::Config;
 use crate::receiver::runner::RunnerCommand;
 use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
@@ -109,7 +109,8 @@ impl Demo {
         let created =
             tokens::create(&app, CreateToken { note, push: vec![name.clone()], ..CreateToken::default() }).await?;
         step("repository", &format!("http://{}/{name}.git", server.address));
-        let (secret, secret_text) = new_secret()?;
+        let secret = surehook_outbox::internal::generate_secret().map_err(AppError::from)?;
+        let secret_text = SecretString::from(secret.expose_text().to_owned());
         let work = data.join("work").join(name.as_str());
         let login = Login::write(&work.with_extension("login"), server.address, name.as_str(), &created.token.into())?;
         let receiver_stop = CancellationToken::new();
@@ -197,16 +198,6 @@ async fn create_repository(app: &App) -> Result<RepositorySummary, CliError> {
         }
     }
     Err(CliError::new("There are too many demo repositories.", "Choose another directory with --data."))
-}
-
-fn new_secret() -> Result<(Secret, SecretString), CliError> {
-    let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| {
-        CliError::new(format!("Cannot generate a secret: {error}."), "Check that /dev/urandom is readable.")
-    })?;
-    let secret = Secret::generate(random);
-    let text = SecretString::from(secret.expose_text().to_owned());
-    Ok((secret, text))
 }
 
 async fn start_receiver(

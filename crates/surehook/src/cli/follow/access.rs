@@ -7,7 +7,7 @@ use secrecy::ExposeSecret as _;
 
 use crate::app::remotes::RemoteAccess;
 use crate::cli::CliError;
-use crate::cli::values::{ask, read_secret_file};
+use crate::cli::values::{read_input, read_secret_file};
 use crate::config::input;
 
 #[derive(Debug, Args)]
@@ -54,7 +54,7 @@ impl AccessArgs {
 
 async fn read_file(path: Option<PathBuf>) -> Result<Option<String>, CliError> {
     let Some(path) = path else { return Ok(None) };
-    ask(move || {
+    read_input(move || {
         input::read_text(&path).map(Some).map_err(|error| {
             CliError::new(format!("Cannot read {}: {error}.", path.display()), "Check the path and its permissions.")
         })

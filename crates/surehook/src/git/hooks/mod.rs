@@ -10,6 +10,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::files::if_exists;
+
 /// Notifies the server of a push to an imported repository.
 pub(super) const POST_RECEIVE: &str = "post-receive";
 /// Only the first gets the push options, and only the second runs for updates that are not pushes.
@@ -72,10 +74,7 @@ pub(crate) fn missing_recording(git_dir: &Path) -> impl Iterator<Item = &'static
 pub(super) fn remove(git_dir: &Path) -> io::Result<()> {
     let paths = RECORDING_HOOKS.into_iter().chain([POST_RECEIVE]).flat_map(|name| candidates(git_dir, name));
     paths.filter(|path| is_ours(path)).try_for_each(fs::remove_file)?;
-    match fs::remove_dir_all(records::directory(git_dir)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    if_exists(fs::remove_dir_all(records::directory(git_dir))).map(drop)
 }
 
 fn candidates(git_dir: &Path, name: &str) -> [PathBuf; 2] {

@@ -5,7 +5,7 @@
 
 use std::fs::{File, Permissions};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
@@ -15,7 +15,8 @@ use base64::engine::general_purpose::STANDARD;
 use command_fds::CommandFdExt as _;
 use rustix::fs::{MemfdFlags, memfd_create};
 use secrecy::{ExposeSecret as _, SecretString};
-use surehook_outbox::model::address::is_public;
+use surehook_outbox::http::ConnectError;
+use surehook_outbox::internal::resolve_public;
 use tokio::process::Command;
 
 use super::relay::Relay;
@@ -52,10 +53,8 @@ impl<'a> Access<'a> {
     ) -> Result<Self, PollError> {
         let mut pinned = Vec::new();
         if let Some((host, port)) = settings.url.server().filter(|_| !settings.allow_private) {
-            let unresolved = |error| PollError::unreachable(format!("cannot resolve {host}: {error}"));
-            pinned.extend(tokio::net::lookup_host((host, port)).await.map_err(unresolved)?.map(|found| found.ip()));
+            pinned.extend(resolve_public(host, port).await.map_err(poll_error)?.iter().map(SocketAddr::ip));
             pinned.sort_by_key(IpAddr::is_ipv6);
-            require_public(host, &pinned)?;
         }
         let relay = Relay::bind(settings).await.map_err(PollError::local)?;
         Ok(Self { settings, credential, pinned, relay })
@@ -145,14 +144,13 @@ pub(super) fn memory_file(content: &[u8]) -> io::Result<File> {
     Ok(file)
 }
 
-/// One private address rejects the host, so that the result does not depend on which address is used.
-fn require_public(host: &str, addresses: &[IpAddr]) -> Result<(), PollError> {
-    match addresses.iter().find(|address| !is_public(**address)) {
-        Some(address) => Err(PollError::rejected(format!(
+fn poll_error(error: ConnectError) -> PollError {
+    match error {
+        ConnectError::NotPublic { host, address } => PollError::rejected(format!(
             "{host} resolves to {address}, which is not a public address; the remote needs --allow-private true"
-        ))),
-        None if addresses.is_empty() => Err(PollError::unreachable(format!("{host} has no address"))),
-        None => Ok(()),
+        )),
+        ConnectError::Lookup { host, source } => PollError::unreachable(format!("cannot resolve {host}: {source}")),
+        error => PollError::unreachable(error.to_string()),
     }
 }
 
@@ -166,13 +164,10 @@ mod tests {
     }
 
     #[test]
-    fn every_address_must_be_public() {
-        let problem = |list| require_public("example.com", &addresses(list)).err().map(|error| error.problem);
-        assert_eq!(problem("93.184.216.34 2606:2800::1"), None);
-        assert_eq!(problem(""), Some(RemoteProblem::Unreachable));
-        for list in ["127.0.0.1", "93.184.216.34 10.0.0.1", "::ffff:127.0.0.1", "fe80::1"] {
-            assert_eq!(problem(list), Some(RemoteProblem::Rejected), "{list}");
-        }
+    fn a_private_address_is_rejected_and_a_missing_one_is_unreachable() {
+        let private = ConnectError::NotPublic { host: "example.com".into(), address: [10, 0, 0, 1].into() };
+        assert_eq!(poll_error(private).problem, RemoteProblem::Rejected);
+        assert_eq!(poll_error(ConnectError::NoAddress("example.com".into())).problem, RemoteProblem::Unreachable);
     }
 
     #[test]

@@ -41,8 +41,8 @@ impl RefFilter {
             return Err(format!("{name} is excluded by the filter '{pattern}'"));
         }
         // `--branch '!wip/*' --tag 'v*'` asks for all other branches too.
-        let selects_the_rest = !patterns.is_empty() && patterns.iter().all(Pattern::is_exclusion);
-        if !matching.is_empty() || selects_the_rest || !self.has_inclusions() {
+        let selects_others = !patterns.is_empty() && patterns.iter().all(Pattern::is_exclusion);
+        if !matching.is_empty() || selects_others || !self.has_inclusions() {
             return Ok(());
         }
         Err(format!("{name} does not match the filter {}", self.options().join(" ")))

@@ -23,7 +23,8 @@ pub(crate) enum Forge {
 }
 
 /// A kind of webhook that a forge sends for a ref update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum ForgeEvent {
     Push,
     TagPush,
@@ -34,12 +35,7 @@ pub(crate) enum ForgeEvent {
 impl ForgeEvent {
     /// The name for `--event-type`. The SQL function `outbox_subscribes_to` lists these names too.
     pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Push => "push",
-            Self::TagPush => "tag_push",
-            Self::Create => "create",
-            Self::Delete => "delete",
-        }
+        self.into()
     }
 
     /// Whether an endpoint subscribes to it by default.

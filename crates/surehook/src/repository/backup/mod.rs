@@ -68,7 +68,7 @@ impl Copied {
         };
         let mut copied = *self;
         let root = from.canonicalize()?;
-        *self = tokio::task::spawn_blocking(move || {
+        *self = crate::blocking::run(move || {
             let _lock = lock;
             fs::create_dir_all(&to)?;
             for name in FIRST {
@@ -83,8 +83,7 @@ impl Copied {
             copied.repositories += 1;
             io::Result::Ok(copied)
         })
-        .await
-        .map_err(io::Error::other)??;
+        .await??;
         Ok(())
     }
 
@@ -161,7 +160,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_copy_has_whole_lines_no_locks_and_nothing_half_made() {
+    async fn backups_omit_partial_lines_locks_and_temporary_files() {
         let directory = tempfile::tempdir().unwrap();
         let (from, to) = (directory.path().join("from"), directory.path().join("to"));
         let repository = from.join("group/app.git");

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Dir, Mode, OFlags, ResolveFlags, openat, openat2};
 
-use crate::git::owner::{Owner, Standing};
+use crate::git::owner::{Owner, Relation};
 
 /// The directory that contains the tree to be copied.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ impl Source {
     pub(super) fn new(from: &Path, to: &Path) -> Self {
         let parent = |path: &Path| path.parent().unwrap_or(path).to_owned();
         let mut owners = [to, from].into_iter().filter_map(|path| Owner::of(&parent(path).join(".")).ok());
-        Self { directory: parent(from), account: owners.find(|owner| owner.standing() == Standing::Root) }
+        Self { directory: parent(from), account: owners.find(|owner| owner.relation() == Relation::Root) }
     }
 
     /// The names in a directory. A missing directory is empty.

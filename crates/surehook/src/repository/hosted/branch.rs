@@ -7,7 +7,7 @@ use std::path::Path;
 use surehook_outbox::{Database, DatabaseError};
 
 use super::{LifecycleError, Storage};
-use crate::capture::folder;
+use crate::capture::directory;
 use crate::git::{backend, head};
 use crate::store::lookup;
 use crate::store::repositories::{Origin, Repository};
@@ -20,8 +20,8 @@ pub(crate) async fn default_branch(
     let storages = lookup::storages(database).await?;
     Ok(storages.iter().find(|storage| storage.storage_id == repository.storage_id).and_then(|storage| {
         let path = repository.git_dir(Path::new(OsStr::from_bytes(&storage.root)));
-        folder::open(&path, repository.repository_id).ok()?;
-        Some(String::from_utf8_lossy(&folder::default_branch(&path)?).into_owned())
+        directory::open(&path, repository.repository_id).ok()?;
+        Some(String::from_utf8_lossy(&directory::default_branch(&path)?).into_owned())
     }))
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::{LifecycleError, Storage};
-use crate::capture::announce::{AnnounceError, Announcer};
-use crate::capture::folder;
-use crate::git::gate::Gate;
+use crate::capture::capturer::{CaptureError, Capturer};
+use crate::capture::directory;
+use crate::git::directory_lock::DirectoryLock;
 use crate::git::hosted::failed;
 use crate::git::lock::{self, Locked};
 use crate::git::presence;
@@ -31,7 +31,7 @@ pub(crate) enum RunningPushes {
 /// Blocks pushes through surehook until it is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Drained {
-    gate: Option<Gate>,
+    directory_lock: Option<DirectoryLock>,
     lock: Option<OwnedFd>,
     /// Why some ref updates may not have been captured.
     pub(crate) uncaptured: Option<String>,
@@ -50,16 +50,17 @@ impl Storage {
         }
         self.recover_moves().await?;
         let path = repository.git_dir(&self.root);
-        if folder::open(&path, repository.repository_id).is_ok() {
+        if directory::open(&path, repository.repository_id).is_ok() {
             let busy = || LifecycleError::Busy(repository.name.clone());
-            drained.gate =
-                Some(Gate::close(&path, WAIT_MAX).await.map_err(failed("locking", &path))?.ok_or_else(busy)?);
+            drained.directory_lock = Some(
+                DirectoryLock::exclusive(&path, WAIT_MAX).await.map_err(failed("locking", &path))?.ok_or_else(busy)?,
+            );
         }
         let current = repositories::find_by_id(&self.database, repository.repository_id).await?;
         if !current.is_some_and(|current| current.state.is_followed() && current.path == repository.path) {
             return Err(LifecycleError::Changed(repository.name.clone()));
         }
-        if drained.gate.is_some() {
+        if drained.directory_lock.is_some() {
             let wait_max = if running == RunningPushes::Await { WAIT_MAX } else { Duration::ZERO };
             match (timeout(wait_max, wait_for_pushes(&path, repository.origin)).await, running) {
                 (Ok(lock), _) => drained.lock = lock.map_err(failed("locking", &path))?,
@@ -73,13 +74,13 @@ impl Storage {
 
     /// Returns the reason if something could not be captured.
     async fn capture_remaining(&self, repository: &Repository) -> Result<Option<String>, LifecycleError> {
-        let announcer = Announcer::of_command(&self.database, &self.root);
+        let capturer = Capturer::of_command(&self.database, &self.root);
         for _ in 0..CAPTURES_MAX {
-            match announcer.announce(repository.repository_id).await {
+            match capturer.capture(repository.repository_id).await {
                 Ok(found) if found.events > 0 || found.unsettled > 0 => {}
                 Ok(found) if found.set_aside > 0 => return Ok(Some("some refs cannot be recorded".into())),
                 Ok(found) => return Ok(found.unknown.into_iter().next()),
-                Err(error @ (AnnounceError::Unavailable(_) | AnnounceError::Held(_))) => {
+                Err(error @ (CaptureError::Unavailable(_) | CaptureError::Held(_))) => {
                     return Ok(Some(error.to_string()));
                 }
                 Err(source) => return Err(LifecycleError::Capture { name: repository.name.clone(), source }),

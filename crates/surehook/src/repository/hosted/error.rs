@@ -3,7 +3,7 @@
 use surehook_outbox::DatabaseError;
 
 use super::HostingError;
-use crate::capture::announce::AnnounceError;
+use crate::capture::capturer::CaptureError;
 use crate::git::head::SetHeadError;
 use crate::git::hosted::HostedError;
 
@@ -18,7 +18,7 @@ pub(crate) enum LifecycleError {
     #[error("the files of {0} are missing")]
     FilesMissing(String),
     #[error("cannot record the last pushes to {name}")]
-    Capture { name: String, source: AnnounceError },
+    Capture { name: String, source: CaptureError },
     #[error(transparent)]
     Head(#[from] SetHeadError),
     #[error(transparent)]

@@ -13,8 +13,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{HostingError, LifecycleError, RunningPushes, Storage};
-use crate::git::gate::Gate;
-use crate::git::hosted::{HostedError, failed, list, make_folders, move_to, parent, sync};
+use crate::git::directory_lock::DirectoryLock;
+use crate::git::hosted::{HostedError, create_directories, failed, list, move_to, parent, sync};
 use crate::git::name::RepoName;
 use crate::git::owner::hand_over;
 use crate::store::lifecycle::{self, Location, Relocated};
@@ -27,8 +27,8 @@ const FREEZE_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// Keeps repositories below `root` from being renamed or undeleted until the result is dropped, so that a backup
 /// finds each directory where its database dump expects it. `None`: `root` does not exist.
-pub(crate) async fn freeze_layout(root: &Path) -> io::Result<Option<Gate>> {
-    match Gate::enter(root, FREEZE_WAIT_MAX).await {
+pub(crate) async fn freeze_layout(root: &Path) -> io::Result<Option<DirectoryLock>> {
+    match DirectoryLock::shared(root, FREEZE_WAIT_MAX).await {
         Ok(None) => Err(io::Error::new(io::ErrorKind::ResourceBusy, "a repository is being renamed")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other,
@@ -56,19 +56,20 @@ impl Storage {
         if self.check().is_err() || list(&self.root.join(JOURNAL_DIRECTORY))?.is_empty() {
             return Ok(());
         }
-        match Gate::close(&self.root, Duration::ZERO).await.map_err(failed("locking", &self.root))? {
+        match DirectoryLock::exclusive(&self.root, Duration::ZERO).await.map_err(failed("locking", &self.root))? {
             Some(_layout) => self.settle_journal().await,
             None => Ok(()),
         }
     }
 
     /// Excludes other moves and backups.
-    pub(super) async fn lock_layout(&self) -> Result<Gate, LifecycleError> {
+    pub(super) async fn lock_layout(&self) -> Result<DirectoryLock, LifecycleError> {
         self.check().map_err(HostingError::InDoubt)?;
-        let gate = Gate::close(&self.root, MOVE_WAIT_MAX).await.map_err(failed("locking", &self.root))?;
-        let gate = gate.ok_or(LifecycleError::LayoutBusy)?;
+        let directory_lock =
+            DirectoryLock::exclusive(&self.root, MOVE_WAIT_MAX).await.map_err(failed("locking", &self.root))?;
+        let directory_lock = directory_lock.ok_or(LifecycleError::LayoutBusy)?;
         self.settle_journal().await?;
-        Ok(gate)
+        Ok(directory_lock)
     }
 
     /// Moves a live or deleted repository to `name`. The caller holds the layout lock.
@@ -111,7 +112,7 @@ impl Storage {
     fn journal(&self, id: Uuid, destination: &Path) -> Result<(), HostedError> {
         let directory = self.root.join(JOURNAL_DIRECTORY);
         let entry = directory.join(id.to_string());
-        make_folders(&directory)?;
+        create_directories(&directory)?;
         fs::write(&entry, destination.as_os_str().as_bytes())
             .and_then(|()| hand_over(&entry))
             .map_err(failed("writing", &entry))?;
@@ -156,7 +157,7 @@ pub(super) fn move_directory(from: &Path, to: &Path) -> Result<(), HostedError> 
     if fs::read_link(from).is_ok_and(|target| target.is_relative()) {
         make_link_absolute(from).map_err(failed("relinking", from))?;
     }
-    make_folders(parent(to))?;
+    create_directories(parent(to))?;
     move_to(from, to)
 }
 

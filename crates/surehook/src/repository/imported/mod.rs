@@ -10,12 +10,12 @@ use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 pub(crate) use self::resume::{Resumed, hash_kind};
-use crate::capture::announce::{AnnounceError, Announcer, Baseline};
-use crate::capture::folder::HIGH_WATER_FILE;
+use crate::capture::capturer::{Baseline, CaptureError, Capturer};
+use crate::capture::directory::HIGH_WATER_FILE;
 use crate::capture::reservation::RESERVATION_FILE;
 use crate::git::backend::ObjectFormat;
 use crate::git::command::{Git, GitSettings};
-use crate::git::imported::{Hook, ImportedError, ImportedRepository, Ringer};
+use crate::git::imported::{Hook, ImportedError, ImportedRepository, NotifyCommand};
 use crate::git::name::{NameError, RepoName};
 use crate::git::owner::Owner;
 use crate::repository::hosted::Storage;
@@ -88,7 +88,7 @@ pub enum ImportError {
     Program(#[source] std::io::Error),
     /// The refs could not be read or recorded.
     #[error("cannot record the repository's refs")]
-    Refs(#[from] AnnounceError),
+    Refs(#[from] CaptureError),
     /// The database failed.
     #[error("database error")]
     Database(#[from] DatabaseError),
@@ -153,12 +153,12 @@ impl Importer<'_> {
         baseline: Baseline,
     ) -> Result<Imported, ImportError> {
         let name = name_of(&found.path, name)?;
-        let ringer = self.ringer()?;
+        let notify_command = self.notify_command()?;
         let id = match self.registered(&found, &name).await? {
             Some(begun) => begun,
             None => self.register(&found, &name).await?,
         };
-        match self.take_over(&found, id, &ringer, baseline).await {
+        match self.take_over(&found, id, &notify_command, baseline).await {
             Ok((refs, events, hook)) => Ok(Imported {
                 repository_id: id,
                 name: name.as_str().to_owned(),
@@ -215,10 +215,10 @@ impl Importer<'_> {
         Ok(())
     }
 
-    fn ringer(&self) -> Result<Ringer, ImportError> {
+    fn notify_command(&self) -> Result<NotifyCommand, ImportError> {
         let program = std::env::current_exe().map_err(ImportError::Program)?;
         let socket = crate::repository::hook_socket::socket_path(&self.storage.root, self.storage.storage_id);
-        Ok(Ringer { program, socket })
+        Ok(NotifyCommand { program, socket })
     }
 
     /// Returns the id of an interrupted import to continue. Fails if the repository is registered or cannot be.
@@ -272,23 +272,23 @@ impl Importer<'_> {
         &self,
         found: &ImportedRepository,
         id: Uuid,
-        ringer: &Ringer,
+        notify_command: &NotifyCommand,
         baseline: Baseline,
     ) -> Result<(u64, usize, Hook), ImportError> {
         found.adopt(id).await?;
-        let announcer = Announcer::of_command(self.database, &self.storage.root);
-        let refs = announcer.baseline(id, baseline).await?;
-        let hook = found.install_hook(id, ringer).await?;
+        let capturer = Capturer::of_command(self.database, &self.storage.root);
+        let refs = capturer.baseline(id, baseline).await?;
+        let hook = found.install_hook(id, notify_command).await?;
         repositories::mark_active(self.database, id).await?;
         let events = match baseline {
             Baseline::Silent => 0,
             // The server would capture them within a minute, but the caller reports the count.
-            Baseline::Told => announcer.announce(id).await.map_or_else(
+            Baseline::Told => capturer.capture(id).await.map_or_else(
                 |error| {
                     tracing::warn!(%error, "the next scan will capture the refs");
                     0
                 },
-                |announced| announced.events,
+                |result| result.events,
             ),
         };
         Ok((refs, events, hook))

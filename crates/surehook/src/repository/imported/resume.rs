@@ -10,19 +10,17 @@ use gix::ObjectId;
 use surehook_outbox::DatabaseError;
 
 use super::{ImportError, Imported, Importer, MARK_FILES, name_of};
-use crate::capture::announce::{AnnounceError, Announcer, Baseline};
-use crate::capture::reflog::Place;
-use crate::capture::{folder, snapshot};
+use crate::capture::capturer::{Baseline, CaptureError, Capturer};
+use crate::capture::inherited::Cursors;
+use crate::capture::{directory, snapshot};
 use crate::git::backend::ObjectFormat;
 use crate::git::imported::{Hook, ImportedRepository};
 use crate::git::name::RepoName;
 use crate::git::owner::Owner;
-use crate::store::announce::read_refs;
+use crate::store::cursors::read_refs;
 use crate::store::lifecycle::{self, Location, Relocated};
 use crate::store::repositories::{self, Origin, Repository, RepositoryState};
 use crate::store::watches;
-
-type Refs = BTreeMap<Vec<u8>, (ObjectId, Place)>;
 
 /// How an import continued an earlier one.
 #[derive(Clone, Debug)]
@@ -99,10 +97,13 @@ impl Importer<'_> {
     }
 
     /// Enables reflogs, reads the refs and installs the hook. A failure leaves a detached repository as it was.
-    async fn prepare(&self, previous: &Repository, found: &ImportedRepository) -> Result<(Refs, Hook), ImportError> {
+    async fn prepare(&self, previous: &Repository, found: &ImportedRepository) -> Result<(Cursors, Hook), ImportError> {
         let prepared = async {
             found.adopt(previous.repository_id).await?;
-            Ok((read_baseline(found).await?, found.install_hook(previous.repository_id, &self.ringer()?).await?))
+            Ok((
+                read_baseline(found).await?,
+                found.install_hook(previous.repository_id, &self.notify_command()?).await?,
+            ))
         }
         .await;
         if prepared.is_err()
@@ -120,7 +121,7 @@ impl Importer<'_> {
         previous: &Repository,
         found: &ImportedRepository,
         name: &RepoName,
-        cursors: Option<&Refs>,
+        cursors: Option<&Cursors>,
     ) -> Result<usize, ImportError> {
         let (id, location) = (previous.repository_id, self.location(found, name));
         let mut session = self.database.session().await?;
@@ -140,8 +141,8 @@ impl Importer<'_> {
         }
         transaction.commit().await?;
         drop(session);
-        match Announcer::of_command(self.database, &self.storage.root).announce(id).await {
-            Ok(announced) => Ok(announced.events),
+        match Capturer::of_command(self.database, &self.storage.root).capture(id).await {
+            Ok(result) => Ok(result.events),
             Err(error) => {
                 tracing::warn!(%error, "the next scan will capture the refs");
                 Ok(0)
@@ -155,7 +156,7 @@ impl Importer<'_> {
         match old.join("config").metadata() {
             Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
             Ok(_) if old.canonicalize().is_ok_and(|old| old == found.path) => true,
-            Ok(_) => row.state.is_followed() && folder::open(&old, row.repository_id).is_err(),
+            Ok(_) => row.state.is_followed() && directory::open(&old, row.repository_id).is_err(),
         }
     }
 
@@ -177,14 +178,14 @@ impl Importer<'_> {
     }
 }
 
-async fn read_baseline(found: &ImportedRepository) -> Result<Refs, AnnounceError> {
+async fn read_baseline(found: &ImportedRepository) -> Result<Cursors, CaptureError> {
     let (path, kind) = (found.path.clone(), hash_kind(found));
     let read = move || Owner::read(&path, || snapshot::baseline(&path, kind)).map_err(|error| error.to_string())?;
-    let refs = tokio::task::spawn_blocking(read).await.map_err(|error| AnnounceError::Broken(error.to_string()))?;
-    refs.map_err(AnnounceError::Unavailable)
+    let refs = crate::blocking::run(read).await.map_err(|error| CaptureError::Broken(error.to_string()))?;
+    refs.map_err(CaptureError::Unavailable)
 }
 
-fn count_changes(before: &BTreeMap<Vec<u8>, ObjectId>, now: &Refs) -> usize {
+fn count_changes(before: &BTreeMap<Vec<u8>, ObjectId>, now: &Cursors) -> usize {
     let updated = now.iter().filter(|(name, (value, _))| before.get(*name) != Some(value));
     updated.count() + before.keys().filter(|name| !now.contains_key(*name)).count()
 }

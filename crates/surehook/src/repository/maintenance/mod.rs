@@ -20,23 +20,25 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::capture::folder;
-use crate::capture::trim::{self, Told, Trimmed};
-use crate::config::file::UpkeepConfig;
-use crate::git::command::{Git, GitError, GitUpkeep};
+use crate::blocking;
+use crate::capture::directory;
+use crate::capture::trim::{self, Removable, Trimmed};
+pub use crate::compat::in_maintenance::*;
+use crate::config::file::MaintenanceConfig;
+use crate::git::command::{Git, GitError, GitMaintenance};
 use crate::git::lock::{self, Locked};
 use crate::git::stale;
 pub use crate::model::maintenance::{Ended, Task};
-use crate::store::announce::read_refs;
+use crate::store::cursors::read_refs;
 use crate::store::repositories::{self, Origin, Repository, RepositoryState};
 pub use plan::STAMP_FILE;
-pub use preemption::GiveWay;
+pub use preemption::Preemption;
 
 /// Called after each maintenance task.
 pub type Observer = Arc<dyn Fn(Task, Ended) + Send + Sync>;
 
 /// Maintains the repositories of one storage.
-pub struct Upkeep {
+pub struct Maintenance {
     /// The database that lists the repositories.
     pub database: Database,
     /// The storage.
@@ -46,9 +48,9 @@ pub struct Upkeep {
     /// Runs the git commands.
     pub git: Git,
     /// The thresholds.
-    pub config: UpkeepConfig,
+    pub config: MaintenanceConfig,
     /// Lets pushes interrupt maintenance.
-    pub give_way: GiveWay,
+    pub give_way: Preemption,
     /// Called after each task.
     pub observer: Observer,
 }
@@ -64,7 +66,7 @@ enum TaskError {
     Disk(#[from] io::Error),
 }
 
-impl Upkeep {
+impl Maintenance {
     /// Runs a pass immediately, and then at intervals until stopped.
     pub async fn run(&self, every: Duration, stop: CancellationToken) {
         loop {
@@ -75,9 +77,8 @@ impl Upkeep {
                 // A pass is safe to cancel at any point.
                 () = stop.cancelled() => return,
             }
-            tokio::select! {
-                () = tokio::time::sleep(every) => {}
-                () = stop.cancelled() => return,
+            if stop.run_until_cancelled(tokio::time::sleep(every)).await.is_none() {
+                return;
             }
         }
     }
@@ -96,7 +97,7 @@ impl Upkeep {
         let git_dir = repository.git_dir(&self.storage_root);
         let (id, path) = (repository.repository_id, git_dir.clone());
         // Another repository may be at this path. Capture reports that.
-        let has_expected_id = tokio::task::spawn_blocking(move || folder::open(&path, id).is_ok()).await;
+        let has_expected_id = blocking::run(move || directory::open(&path, id).is_ok()).await;
         if !has_expected_id.unwrap_or(false) {
             return;
         }
@@ -104,7 +105,7 @@ impl Upkeep {
             tracing::warn!(repository = %repository.name, %error, "cannot remove stale git locks and temporary files");
         }
         let counted = git_dir.clone();
-        let tasks = match blocking(move || plan::count(&counted)).await {
+        let tasks = match blocking::run(move || plan::count(&counted)).await.flatten() {
             Ok(counts) => plan::plan(&counts, &self.config),
             Err(error) => {
                 tracing::warn!(repository = %repository.name, %error, "cannot inspect the repository for maintenance");
@@ -159,30 +160,32 @@ impl Upkeep {
         repository: &Repository,
         git_dir: &Path,
         task: Task,
-        asked: &CancellationToken,
+        interrupt: &CancellationToken,
     ) -> Result<Ended, TaskError> {
         let unreachable_days = self.config.unreachable_days;
         let commands = match task {
-            Task::TrimLogs => return self.trim_logs(repository, git_dir, asked).await,
-            Task::PackRefs => &[GitUpkeep::PackRefs][..],
-            Task::Repack => &[GitUpkeep::Repack],
+            Task::TrimLogs => return self.trim_logs(repository, git_dir, interrupt).await,
+            Task::PackRefs => &[GitMaintenance::PackRefs][..],
+            Task::Repack => &[GitMaintenance::Repack],
             // Pack loose objects first, so that they take on the age of the pack.
-            Task::RepackAll => {
-                &[GitUpkeep::Repack, GitUpkeep::RepackAll { unreachable_days }, GitUpkeep::Prune { unreachable_days }]
-            }
+            Task::RepackAll => &[
+                GitMaintenance::Repack,
+                GitMaintenance::RepackAll { unreachable_days },
+                GitMaintenance::Prune { unreachable_days },
+            ],
         };
         for command in commands {
-            if let GitUpkeep::RepackAll { .. } = command {
+            if let GitMaintenance::RepackAll { .. } = command {
                 let git_dir = git_dir.to_path_buf();
-                blocking(move || plan::renew_packs(&git_dir)).await?;
+                blocking::run(move || plan::renew_packs(&git_dir)).await??;
             }
-            if !self.git.keep_up(git_dir, *command, asked).await? {
+            if !self.git.keep_up(git_dir, *command, interrupt).await? {
                 return Ok(Ended::GaveWay);
             }
         }
         if task == Task::RepackAll {
             let git_dir = git_dir.to_path_buf();
-            blocking(move || plan::set_stamp(&git_dir)).await?;
+            blocking::run(move || plan::set_stamp(&git_dir)).await??;
         }
         Ok(Ended::Done)
     }
@@ -191,7 +194,7 @@ impl Upkeep {
         &self,
         repository: &Repository,
         git_dir: &Path,
-        asked: &CancellationToken,
+        interrupt: &CancellationToken,
     ) -> Result<Ended, TaskError> {
         let older_than_s =
             database_time(&self.database).await?.as_second() - i64::from(self.config.log_days) * 24 * 60 * 60;
@@ -199,15 +202,15 @@ impl Upkeep {
         let rows = read_refs(&session, repository.repository_id).await?;
         drop(session);
         let kind = repository.hash_kind();
-        let (git_dir, asked) = (git_dir.to_path_buf(), asked.clone());
-        let (bytes, ended) = blocking(move || {
+        let (git_dir, interrupt) = (git_dir.to_path_buf(), interrupt.clone());
+        let (bytes, ended) = blocking::run(move || {
             let captured = rows
                 .iter()
                 .filter(|(_, row)| !row.cursor.value.is_null())
-                .filter_map(|(name, row)| Some((name.as_slice(), Told::Before(row.cursor.place?))));
+                .filter_map(|(name, row)| Some((name.as_slice(), Removable::Before(row.cursor.place?))));
             let mut bytes = 0;
-            for (name, captured) in captured.chain([(b"HEAD".as_slice(), Told::All)]) {
-                if asked.is_cancelled() {
+            for (name, captured) in captured.chain([(b"HEAD".as_slice(), Removable::All)]) {
+                if interrupt.is_cancelled() {
                     return Ok((bytes, Ended::GaveWay));
                 }
                 if let Trimmed::Bytes(gone) = trim::trim(&git_dir, name, captured, older_than_s, kind)? {
@@ -216,14 +219,11 @@ impl Upkeep {
             }
             Ok((bytes, Ended::Done))
         })
-        .await?;
+        .await
+        .flatten()?;
         if bytes > 0 {
             tracing::info!(repository = %repository.name, bytes, "trimmed reflogs");
         }
         Ok(ended)
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }

@@ -6,7 +6,8 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use crate::config::file::UpkeepConfig;
+use crate::config::file::MaintenanceConfig;
+use crate::files::if_exists;
 use crate::model::maintenance::Task;
 
 /// The modification time of this file records the last full repack.
@@ -33,14 +34,10 @@ pub(super) struct Counts {
 /// Counts files. A repository without a stamp gets one now, so its first full repack comes after a whole interval.
 pub(super) fn count(git_dir: &Path) -> io::Result<Counts> {
     let stamp = git_dir.join(STAMP_FILE);
-    let repacked_at = match fs::metadata(&stamp) {
-        Ok(found) => Some(found.modified()?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            set_stamp(git_dir)?;
-            None
-        }
-        Err(error) => return Err(error),
-    };
+    let repacked_at = if_exists(fs::metadata(&stamp))?.map(|found| found.modified()).transpose()?;
+    if repacked_at.is_none() {
+        set_stamp(git_dir)?;
+    }
     let mut packs = 0;
     let mut has_cruft = false;
     for entry in read_dir(&git_dir.join("objects/pack"))? {
@@ -87,7 +84,7 @@ pub(super) fn renew_packs(git_dir: &Path) -> io::Result<()> {
 }
 
 /// The tasks that are due, in execution order.
-pub(super) fn plan(counts: &Counts, config: &UpkeepConfig) -> Vec<Task> {
+pub(super) fn plan(counts: &Counts, config: &MaintenanceConfig) -> Vec<Task> {
     let whole_every = DAY * u32::from(config.whole_every_days);
     let whole = counts.changed_since && counts.since_full_repack.is_some_and(|ago| ago >= whole_every);
     let many = counts.packs > config.packs_max || counts.loose_objects > config.loose_objects_max;
@@ -129,11 +126,7 @@ fn count_files(directory: &Path) -> io::Result<usize> {
 
 /// Lists a directory. A missing one is empty.
 fn read_dir(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>>> {
-    match fs::read_dir(directory) {
-        Ok(entries) => Ok(Some(entries).into_iter().flatten()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None.into_iter().flatten()),
-        Err(error) => Err(error),
-    }
+    Ok(if_exists(fs::read_dir(directory))?.into_iter().flatten())
 }
 
 #[cfg(test)]
@@ -141,20 +134,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thresholds() {
-        let config = UpkeepConfig::default();
-        let tidy = Counts {
+    fn tasks_are_planned_when_thresholds_are_exceeded() {
+        let config = MaintenanceConfig::default();
+        let maintained = Counts {
             loose_refs: 1000,
             packs: 50,
             loose_objects: 6700,
             since_full_repack: Some(DAY),
             changed_since: true,
         };
-        assert_eq!(plan(&tidy, &config), []);
-        assert_eq!(plan(&Counts { loose_refs: 1001, ..tidy }, &config), [Task::PackRefs]);
-        assert_eq!(plan(&Counts { packs: 51, ..tidy }, &config), [Task::Repack]);
-        assert_eq!(plan(&Counts { loose_objects: 6701, ..tidy }, &config), [Task::Repack]);
-        let due = Counts { since_full_repack: Some(DAY * 7), packs: 51, ..tidy };
+        assert_eq!(plan(&maintained, &config), []);
+        assert_eq!(plan(&Counts { loose_refs: 1001, ..maintained }, &config), [Task::PackRefs]);
+        assert_eq!(plan(&Counts { packs: 51, ..maintained }, &config), [Task::Repack]);
+        assert_eq!(plan(&Counts { loose_objects: 6701, ..maintained }, &config), [Task::Repack]);
+        let due = Counts { since_full_repack: Some(DAY * 7), packs: 51, ..maintained };
         assert_eq!(plan(&due, &config), [Task::TrimLogs, Task::RepackAll]);
         assert_eq!(plan(&Counts { changed_since: false, packs: 1, ..due }, &config), []);
     }

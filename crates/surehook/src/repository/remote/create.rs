@@ -1,32 +1,28 @@
 //! Creates a mirror. It is registered only after its first fetch, so a failure leaves no repository behind, and capture
 //! never mistakes existing refs for new ones.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use gix::ObjectId;
 use secrecy::SecretString;
 use uuid::Uuid;
 
 use super::mirror::{Mirror, in_directory};
 use super::plan::Prune;
-use crate::capture::{folder, snapshot};
+use crate::capture::inherited::Cursors;
+use crate::capture::{directory, snapshot};
 use crate::git::backend::ObjectFormat;
 use crate::git::command::Git;
 use crate::git::name::RepoName;
 use crate::git::owner::Owner;
 use crate::git::remote::Upstream;
-use crate::model::cursor::Place;
 use crate::model::remote::{PollError, RemoteSettings};
 use crate::repository::hosted::{HostingError, Storage};
-use crate::store::announce::insert_baseline;
+use crate::store::cursors::insert_baseline;
 use crate::store::remotes;
 use crate::store::remotes::secrets::{self, SecretKind};
 use crate::store::repositories::{self, Inserted, NewRepository, Origin};
-
-type Cursors = BTreeMap<Vec<u8>, (ObjectId, Place)>;
 
 /// A remote to follow.
 pub(crate) struct NewMirror {
@@ -121,7 +117,7 @@ impl Storage {
 async fn baseline(path: &Path, hash: gix::hash::Kind) -> Result<Cursors, PollError> {
     in_directory(path, move |path| {
         let cursors = snapshot::baseline(path, hash).map_err(io::Error::other)?;
-        folder::make_lasting(path, cursors.keys().map(Vec::as_slice))?;
+        directory::sync_refs(path, cursors.keys().map(Vec::as_slice))?;
         Ok(cursors)
     })
     .await

@@ -9,7 +9,7 @@ use gix::hash::Kind;
 use uuid::Uuid;
 
 use super::plan::{Plan, Prune};
-use crate::capture::folder;
+use crate::capture::directory;
 use crate::capture::refs::{RefState, Refs};
 use crate::git::command::Git;
 use crate::git::lock::{self, Locked};
@@ -43,7 +43,7 @@ impl Mirror {
             return Err(PollError::unreachable("the mirror is in use by another fetch, a backup or maintenance"));
         };
         in_directory(path, move |path| {
-            let hash = folder::open(path, id).map_err(io::Error::other)?.object_hash();
+            let hash = directory::open(path, id).map_err(io::Error::other)?.object_hash();
             stale::clean_alone(path, &lock)?;
             stale::clean_temporary(path, &lock)?;
             Ok(Self { path: path.to_owned(), hash, lock })
@@ -112,5 +112,5 @@ pub(super) async fn in_directory<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, PollError> {
     let path = path.to_owned();
-    tokio::task::spawn_blocking(move || work(&path)).await.map_err(PollError::local)?.map_err(PollError::local)
+    crate::blocking::run(move || work(&path)).await.map_err(PollError::local)?.map_err(PollError::local)
 }

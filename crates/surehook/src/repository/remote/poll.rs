@@ -8,11 +8,11 @@ use surehook_outbox::DatabaseError;
 
 use super::mirror::{Mirror, Synced, read_refs};
 use super::plan::{Plan, Prune};
-use crate::capture::announce::Announcer;
+use crate::capture::capturer::Capturer;
 use crate::git::remote::{RefValues, Upstream};
 use crate::model::remote::{PollError, RemoteProblem};
 use crate::repository::hosted::Storage;
-use crate::repository::maintenance::GiveWay;
+use crate::repository::maintenance::Preemption;
 use crate::store::remotes::secrets::{self, SecretKind};
 use crate::store::remotes::{self, Remote, polls};
 
@@ -41,8 +41,8 @@ impl PollMode {
 #[derive(Clone)]
 pub(crate) struct Poller {
     pub(crate) storage: Storage,
-    pub(crate) announcer: Arc<Announcer>,
-    pub(crate) give_way: GiveWay,
+    pub(crate) capturer: Arc<Capturer>,
+    pub(crate) preemption: Preemption,
     /// How long a remote may be unreachable before an alert opens.
     pub(crate) alert_after: Duration,
 }
@@ -78,7 +78,7 @@ impl Poller {
                 return Ok(Synced { withheld: plan.withheld, ..Synced::default() });
             }
         }
-        self.give_way.ask(id);
+        self.preemption.ask(id);
         let mirror = Mirror::lock(&path, id).await?;
         let prune = mode.prune(&self.require_unchanged(remote).await?);
         // Listing under the lock keeps a slow poll from undoing a newer one.
@@ -86,8 +86,8 @@ impl Poller {
         self.compare(remote, &listing.refs, prune).await?;
         let synced = mirror.sync(&git, &upstream, listing, prune).await?;
         let captured = match mode {
-            PollMode::Prune => self.announcer.confirm_held(id).await,
-            PollMode::Check | PollMode::Fetch => self.announcer.capture_push(id).await,
+            PollMode::Prune => self.capturer.confirm_held(id).await,
+            PollMode::Check | PollMode::Fetch => self.capturer.capture_push(id).await,
         };
         captured.map(|_| synced).map_err(PollError::local)
     }

@@ -12,9 +12,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use surehook_outbox::DatabaseError;
 use uuid::Uuid;
 
-use super::directory::{self, Fate};
-use super::{Discovery, Pass, blocking, scope, tree};
-use crate::capture::folder;
+use super::directory::{self, DirectoryStatus};
+use super::{Discovery, Pass, scope, tree};
 use crate::capture::inherited::{Cursors, Inherited, is_unfinished_clone, predates};
 use crate::git::command::{Git, GitSettings};
 use crate::git::hooks;
@@ -56,7 +55,7 @@ pub(super) enum AdoptError {
 
 /// How closely a directory matches the registration whose id it has, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Likeness {
+pub(super) enum Similarity {
     SamePath,
     SameDirectory,
     None,
@@ -65,14 +64,14 @@ pub(super) enum Likeness {
 /// A repository that is not registered at its current directory.
 pub(super) struct Candidate {
     pub(super) found: ImportedRepository,
-    pub(super) likeness: Likeness,
+    pub(super) similarity: Similarity,
     directory_id: i64,
     name: String,
 }
 
 impl Candidate {
     pub(super) fn is_original_of(&self, repository_id: Uuid) -> bool {
-        self.found.id == Some(repository_id) && self.likeness != Likeness::None
+        self.found.id == Some(repository_id) && self.similarity != Similarity::None
     }
 }
 
@@ -91,12 +90,12 @@ impl Discovery<'_> {
             Some(id) => watches::location(self.database, id).await?,
             None => None,
         };
-        let likeness = match registered {
-            Some(member) if member.path == found.path => Likeness::SamePath,
-            Some(member) if member.directory_ids.first() == Some(&directory_id) => Likeness::SameDirectory,
-            _ => Likeness::None,
+        let similarity = match registered {
+            Some(member) if member.path == found.path => Similarity::SamePath,
+            Some(member) if member.directory_ids.first() == Some(&directory_id) => Similarity::SameDirectory,
+            _ => Similarity::None,
         };
-        Ok(Candidate { found, likeness, directory_id, name })
+        Ok(Candidate { found, similarity, directory_id, name })
     }
 
     /// Registers a candidate, unless it is still being created.
@@ -120,7 +119,7 @@ impl Discovery<'_> {
         if holder.is_some_and(|holder| holder.repository_id != row.repository_id) {
             return Err(AdoptError::Taken(row.name.to_owned()));
         }
-        if candidate.likeness != Likeness::SameDirectory && !self.settle(found).await? {
+        if candidate.similarity != Similarity::SameDirectory && !self.settle(found).await? {
             return Ok(());
         }
         let cursors = self.prepare(found, row.repository_id, inherited).await?;
@@ -178,15 +177,15 @@ impl Discovery<'_> {
         if original.path.canonicalize().is_ok_and(|path| path == candidate.found.path) {
             return Ok(false);
         }
-        if folder::open(&original.path, row.repository_id).is_ok() {
+        if crate::capture::directory::open(&original.path, row.repository_id).is_ok() {
             return Ok(true);
         }
-        match directory::fate(&original) {
-            Fate::Present => Ok(true),
-            Fate::Unreachable(_) if row.state.is_followed() && candidate.likeness == Likeness::None => {
+        match directory::locate(&original) {
+            DirectoryStatus::Present => Ok(true),
+            DirectoryStatus::Unreachable(_) if row.state.is_followed() && candidate.similarity == Similarity::None => {
                 Err(AdoptError::Ambiguous(original.path))
             }
-            Fate::Unreachable(_) | Fate::Removed => Ok(false),
+            DirectoryStatus::Unreachable(_) | DirectoryStatus::Removed => Ok(false),
         }
     }
 
@@ -263,5 +262,5 @@ async fn as_owner<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (owner, path) = (repository.owner, repository.path.clone());
-    blocking(move || owner.act(|| work(&path))).await
+    crate::blocking::run(move || owner.act(|| work(&path))).await?
 }

@@ -10,7 +10,7 @@ use crate::store::watches::Member;
 
 /// The state of a repository's last known directory.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum DirectoryStatus {
     Present,
     /// It was deleted or moved from a parent directory that is still there.
     Removed,
@@ -31,19 +31,19 @@ pub(super) fn ids(path: &Path, root: &Path) -> io::Result<Vec<i64>> {
     Ok(directories.iter().take_while(|directory| directory.dev() == directories[0].dev()).map(id).collect())
 }
 
-pub(super) fn fate(member: &Member) -> Fate {
+pub(super) fn locate(member: &Member) -> DirectoryStatus {
     let mut suspect = member.path.as_path();
     for (depth, (path, expected)) in member.path.ancestors().zip(&member.directory_ids).enumerate() {
         suspect = path;
         match (fs::metadata(path).map(|found| id(&found) == *expected), depth) {
-            (Ok(true), 0) => return Fate::Present,
-            (Ok(true), _) => return Fate::Removed,
+            (Ok(true), 0) => return DirectoryStatus::Present,
+            (Ok(true), _) => return DirectoryStatus::Removed,
             (Ok(false), 0) => {}
             (Err(error), _) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
             _ => break,
         }
     }
-    Fate::Unreachable(suspect.to_owned())
+    DirectoryStatus::Unreachable(suspect.to_owned())
 }
 
 /// Whether the file changed within `period`. Unlike the modification time, a copy cannot preserve this time.

@@ -9,7 +9,6 @@ mod directory;
 mod repair;
 mod tree;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,11 +16,11 @@ use surehook_outbox::{Database, DatabaseError, error_chain};
 use uuid::Uuid;
 
 use self::adopt::{AdoptError, Candidate};
-use self::directory::Fate;
+use self::directory::DirectoryStatus;
 use self::tree::Listing;
 pub(crate) use self::tree::{Tree, is_repository};
 use super::hosted::Storage;
-use crate::git::gate::Gate;
+use crate::git::directory_lock::DirectoryLock;
 use crate::git::scope::RefScope;
 use crate::store::repositories;
 use crate::store::watches::{self, Member, Status, Watch};
@@ -54,15 +53,15 @@ pub(crate) struct Discovered {
 /// Excludes other passes and commands on a watched directory until it is dropped.
 pub(crate) struct WatchLock {
     /// `None` if the directory is inaccessible, in which case nothing in it can be changed.
-    _gate: Option<Gate>,
+    _directory_lock: Option<DirectoryLock>,
 }
 
 impl WatchLock {
     /// Returns `None` if another process still holds the lock after `wait_max`.
     pub(crate) async fn acquire(path: &Path, wait_max: Duration) -> Option<Self> {
-        match Gate::close(path, wait_max).await {
+        match DirectoryLock::exclusive(path, wait_max).await {
             Ok(None) => None,
-            gate => Some(Self { _gate: gate.ok().flatten() }),
+            directory_lock => Some(Self { _directory_lock: directory_lock.ok().flatten() }),
         }
     }
 }
@@ -85,7 +84,7 @@ impl Discovery<'_> {
     pub(crate) async fn run(&self) -> Result<Discovered, DatabaseError> {
         let mut members = self.members().await?;
         let tree = Tree::new(self.watch, &self.storage.root);
-        let (listing, unavailable_reason) = match blocking(move || tree.list()).await {
+        let (listing, unavailable_reason) = match crate::blocking::run(move || tree.list()).await.flatten() {
             Ok(listing) => (listing, None),
             Err(error) => (Listing::default(), Some(format!("cannot read {}: {error}", self.watch.path.display()))),
         };
@@ -111,7 +110,7 @@ impl Discovery<'_> {
         }
         if !candidates.is_empty() || !missing.is_empty() {
             members = self.members().await?;
-            members.retain(|member| directory::fate(member) == Fate::Present);
+            members.retain(|member| directory::locate(member) == DirectoryStatus::Present);
         }
         Ok(Discovered { members, directories, status })
     }
@@ -138,7 +137,7 @@ impl Discovery<'_> {
                 candidates.extend(skip_on_error(self.inspect(&path, directory_id).await, &path, status)?);
             }
         }
-        candidates.sort_by_key(|candidate| candidate.likeness);
+        candidates.sort_by_key(|candidate| candidate.similarity);
         Ok(candidates)
     }
 
@@ -158,14 +157,14 @@ impl Discovery<'_> {
                 Some(occupant) => occupant.found.id == Some(id),
                 None => candidates.iter().any(|candidate| candidate.is_original_of(id)),
             };
-            match directory::fate(member) {
+            match directory::locate(member) {
                 _ if continues => {}
-                Fate::Present => {}
-                Fate::Removed => {
+                DirectoryStatus::Present => {}
+                DirectoryStatus::Removed => {
                     repositories::mark_detached(self.database, id).await?;
                     tracing::info!(repository_id = %id, path = %member.path.display(), "a watched repository was removed");
                 }
-                Fate::Unreachable(path) => {
+                DirectoryStatus::Unreachable(path) => {
                     let reason =
                         format!("{} is missing, unreadable or replaced; is its volume mounted?", path.display());
                     status.unavailable_reason.get_or_insert(reason);
@@ -206,8 +205,4 @@ fn skip_on_error<T>(
             Ok(None)
         }
     }
-}
-
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::adopt::AdoptError;
-use super::{Discovery, Pass, THOROUGH_EVERY, blocking, directory, scope};
+use super::{Discovery, Pass, THOROUGH_EVERY, directory, scope};
 use crate::git::command::{Git, GitSettings};
 use crate::git::hooks;
 use crate::git::imported::ImportedRepository;
@@ -19,9 +19,9 @@ impl Discovery<'_> {
                 (member.is_unavailable || hooks::missing_recording(&member.path).next().is_some())
                     && (pass != Pass::Thorough || !may_be_deleting(&member.path))
             });
-            Ok(damaged)
+            damaged
         };
-        for member in blocking(check).await.unwrap_or_default() {
+        for member in crate::blocking::run(check).await.unwrap_or_default() {
             if let Err(error) = self.repair_one(&member).await {
                 tracing::debug!(path = %member.path.display(), %error, "cannot repair a watched repository");
             }
@@ -37,7 +37,7 @@ impl Discovery<'_> {
             }
         }
         let path = member.path.clone();
-        Ok(blocking(move || Owner::of(&path)?.act(|| hooks::install_recording(&path))).await?)
+        Ok(crate::blocking::run(move || Owner::of(&path)?.act(|| hooks::install_recording(&path))).await??)
     }
 }
 

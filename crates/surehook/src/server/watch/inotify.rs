@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::io;
 use std::mem::MaybeUninit;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::sync::Once;
 
+use parking_lot::Mutex;
 use rustix::fs::inotify::{self, CreateFlags, Event, ReadFlags, WatchFlags};
 use rustix::io::Errno;
 use tokio::net::unix::pipe::Receiver;
@@ -37,7 +38,7 @@ impl Notifier {
     /// Watches for entries that are added to or removed from a directory. Idempotent.
     pub(super) fn add(&self, directory: &Path, owner: Uuid) {
         let flags = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE | WatchFlags::ONLYDIR;
-        let mut owners = self.owners();
+        let mut owners = self.owners.lock();
         match self.queue.as_ref().map(|queue| inotify::add_watch(queue, directory, flags)) {
             Ok(Ok(descriptor)) => owners.extend([(descriptor, owner)]),
             Ok(Err(Errno::NOENT | Errno::NOTDIR | Errno::ACCESS)) => {}
@@ -49,7 +50,7 @@ impl Notifier {
     /// Stops watching the directories of all other owners.
     pub(super) fn retain(&self, keep: impl Fn(&Uuid) -> bool) {
         let Ok(queue) = &self.queue else { return };
-        for (descriptor, _) in self.owners().extract_if(|_, owner| !keep(owner)) {
+        for (descriptor, _) in self.owners.lock().extract_if(|_, owner| !keep(owner)) {
             // This fails if the directory is already gone.
             let _ = inotify::remove_watch(queue, descriptor);
         }
@@ -74,7 +75,7 @@ impl Notifier {
     fn read(&self, queue: &Receiver) -> io::Result<Vec<Uuid>> {
         let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
         let mut reader = inotify::Reader::new(queue, &mut buffer);
-        let (mut owners, mut changed) = (self.owners(), Vec::new());
+        let (mut owners, mut changed) = (self.owners.lock(), Vec::new());
         loop {
             let event = reader.next()?;
             if event.events().contains(ReadFlags::QUEUE_OVERFLOW) {
@@ -98,9 +99,5 @@ impl Notifier {
                  and fs.inotify.max_user_instances, then restart"
             );
         });
-    }
-
-    fn owners(&self) -> MutexGuard<'_, HashMap<i32, Uuid>> {
-        self.owners.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn run(scan: Scan, stop: CancellationToken) {
     let discoverer = Discoverer { storage: scan.storage, database: scan.database, notifier: Arc::new(notifier) };
     tokio::select! {
         () = discoverer.run(sender) => {}
-        () = RefMonitor::new(scan.announcer).run(receiver) => {}
+        () = RefMonitor::new(scan.capturer).run(receiver) => {}
         () = stop.cancelled() => {}
     }
 }
@@ -96,7 +96,7 @@ impl Discoverer {
         let discovered = Discovery { storage, database, watch, pass }.run().await?;
         let (notifier, directories) = (Arc::clone(&self.notifier), discovered.directories);
         let add_all = move || directories.iter().for_each(|directory| notifier.add(directory, watch_id));
-        let _ = tokio::task::spawn_blocking(add_all).await;
+        let _ = crate::blocking::run(add_all).await;
         Ok(discovered.members)
     }
 }

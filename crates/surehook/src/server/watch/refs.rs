@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::inotify::Notifier;
-use crate::capture::announce::Announcer;
+use crate::capture::capturer::Capturer;
 use crate::git::scope::RefScope;
 use crate::store::watches::Member;
 
@@ -35,7 +35,7 @@ struct Pending {
 }
 
 pub(super) struct RefMonitor {
-    announcer: Arc<Announcer>,
+    capturer: Arc<Capturer>,
     notifier: Arc<Notifier>,
     targets: Targets,
     pending: HashMap<Uuid, Pending>,
@@ -43,9 +43,9 @@ pub(super) struct RefMonitor {
 }
 
 impl RefMonitor {
-    pub(super) fn new(announcer: Arc<Announcer>) -> Self {
+    pub(super) fn new(capturer: Arc<Capturer>) -> Self {
         let notifier = Arc::new(Notifier::new(is_ref_update));
-        Self { announcer, notifier, targets: Targets::new(), pending: HashMap::new(), running: HashSet::new() }
+        Self { capturer, notifier, targets: Targets::new(), pending: HashMap::new(), running: HashSet::new() }
     }
 
     /// Runs until it is dropped, or until a capture panics.
@@ -97,13 +97,13 @@ impl RefMonitor {
     fn start(&mut self, repository_id: Uuid, captures: &mut JoinSet<Uuid>) {
         self.pending.remove(&repository_id);
         let Some((Member { path, .. }, scope)) = self.targets.get(&repository_id).cloned() else { return };
-        let (announcer, notifier) = (Arc::clone(&self.announcer), Arc::clone(&self.notifier));
+        let (capturer, notifier) = (Arc::clone(&self.capturer), Arc::clone(&self.notifier));
         self.running.insert(repository_id);
         captures.spawn(async move {
             // New directories are watched first, so that no update falls between this capture and the next event.
             let watch = move || watch_refs(&notifier, &path, Path::new("refs/"), scope, repository_id);
-            let _ = tokio::task::spawn_blocking(watch).await;
-            if let Err(error) = announcer.capture_push(repository_id).await {
+            let _ = crate::blocking::run(watch).await;
+            if let Err(error) = capturer.capture_push(repository_id).await {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(%repository_id, error, "cannot capture the repository");
             }

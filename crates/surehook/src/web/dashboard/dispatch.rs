@@ -25,7 +25,7 @@ const FORM_LIMIT: BodyLimit = BodyLimit { bytes_max: 1024 * 1024, timeout: Durat
 /// A decoded field takes many times the memory of its text.
 const FIELDS_MAX: usize = 1_000;
 
-pub(super) type Outcome = Result<Reply, AppError>;
+pub(super) type PageResult = Result<Reply, AppError>;
 
 /// A handler's response.
 pub(super) enum Reply {
@@ -49,12 +49,14 @@ impl Reply {
 }
 
 /// A GET route.
-pub(super) fn page<F: Future<Output = Outcome> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<WebState> {
+pub(super) fn page<F: Future<Output = PageResult> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<WebState> {
     route(MethodFilter::GET, Arc::new(move |visit| handler(visit).boxed()))
 }
 
 /// A POST route.
-pub(super) fn action<F: Future<Output = Outcome> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<WebState> {
+pub(super) fn action<F: Future<Output = PageResult> + Send + 'static>(
+    handler: fn(Visit) -> F,
+) -> MethodRouter<WebState> {
     route(MethodFilter::POST, Arc::new(move |visit| handler(visit).boxed()))
 }
 
@@ -152,7 +154,7 @@ async fn authenticate(state: &WebState, headers: &HeaderMap) -> Result<Session, 
 }
 
 /// Type-erased, so that the code below is compiled once.
-type Handler = Arc<dyn Fn(Visit) -> BoxFuture<'static, Outcome> + Send + Sync>;
+type Handler = Arc<dyn Fn(Visit) -> BoxFuture<'static, PageResult> + Send + Sync>;
 
 fn route(method: MethodFilter, handler: Handler) -> MethodRouter<WebState> {
     on(method, move |State(state): State<WebState>, request: Request| async move {
@@ -175,7 +177,7 @@ fn route(method: MethodFilter, handler: Handler) -> MethodRouter<WebState> {
     })
 }
 
-async fn respond(visit: &Visit, outcome: Outcome) -> Response {
+async fn respond(visit: &Visit, outcome: PageResult) -> Response {
     let Visit { request, session } = visit;
     let (status, screen) = match outcome {
         Ok(Reply::Screen(screen)) => (StatusCode::OK, screen),

@@ -6,7 +6,7 @@ use axum::routing::get;
 use http::header::SET_COOKIE;
 use maud::{Markup, html};
 
-use super::dispatch::{Incoming, Outcome, Reply, action};
+use super::dispatch::{Incoming, PageResult, Reply, action};
 use super::layout::{self, Screen};
 use super::ui::{self, Field};
 use super::visit::Visit;
@@ -45,7 +45,7 @@ async fn submit(request: Incoming) -> Response {
     }
 }
 
-async fn sign_out(visit: Visit) -> Outcome {
+async fn sign_out(visit: Visit) -> PageResult {
     visit.session.end(visit.request.state.system()).await?;
     Ok(Reply::redirect("sign-in"))
 }

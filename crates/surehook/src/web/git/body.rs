@@ -153,16 +153,16 @@ fn gzip_fault(error: &io::Error) -> BodyFault {
 
 /// How much of the body Git read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fed {
+pub(super) enum FeedEnd {
     /// All of it.
     Whole,
     /// Git closed its input early.
-    Enough,
+    ClosedByGit,
 }
 
 /// When a chunk may be passed to Git.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Passage {
+pub(super) enum Forwarding {
     /// Immediately.
     Free,
     /// After [`Feed::record`] has succeeded.
@@ -183,10 +183,10 @@ pub(super) struct Feed<'a, F> {
     pub(super) drain_max: Duration,
 }
 
-impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
+impl<F: FnMut(&[u8]) -> Result<Forwarding, BodyFault>> Feed<'_, F> {
     /// Feeds Git. The last chunk is withheld until the body ends normally, so that Git cannot act on a truncated or
     /// corrupt request. `on_fault` runs before Git's input is closed.
-    pub(super) async fn run(mut self, on_fault: impl FnOnce(BodyFault)) -> Result<Fed, BodyFault> {
+    pub(super) async fn run(mut self, on_fault: impl FnOnce(BodyFault)) -> Result<FeedEnd, BodyFault> {
         let ending = self.ending.clone();
         let fed = tokio::select! {
             biased;
@@ -199,18 +199,15 @@ impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
             return Err(fault);
         }
         drop(self.stdin);
-        if fed == Ok(Fed::Enough) {
+        if fed == Ok(FeedEnd::ClosedByGit) {
             // The client reads the response only after it has finished sending.
-            tokio::select! {
-                _ = tokio::time::timeout(self.drain_max, self.body.drain()) => {}
-                () = ending.cancelled() => {}
-            }
+            ending.run_until_cancelled(tokio::time::timeout(self.drain_max, self.body.drain())).await;
         }
         fed
     }
 
     async fn admit(&mut self, piece: &[u8]) -> Result<(), BodyFault> {
-        if (self.inspect)(piece)? == Passage::AfterRecording
+        if (self.inspect)(piece)? == Forwarding::AfterRecording
             && let Some(record) = self.record.take()
         {
             record.await?;
@@ -218,14 +215,14 @@ impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
         Ok(())
     }
 
-    async fn pump(&mut self) -> Result<Fed, BodyFault> {
+    async fn pump(&mut self) -> Result<FeedEnd, BodyFault> {
         let mut held = std::mem::take(&mut self.first);
         self.admit(&held).await?;
         while let Some(piece) = self.body.next().await {
             let piece = piece?;
             self.admit(&piece).await?;
             if self.stdin.write_all(&held).await.is_err() {
-                return Ok(Fed::Enough);
+                return Ok(FeedEnd::ClosedByGit);
             }
             held = piece;
         }
@@ -233,6 +230,6 @@ impl<F: FnMut(&[u8]) -> Result<Passage, BodyFault>> Feed<'_, F> {
         if self.record.is_some() {
             return Err(BodyFault::Refused("the command list is incomplete"));
         }
-        if self.stdin.write_all(&held).await.is_err() { Ok(Fed::Enough) } else { Ok(Fed::Whole) }
+        if self.stdin.write_all(&held).await.is_err() { Ok(FeedEnd::ClosedByGit) } else { Ok(FeedEnd::Whole) }
     }
 }

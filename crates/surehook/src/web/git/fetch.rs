@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::body::{BodyFault, Feed, Opening, Passage, RequestBody};
+use super::body::{BodyFault, Feed, Forwarding, Opening, RequestBody};
 use super::client::{self, Client, Presence};
 use super::reply::{self, Refused};
 use super::request::{Caller, Version};
@@ -90,7 +90,7 @@ async fn run(service: GitService, reading: Reading, body: Option<(RequestBody, B
             body,
             first,
             stdin,
-            inspect: |_: &[u8]| Ok(Passage::Free),
+            inspect: |_: &[u8]| Ok(Forwarding::Free),
             record: None,
             ending: &service.inner.ending,
             drain_max,

@@ -27,7 +27,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::git::backend::{Access, GitBackend, Granted, Origin};
 use crate::git::command::{Git, Phase, Service, ServiceCall};
-use crate::git::gate::Gate;
+use crate::git::directory_lock::DirectoryLock;
 use crate::git::lock::{self, Locked};
 use crate::git::process::GitProcess;
 use crate::git::protection;
@@ -132,9 +132,9 @@ impl GitService {
     ) -> Result<GitProcess, Refused> {
         let settings = &self.inner.settings;
         let path = &granted.repository.path;
-        let _gate = match service {
+        let _directory_lock = match service {
             Service::UploadPack => None,
-            Service::ReceivePack => Some(self.enter_gate(granted).await?),
+            Service::ReceivePack => Some(self.lock_directory(granted).await?),
         };
         let lock = match (granted.repository.origin, service) {
             (Origin::Imported, _) | (_, Service::UploadPack) => None,
@@ -169,9 +169,9 @@ impl GitService {
         })
     }
 
-    async fn enter_gate(&self, granted: &Granted) -> Result<Gate, Refused> {
-        match Gate::enter(&granted.repository.path, Duration::ZERO).await {
-            Ok(Some(gate)) => Ok(gate),
+    async fn lock_directory(&self, granted: &Granted) -> Result<DirectoryLock, Refused> {
+        match DirectoryLock::shared(&granted.repository.path, Duration::ZERO).await {
+            Ok(Some(directory_lock)) => Ok(directory_lock),
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.storage_error(granted, &error)),
             Ok(None) | Err(_) => {
                 Err(Refused::busy("the repository is being renamed, deleted or detached; nothing was pushed"))
@@ -207,10 +207,7 @@ impl GitService {
 }
 
 async fn serve(State(service): State<GitService>, request: Request) -> Response {
-    match respond(&service, request).await {
-        Ok(response) => response,
-        Err(refused) => refused.into_response(),
-    }
+    respond(&service, request).await.unwrap_or_else(Refused::into_response)
 }
 
 async fn respond(service: &GitService, request: Request) -> Result<Response, Refused> {

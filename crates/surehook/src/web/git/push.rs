@@ -11,9 +11,10 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use gix::ObjectId;
 use gix::bstr::{BString, ByteSlice as _};
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use surehook_outbox::crash::point;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::ChildStdout;
@@ -21,7 +22,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 
-use super::body::{BodyFault, Feed, Opening, Passage, RequestBody};
+use super::body::{BodyFault, Feed, Forwarding, Opening, RequestBody};
 use super::client::{self, Client};
 use super::reply::{self, Refused};
 use super::request::Caller;
@@ -30,8 +31,8 @@ use crate::git::backend::{Granted, NotedPush, Origin, PushOutcome, Refusal};
 use crate::git::head::{self, Creating};
 use crate::git::pktline::{self, EMPTY_PROGRESS, FLUSH};
 use crate::git::process::{GitProcess, ProcessGroup};
-use crate::git::push_answer::{AnswerFilter, Ending, Exit};
 use crate::git::push_request::{Framing, HeadError, HeadLimits, HeadParser, Progress, PushHead};
+use crate::git::push_response::{Ending, Exit, ResponseFilter};
 use crate::git::ref_lock::RefLock;
 
 const PIECE_BYTES: usize = 32 * 1024;
@@ -168,9 +169,9 @@ impl Push {
         let feed = async {
             let Some(stdin) = stdin else { return };
             let inspect = |piece: &[u8]| self.inspect(piece);
-            let record = Some(self.note().boxed());
+            let record = Some(self.record().boxed());
             let feed = Feed { body, first, stdin, inspect, record, ending, drain_max: settings.drain_max };
-            let _ = feed.run(|fault| *lock(&self.fault) = Some(fault)).await;
+            let _ = feed.run(|fault| *self.fault.lock() = Some(fault)).await;
         };
         let work = async { tokio::join!(feed, self.finish(&mut process, stdout, slot, &mut client)).1 };
         let drain = async {
@@ -186,18 +187,18 @@ impl Push {
         };
         if ending == Ending::Broken {
             let stderr = stderr.map(|stderr| stderr.text()).unwrap_or_default();
-            let (repository, fault) = (&self.granted.repository.name, *lock(&self.fault));
+            let (repository, fault) = (&self.granted.repository.name, *self.fault.lock());
             tracing::warn!(%repository, ?fault, stderr, "a push ended without a report from git");
         }
         self.conclude(ending, client).await;
     }
 
-    fn inspect(&self, piece: &[u8]) -> Result<Passage, BodyFault> {
-        let (mut head, limits) = (lock(&self.head), self.limits);
+    fn inspect(&self, piece: &[u8]) -> Result<Forwarding, BodyFault> {
+        let (mut head, limits) = (self.head.lock(), self.limits);
         match head.push(piece) {
             // git does nothing before it has the last command.
-            Ok(Progress::Complete) => Ok(Passage::AfterRecording),
-            Ok(Progress::Reading) => Ok(Passage::Free),
+            Ok(Progress::Complete) => Ok(Forwarding::AfterRecording),
+            Ok(Progress::Reading) => Ok(Forwarding::Free),
             Err(HeadError::BlindDeletion) => Err(BodyFault::BlindDeletion),
             Err(HeadError::NotAPush) => Err(BodyFault::Refused("it does not start with commands for distinct refs")),
             Err(HeadError::Signed) => Err(BodyFault::Refused("it is signed; push without --signed")),
@@ -214,7 +215,7 @@ impl Push {
         }
     }
 
-    async fn note(&self) -> Result<(), BodyFault> {
+    async fn record(&self) -> Result<(), BodyFault> {
         let head = self.head();
         self.check_deleted_values(head.deleted).await?;
         let push = NotedPush {
@@ -228,7 +229,7 @@ impl Push {
             tracing::warn!(repository = %self.granted.repository.name, ?refusal, "a push was refused");
             if refusal == Refusal::NotFound { BodyFault::RepositoryGone } else { BodyFault::Unrecorded }
         })?;
-        let incoming = lock(&self.head).take_branches();
+        let incoming = self.head.lock().take_branches();
         self.adopt_default_branch(incoming).await;
         Ok(())
     }
@@ -241,16 +242,16 @@ impl Push {
             return;
         }
         let path = repository.path.clone();
-        *lock(&self.creating_head) = None;
-        let adopted = tokio::task::spawn_blocking(move || head::adopt(&path, &incoming)).await;
-        match adopted.unwrap_or_else(|error| Err(error.into())) {
-            Ok(creating) => *lock(&self.creating_head) = creating,
+        *self.creating_head.lock() = None;
+        let adopted = crate::blocking::run(move || head::adopt(&path, &incoming)).await;
+        match adopted.flatten() {
+            Ok(creating) => *self.creating_head.lock() = creating,
             Err(error) => tracing::warn!(repository = %repository.name, %error, "cannot choose a default branch"),
         }
     }
 
     async fn lock_refs(&self, push: &NotedPush) -> Result<(), BodyFault> {
-        let Some(ref_lock) = lock(&self.ref_lock).clone() else { return Ok(()) };
+        let Some(ref_lock) = self.ref_lock.lock().clone() else { return Ok(()) };
         let (repository, wait_max) = (&self.granted.repository, self.service.inner.settings.lock_wait_max);
         ref_lock.acquire(repository.id, &push.updates, wait_max).await.map_err(|error| {
             tracing::warn!(repository = %repository.name, %error, "cannot lock the refs of a push");
@@ -264,7 +265,7 @@ impl Push {
             return Ok(());
         }
         let path = self.granted.repository.path.clone();
-        let all_exist = tokio::task::spawn_blocking(move || {
+        let all_exist = crate::blocking::run(move || {
             let opened = crate::git::open_options().open(path);
             opened.map(|repository| deleted.iter().all(|id| repository.has_object(id)))
         });
@@ -276,11 +277,11 @@ impl Push {
     }
 
     fn head(&self) -> PushHead {
-        lock(&self.head).head().clone()
+        self.head.lock().head().clone()
     }
 
     fn framing(&self) -> Framing {
-        lock(&self.head).head().framing
+        self.head.lock().head().framing
     }
 
     /// Forwards progress, waits for Git to exit, and captures the updates.
@@ -295,14 +296,14 @@ impl Push {
         let status = process.wait().await;
         drop(slot);
         let exit = if status.is_ok_and(|status| status.success()) { Exit::Success } else { Exit::Failure };
-        let filter = filter.unwrap_or_else(|| AnswerFilter::new(self.framing(), HELD_BYTES_MAX));
+        let filter = filter.unwrap_or_else(|| ResponseFilter::new(self.framing(), HELD_BYTES_MAX));
         let ending = filter.finish(exit);
         // A deleted ref stays locked until the deletion is captured. An update is safe in the reflog by now.
-        let deletes = lock(&self.head).head().updates.values().any(ObjectId::is_null);
-        let ref_lock = lock(&self.ref_lock).take().filter(|_| deletes);
+        let deletes = self.head.lock().head().updates.values().any(ObjectId::is_null);
+        let ref_lock = self.ref_lock.lock().take().filter(|_| deletes);
         point("push.git_ended");
         self.adopt_default_branch(Vec::new()).await;
-        self.announce(client, ref_lock).await;
+        self.capture(client, ref_lock).await;
         point("push.announced");
         self.send_link(client, &ending).await;
         ending
@@ -310,7 +311,7 @@ impl Push {
 
     /// Links to the push's deliveries, unless Git rejected every ref.
     async fn send_link(&self, client: &mut Client, ending: &Ending) {
-        let url = self.service.inner.backend.push_url(&self.granted, &lock(&self.head).head().updates);
+        let url = self.service.inner.backend.push_url(&self.granted, &self.head.lock().head().updates);
         if let (Some(url), Ending::Whole(report)) = (url, ending)
             && report.contains_str("ok refs/")
         {
@@ -318,16 +319,16 @@ impl Push {
         }
     }
 
-    async fn pass(&self, stdout: Option<ChildStdout>, client: &mut Client) -> Option<AnswerFilter> {
+    async fn pass(&self, stdout: Option<ChildStdout>, client: &mut Client) -> Option<ResponseFilter> {
         let mut stdout = stdout?;
         let mut filter = None;
         let mut piece = BytesMut::with_capacity(PIECE_BYTES);
         while let Ok(1..) = stdout.read_buf(&mut piece).await {
             // Git responds only after reading the commands, so the framing is known.
-            let filter = filter.get_or_insert_with(|| AnswerFilter::new(self.framing(), HELD_BYTES_MAX));
+            let filter = filter.get_or_insert_with(|| ResponseFilter::new(self.framing(), HELD_BYTES_MAX));
             point("push.git_answers");
             let passed = filter.push(&piece);
-            if lock(&self.fault).is_none() {
+            if self.fault.lock().is_none() {
                 client.send(passed).await;
             }
             piece.clear();
@@ -336,9 +337,9 @@ impl Push {
     }
 
     /// Captures in a separate task, which continues after the client is released and isolates a panic.
-    async fn announce(&self, client: &mut Client, ref_lock: Option<Arc<RefLock>>) {
+    async fn capture(&self, client: &mut Client, ref_lock: Option<Arc<RefLock>>) {
         let inner = &self.service.inner;
-        let (repository, commands) = (self.granted.repository.name.clone(), lock(&self.head).head().commands);
+        let (repository, commands) = (self.granted.repository.name.clone(), self.head.lock().head().commands);
         let (id, granted, backend) = (self.id, self.granted.clone(), Arc::clone(&inner.backend));
         let mut pushed = inner.tasks.spawn(async move {
             let _ref_lock = ref_lock;
@@ -370,13 +371,13 @@ impl Push {
 
     /// Sends a side-band packet, if the framing allows it and the request has not failed.
     async fn send_side_band(&self, client: &mut Client, packet: Bytes) {
-        if self.framing() == Framing::SideBand && lock(&self.fault).is_none() {
+        if self.framing() == Framing::SideBand && self.fault.lock().is_none() {
             client.send(packet).await;
         }
     }
 
     async fn conclude(&self, ending: Ending, mut client: Client) {
-        let fault = *lock(&self.fault);
+        let fault = *self.fault.lock();
         match (ending, fault) {
             (_, Some(fault)) => {
                 let refused = Refused::from(fault);
@@ -409,8 +410,4 @@ impl Push {
         group.signal(Signal::KILL);
         std::future::pending().await
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

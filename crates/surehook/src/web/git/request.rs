@@ -44,8 +44,8 @@ impl Caller {
 
     /// As git decides it: the highest version asked for.
     pub(super) fn version(&self) -> Version {
-        let asked = self.protocol.as_deref().unwrap_or_default();
-        if asked.split(':').any(|part| part == "version=2") { Version::Two } else { Version::Old }
+        let requested = self.protocol.as_deref().unwrap_or_default();
+        if requested.split(':').any(|part| part == "version=2") { Version::Two } else { Version::Old }
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn authorization() {
+    fn credentials_are_read_from_the_authorization_header() {
         let pair = |user: &str, password: &str| Some((user.to_owned(), password.to_owned()));
         assert_eq!(read(&format!("Basic {}", STANDARD.encode("me:a:b"))), pair("me", "a:b"));
         assert_eq!(read(&format!("basic {}", STANDARD.encode(":t"))), pair("", "t"));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn protocol() {
+    fn only_safe_protocol_headers_are_forwarded() {
         let caller = |text: &str| Caller { credentials: None, protocol: safe_protocol(text) };
         assert_eq!(caller("version=2").version(), Version::Two);
         assert_eq!(caller("version=2:version=1").version(), Version::Two);

@@ -33,7 +33,7 @@ pub(super) fn parse(path: &str, query: Option<&str>) -> Route {
     }
     let routed = |name: &str, kind| Route { name: RepoName::parse(name).ok(), kind };
     if let Some(name) = path.strip_suffix("/info/refs") {
-        return routed(name, service_asked_for(query).map_or(Kind::Dumb, Kind::Advertise));
+        return routed(name, requested_service(query).map_or(Kind::Dumb, Kind::Advertise));
     }
     for service in [Service::UploadPack, Service::ReceivePack] {
         if let Some(name) = path.strip_suffix(service.as_str()).and_then(|rest| rest.strip_suffix('/')) {
@@ -46,7 +46,7 @@ pub(super) fn parse(path: &str, query: Option<&str>) -> Route {
     Route { name: None, kind: Kind::Nothing }
 }
 
-fn service_asked_for(query: Option<&str>) -> Option<Service> {
+fn requested_service(query: Option<&str>) -> Option<Service> {
     let service = query?.split('&').find_map(|pair| pair.strip_prefix("service="))?;
     [Service::UploadPack, Service::ReceivePack].into_iter().find(|known| known.as_str() == service)
 }
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn urls() {
+    fn urls_map_to_git_routes() {
         use Service::{ReceivePack, UploadPack};
         let upload = Some("service=git-upload-pack");
         for (path, query, name, kind) in [

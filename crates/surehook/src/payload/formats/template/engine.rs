@@ -3,10 +3,11 @@
 use std::collections::HashSet;
 use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{Builder, ScopedJoinHandle, scope};
 
 use minijinja::{Environment, UndefinedBehavior, Value};
+use parking_lot::Mutex;
 
 use crate::payload::formats::{escape_markup, url_encode};
 
@@ -100,7 +101,7 @@ struct CurrentValue(Arc<Mutex<Option<Value>>>);
 
 impl CurrentValue {
     fn replace(&self, value: Option<Value>) -> Option<Value> {
-        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), value)
+        std::mem::replace(&mut self.0.lock(), value)
     }
 }
 

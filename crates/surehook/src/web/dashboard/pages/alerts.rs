@@ -3,11 +3,11 @@
 use maud::{Markup, html};
 
 use super::ui::{self, Tone};
-use super::{Outcome, Screen, Visit, links};
+use super::{PageResult, Screen, Visit, links};
 use crate::app::alerts::{self, AlertView};
 use crate::model::alert::AlertKind;
 
-pub(super) async fn list(visit: Visit) -> Outcome {
+pub(super) async fn list(visit: Visit) -> PageResult {
     let alerts = alerts::list(visit.admin()?, visit.params().has("show"), visit.page()).await?;
     let screen = Screen::new("Alerts")
         .subtitle("An alert resolves on its own once its cause is fixed.")

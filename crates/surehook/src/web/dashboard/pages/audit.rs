@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Screen, Visit};
+use super::{PageResult, Screen, Visit};
 use crate::app::audit::{self, AuditEntry, AuditQuery};
 
-pub(super) async fn list(visit: Visit) -> Outcome {
+pub(super) async fn list(visit: Visit) -> PageResult {
     let params = visit.params();
     let query = AuditQuery { action: params.optional("kind"), target: params.optional("subject"), since: None };
     let entries = audit::list(visit.admin()?, query, visit.page()).await?;

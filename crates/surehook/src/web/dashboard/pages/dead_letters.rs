@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Params, Reply, Routes, Screen, Visit, action, diagnosis, jobs, links, page, status};
+use super::{PageResult, Params, Reply, Routes, Screen, Visit, action, diagnosis, jobs, links, page, status};
 use crate::app::AppError;
 use crate::app::causes::{self, CauseGroup};
 use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView};
@@ -18,7 +18,7 @@ pub(super) fn routes() -> Routes {
 }
 
 /// Shows a dead letter that has outlived its delivery.
-pub(super) async fn show_retained(visit: &Visit) -> Outcome {
+pub(super) async fn show_retained(visit: &Visit) -> PageResult {
     let DeadLetterDetail { letter, body, diagnosis, .. } = dead_letters::show(visit.admin()?, visit.id()?).await?;
     let screen = Screen::new(format!("Delivery to {}", letter.endpoint_name))
         .parent("dead-letters", "Dead letters")
@@ -30,7 +30,7 @@ pub(super) async fn show_retained(visit: &Visit) -> Outcome {
     }))
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let (app, endpoint) = (visit.admin()?, visit.params().text("endpoint"));
     let letters = dead_letters::list(app, selection(visit.params())?, visit.page()).await?;
     let mut groups = causes::list(app).await?;
@@ -58,7 +58,7 @@ async fn list(visit: Visit) -> Outcome {
     }))
 }
 
-async fn preview(visit: Visit) -> Outcome {
+async fn preview(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     // The buttons apply to the dead letters that were counted, not to later ones.
     let mut params = Params::default();
@@ -82,12 +82,12 @@ async fn preview(visit: Visit) -> Outcome {
     }))
 }
 
-async fn start_replay(visit: Visit) -> Outcome {
+async fn start_replay(visit: Visit) -> PageResult {
     let started = replay::start(visit.admin()?, bulk_replay(visit.params())?).await?;
     Ok(Reply::redirect(links::job(started.job.job_id)))
 }
 
-async fn dismiss(visit: Visit) -> Outcome {
+async fn dismiss(visit: Visit) -> PageResult {
     let result = dead_letters::dismiss_many(visit.admin()?, selection(visit.params())?).await?;
     let kept = (result.stop_their_lanes > 0).then(|| {
         format!("Kept {} blocking later deliveries. Replay or skip each one.", letters(result.stop_their_lanes))

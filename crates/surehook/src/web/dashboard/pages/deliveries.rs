@@ -3,7 +3,7 @@
 use maud::{Markup, Render as _, html};
 
 use super::ui::{self, Field};
-use super::{Outcome, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
 use crate::app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
 use crate::app::endpoints::probe::TestRequest;
 use crate::app::mask::Mask;
@@ -54,7 +54,7 @@ pub(super) fn progress_cells(delivery: &DeliveryView) -> Markup {
     }
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let params = visit.params();
     let query = DeliveryQuery {
         status: params.typed("status")?,
@@ -81,7 +81,7 @@ async fn list(visit: Visit) -> Outcome {
     }))
 }
 
-async fn show(visit: Visit) -> Outcome {
+async fn show(visit: Visit) -> PageResult {
     let id = visit.id()?;
     let Ok(app) = visit.admin() else {
         let detail = visit.caller().delivery(id).await?;
@@ -137,28 +137,28 @@ fn history(visit: &Visit, delivery: &DeliveryView, attempts: &[AttemptView], req
     }
 }
 
-async fn retry(visit: Visit) -> Outcome {
+async fn retry(visit: Visit) -> PageResult {
     deliveries::retry(visit.admin()?, visit.id()?).await?;
     Ok(visit.done("Requested an immediate retry."))
 }
 
-async fn skip(visit: Visit) -> Outcome {
+async fn skip(visit: Visit) -> PageResult {
     deliveries::skip(visit.admin()?, visit.id()?, false).await?;
     Ok(visit.done("Skipped the delivery."))
 }
 
-async fn replay(visit: Visit) -> Outcome {
+async fn replay(visit: Visit) -> PageResult {
     let options = ReplayOptions { force: visit.params().has("force"), new_id: false };
     let queued = replay::one(visit.admin()?, visit.id()?, options).await?;
     Ok(Reply::redirect(links::delivery(queued.delivery_id)))
 }
 
-async fn redeliver(visit: Visit) -> Outcome {
+async fn redeliver(visit: Visit) -> PageResult {
     replay::redeliver(visit.admin()?, visit.id()?, ReplayOptions::default()).await?;
     Ok(visit.done("Queued the webhook again, with the same id."))
 }
 
-async fn dismiss(visit: Visit) -> Outcome {
+async fn dismiss(visit: Visit) -> PageResult {
     app::dead_letters::dismiss(visit.admin()?, visit.id()?).await?;
     Ok(visit.done("Dismissed the dead letter."))
 }

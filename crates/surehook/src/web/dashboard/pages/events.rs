@@ -4,7 +4,7 @@ use maud::{Markup, Render as _, html};
 use serde::Deserialize as _;
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Reply, Routes, Screen, Visit, deliveries, links, page, status};
+use super::{PageResult, Reply, Routes, Screen, Visit, deliveries, links, page, status};
 use crate::app::deliveries::{DeliveryQuery, DeliveryStatus, DeliveryView};
 use crate::app::events::{EventDetail, EventOutcome, EventQuery, EventView};
 use crate::app::ids::Kind;
@@ -35,7 +35,7 @@ pub(super) fn table(events: &[EventView]) -> Markup {
     ui::table("Events", &["Event", "Deliveries", "Recorded"], rows)
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let (events, params) = (matching(&visit).await?, visit.params());
     let screen = Screen::new("Events").subtitle("Every push, and whether its webhooks arrived.");
     Ok(screen.show_live(html! {
@@ -56,7 +56,7 @@ async fn list(visit: Visit) -> Outcome {
 }
 
 /// The target of the link that `git push` prints.
-async fn open_push(visit: Visit) -> Outcome {
+async fn open_push(visit: Visit) -> PageResult {
     Ok(Reply::redirect(match matching(&visit).await?.items.as_slice() {
         [event] => links::event(event.event_id),
         _ => links::with_query("events", visit.params().pairs()),
@@ -68,7 +68,7 @@ async fn matching(visit: &Visit) -> Result<Page<EventView>, AppError> {
     visit.caller().events(EventQuery { repository, ref_name, commit, ..EventQuery::default() }, visit.page()).await
 }
 
-async fn search(visit: Visit) -> Outcome {
+async fn search(visit: Visit) -> PageResult {
     let (caller, text) = (visit.caller(), visit.params().text("q"));
     let events = caller.search(SearchQuery { q: text.into() }, visit.page()).await?;
     if let ([event], false) = (events.items.as_slice(), visit.params().has("cursor")) {
@@ -89,7 +89,7 @@ async fn search(visit: Visit) -> Outcome {
     }))
 }
 
-async fn show(visit: Visit) -> Outcome {
+async fn show(visit: Visit) -> PageResult {
     let EventDetail { event, endpoints, payload } = visit.caller().event(visit.id()?).await?;
     let query = DeliveryQuery { event_id: Some(event.event_id), ..DeliveryQuery::default() };
     let deliveries = visit.caller().deliveries(query, visit.page()).await?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use super::ui::{self, Tone};
-use super::{Outcome, Routes, Screen, Visit, action, deliveries, links, page};
+use super::{PageResult, Routes, Screen, Visit, action, deliveries, links, page};
 use crate::app::PageRequest;
 use crate::app::deliveries::DeliveryQuery;
 use crate::app::jobs::{self, JobQuery, JobState, JobView};
@@ -34,7 +34,7 @@ pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
     ui::warnings(&counts.iter().map(explain).collect::<Vec<_>>())
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let jobs = jobs::list(visit.admin()?, JobQuery::default(), visit.page()).await?;
     let rows = html! {
         @for job in &jobs.items {
@@ -58,7 +58,7 @@ async fn list(visit: Visit) -> Outcome {
     }))
 }
 
-async fn show(visit: Visit) -> Outcome {
+async fn show(visit: Visit) -> PageResult {
     let job = jobs::show(visit.admin()?, visit.id()?).await?;
     let query = DeliveryQuery {
         endpoint: job.endpoint_id.map(String::from),
@@ -87,12 +87,12 @@ async fn show(visit: Visit) -> Outcome {
     }))
 }
 
-async fn cancel(visit: Visit) -> Outcome {
+async fn cancel(visit: Visit) -> PageResult {
     jobs::cancel(visit.admin()?, visit.id()?).await?;
     Ok(visit.done("Cancelled the job. Deliveries that it has queued are still sent."))
 }
 
-async fn resume(visit: Visit) -> Outcome {
+async fn resume(visit: Visit) -> PageResult {
     jobs::resume(visit.admin()?, visit.id()?).await?;
     Ok(visit.done("Resumed the job."))
 }

@@ -19,7 +19,7 @@ mod watches;
 
 use axum::Router;
 
-use super::dispatch::{Outcome, Reply, action, page};
+use super::dispatch::{PageResult, Reply, action, page};
 use super::layout::Screen;
 use super::params::Params;
 use super::visit::Visit;
@@ -46,6 +46,6 @@ pub(super) fn routes() -> Routes {
         .route("/-/{*unknown}", page(not_found))
 }
 
-async fn not_found(_: Visit) -> Outcome {
+async fn not_found(_: Visit) -> PageResult {
     Err(AppError::not_found("There is no such page.").hint("Check the address, or search for a commit, branch or id."))
 }

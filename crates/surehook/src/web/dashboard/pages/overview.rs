@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Tone};
-use super::{Outcome, Reply, Screen, Visit, alerts, endpoints, events, links, status};
+use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, links, status};
 use crate::app::events::EventQuery;
 use crate::app::overview::{self, EndpointSummary, Overview};
 use crate::app::wording::count;
@@ -14,7 +14,7 @@ const PROBLEMS_SHOWN: usize = 6;
 const ENDPOINTS_SHOWN: usize = 10;
 const EVENTS_SHOWN: u32 = 5;
 
-pub(super) async fn show(visit: Visit) -> Outcome {
+pub(super) async fn show(visit: Visit) -> PageResult {
     let Ok(app) = visit.admin() else { return Ok(Reply::redirect("events")) };
     let overview = overview::show(app).await?;
     let latest = visit.caller().events(EventQuery::default(), PageRequest::first(EVENTS_SHOWN)).await?.items;

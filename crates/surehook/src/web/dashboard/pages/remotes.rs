@@ -3,7 +3,7 @@
 use maud::{Markup, Render as _, html};
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Params, Reply, Routes, Screen, Visit, action, links, page};
+use super::{PageResult, Params, Reply, Routes, Screen, Visit, action, links, page};
 use crate::app::remotes::{
     self, FetchRemote, FollowRemote, RemoteAccess, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
@@ -68,7 +68,7 @@ pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppErr
     Ok(ui::card("Upstream", content))
 }
 
-async fn new(visit: Visit) -> Outcome {
+async fn new(visit: Visit) -> PageResult {
     visit.admin()?;
     let fields = html! {
         (shared_fields(None))
@@ -82,7 +82,7 @@ async fn new(visit: Visit) -> Outcome {
     Ok(screen.show(html! { div.card.narrow { (visit.form("remotes/new", fields)) } }))
 }
 
-async fn follow(visit: Visit) -> Outcome {
+async fn follow(visit: Visit) -> PageResult {
     let (app, form) = (visit.admin()?, visit.params());
     let request = FollowRemote {
         url: form.text("url").into(),
@@ -94,7 +94,7 @@ async fn follow(visit: Visit) -> Outcome {
     Ok(saved(remotes::follow(app, request).await?))
 }
 
-async fn edit(visit: Visit) -> Outcome {
+async fn edit(visit: Visit) -> PageResult {
     let remote = remotes::show(visit.admin()?, visit.params().text("name")).await?;
     let fields = html! {
         (shared_fields(Some(&remote)))
@@ -107,7 +107,7 @@ async fn edit(visit: Visit) -> Outcome {
     Ok(screen.show(html! { div.card.narrow { (visit.form(&format!("remotes/edit/{}", remote.name), fields)) } }))
 }
 
-async fn update(visit: Visit) -> Outcome {
+async fn update(visit: Visit) -> PageResult {
     let (app, form) = (visit.admin()?, visit.params());
     let current = remotes::show(app, form.text("name")).await?;
     // Unchanged access settings are omitted, so that a remote can be paused while it is down.
@@ -119,20 +119,20 @@ async fn update(visit: Visit) -> Outcome {
     Ok(saved(remotes::update(app, &current.name, request).await?))
 }
 
-async fn fetch(visit: Visit) -> Outcome {
+async fn fetch(visit: Visit) -> PageResult {
     run_fetch(visit, FetchRemote { prune: false }).await
 }
 
-async fn prune(visit: Visit) -> Outcome {
+async fn prune(visit: Visit) -> PageResult {
     run_fetch(visit, FetchRemote { prune: true }).await
 }
 
-async fn run_fetch(visit: Visit, request: FetchRemote) -> Outcome {
+async fn run_fetch(visit: Visit, request: FetchRemote) -> PageResult {
     let fetched = remotes::fetch(visit.admin()?, visit.params().text("name"), request).await?;
     Ok(visit.done(format!("Fetched: {} updated, {} deleted.", count(fetched.updated, "ref", "refs"), fetched.deleted)))
 }
 
-async fn unfollow(visit: Visit) -> Outcome {
+async fn unfollow(visit: Visit) -> PageResult {
     let WithWarnings { value, warnings } = remotes::unfollow(visit.admin()?, visit.params().text("name")).await?;
     let name = value.summary.name;
     Ok(Reply::done(links::repository(&name), format!("{name} is now a hosted repository."), warnings))

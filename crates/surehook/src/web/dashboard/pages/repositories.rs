@@ -3,7 +3,7 @@
 use maud::{Markup, Render as _, html};
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Reply, Routes, Screen, Visit, action, events, links, page, remotes};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, events, links, page, remotes};
 use crate::app::events::EventQuery;
 use crate::app::repositories::{self, CreateRepository, RepositoryDetails, RepositorySummary};
 use crate::app::wording::shell_quote;
@@ -14,7 +14,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/repositories/{*name}", page(show))
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let watches = super::watches::section(&visit).await?;
     let repositories = repositories::list(visit.admin()?, visit.page()).await?;
     let failures = remotes::failures(&visit).await?;
@@ -46,14 +46,14 @@ async fn list(visit: Visit) -> Outcome {
     }))
 }
 
-async fn create(visit: Visit) -> Outcome {
+async fn create(visit: Visit) -> PageResult {
     let request = CreateRepository { name: visit.params().text("name").into(), object_format: None };
     let created = repositories::create(visit.admin()?, request).await?;
     let name = created.value.summary.name;
     Ok(Reply::done(links::repository(&name), format!("Created repository {name}."), created.warnings))
 }
 
-async fn show(visit: Visit) -> Outcome {
+async fn show(visit: Visit) -> PageResult {
     let repository = repositories::show(visit.admin()?, visit.params().text("name")).await?;
     let (summary, name) = (&repository.summary, repository.summary.name.as_str());
     let query = EventQuery { repository: Some(name.into()), ..EventQuery::default() };

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::ui::{self, Field, Tone};
-use super::{Outcome, Routes, Screen, Visit, action, page};
+use super::{PageResult, Routes, Screen, Visit, action, page};
 use crate::app::tokens::{self, CreateToken, TokenView};
 
 pub(super) fn routes() -> Routes {
@@ -13,7 +13,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/tokens/{id}/revoke", action(revoke))
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let tokens = tokens::list(visit.admin()?, visit.params().has("show")).await?;
     let screen = Screen::new("Tokens").subtitle("Passwords for Git, the API and this dashboard.").actions(html! {
         (visit.tabs("show", &[("", "Active"), ("all", "All")]))
@@ -27,7 +27,7 @@ async fn list(visit: Visit) -> Outcome {
     Ok(screen.show(ui::table("Tokens", &["Token", "Permissions", "Created", "Last used", "Expires", "Access"], rows)))
 }
 
-async fn new(visit: Visit) -> Outcome {
+async fn new(visit: Visit) -> PageResult {
     visit.admin()?;
     let grants = |name, label| {
         Field::new(name, label).hint("One per line: a repository, team/* or *.").textarea(visit.params().text(name))
@@ -43,7 +43,7 @@ async fn new(visit: Visit) -> Outcome {
     Ok(screen.show(html! { div.card.narrow { (visit.form("tokens/new", fields)) } }))
 }
 
-async fn create(visit: Visit) -> Outcome {
+async fn create(visit: Visit) -> PageResult {
     let form = visit.params();
     let request = CreateToken {
         note: form.optional("note"),
@@ -59,7 +59,7 @@ async fn create(visit: Visit) -> Outcome {
     }))
 }
 
-async fn revoke(visit: Visit) -> Outcome {
+async fn revoke(visit: Visit) -> PageResult {
     tokens::revoke(visit.admin()?, visit.id()?).await?;
     Ok(visit.done("Revoked the token."))
 }

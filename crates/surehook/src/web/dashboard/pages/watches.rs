@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::ui::{self, Tone};
-use super::{Outcome, Reply, Visit};
+use super::{PageResult, Reply, Visit};
 use crate::app::AppError;
 use crate::app::watches::{self, UnwatchDirectory, WatchView};
 
@@ -20,7 +20,7 @@ pub(super) async fn section(visit: &Visit) -> Result<Markup, AppError> {
     })
 }
 
-pub(super) async fn unwatch(visit: Visit) -> Outcome {
+pub(super) async fn unwatch(visit: Visit) -> PageResult {
     let id = visit.id()?.to_string();
     let ended = watches::unwatch(visit.admin()?, &id, UnwatchDirectory { force: false }).await?;
     Ok(Reply::done("repositories", format!("Stopped watching {}.", ended.value.path), ended.warnings))

@@ -7,10 +7,10 @@ use crate::app::endpoints::probe::{self, TestAttempt, TestSubject};
 use crate::app::endpoints::{self, CreateEndpoint, EndpointSettings, SavedEndpoint};
 use crate::app::mask::Mask;
 use crate::app::wording::count;
-use crate::web::dashboard::pages::{Outcome, Reply, Screen, Visit, links};
+use crate::web::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
 use crate::web::dashboard::ui::{self, Tone};
 
-pub(super) async fn create(visit: Visit) -> Outcome {
+pub(super) async fn create(visit: Visit) -> PageResult {
     let (app, form) = (visit.admin()?, visit.params());
     let request = CreateEndpoint {
         name: form.text("name").into(),
@@ -23,7 +23,7 @@ pub(super) async fn create(visit: Visit) -> Outcome {
     Ok(with_secret(saved, "Endpoint added", "Enter it as the webhook secret in the receiver."))
 }
 
-pub(super) async fn update(visit: Visit) -> Outcome {
+pub(super) async fn update(visit: Visit) -> PageResult {
     let (app, id) = (visit.admin()?, visit.params().text("id"));
     let saved = endpoints::update(app, id, values::changes(visit.params())?).await?;
     let mut message = format!("Saved endpoint {}.", saved.detail.endpoint.record.name);
@@ -36,31 +36,31 @@ pub(super) async fn update(visit: Visit) -> Outcome {
     Ok(Reply::done(visit.back(), message, saved.detail.warnings))
 }
 
-pub(super) async fn pause(visit: Visit) -> Outcome {
+pub(super) async fn pause(visit: Visit) -> PageResult {
     let reason = format!("paused in the dashboard by {}", visit.caller().actor().name);
     endpoints::pause(visit.admin()?, visit.params().text("id"), &reason).await?;
     Ok(Reply::redirect(visit.back()))
 }
 
-pub(super) async fn resume(visit: Visit) -> Outcome {
+pub(super) async fn resume(visit: Visit) -> PageResult {
     let endpoint = endpoints::resume(visit.admin()?, visit.params().text("id")).await?;
     Ok(visit.done(format!("Resumed endpoint {}.", endpoint.name)))
 }
 
-pub(super) async fn rotate(visit: Visit) -> Outcome {
+pub(super) async fn rotate(visit: Visit) -> PageResult {
     let saved = endpoints::rotate_secret(visit.admin()?, visit.params().text("id")).await?;
     let instructions = "Add it to the receiver beside the old one, then finish the rotation. If the receiver takes \
                         only one secret, pause the endpoint until you have done both.";
     Ok(with_secret(saved, "Rotation started", instructions))
 }
 
-pub(super) async fn end_rotation(visit: Visit) -> Outcome {
+pub(super) async fn end_rotation(visit: Visit) -> PageResult {
     let settings = EndpointSettings { end_rotation: true, ..EndpointSettings::default() };
     endpoints::update(visit.admin()?, visit.params().text("id"), settings).await?;
     Ok(visit.done("Requests are now signed only with the new secret."))
 }
 
-pub(super) async fn remove(visit: Visit) -> Outcome {
+pub(super) async fn remove(visit: Visit) -> PageResult {
     let removed = endpoints::remove(visit.admin()?, visit.params().text("id")).await?;
     let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
     Ok(Reply::done(
@@ -70,7 +70,7 @@ pub(super) async fn remove(visit: Visit) -> Outcome {
     ))
 }
 
-pub(super) async fn test(visit: Visit) -> Outcome {
+pub(super) async fn test(visit: Visit) -> PageResult {
     let subject = if visit.params().has("latest") { TestSubject::Latest } else { TestSubject::Ping };
     let report = probe::send(visit.admin()?, visit.params().text("id"), subject).await?.masked(Mask::Hide);
     let (tone, verdict) =

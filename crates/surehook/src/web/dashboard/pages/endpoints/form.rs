@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use super::values;
 use crate::app::mask::Mask;
 use crate::app::{AppError, PageRequest, endpoints, repositories};
-use crate::web::dashboard::pages::{Outcome, Params, Screen, Visit, links};
+use crate::web::dashboard::pages::{PageResult, Params, Screen, Visit, links};
 use crate::web::dashboard::ui::{self, Field};
 
 const SUGGESTIONS_MAX: u32 = 500;
@@ -23,7 +23,7 @@ const ON_DEAD: &[(&str, &str)] = &[("skip", "Continue with the next webhook"), (
 const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 
-pub(super) async fn add(visit: Visit) -> Outcome {
+pub(super) async fn add(visit: Visit) -> PageResult {
     let scopes = scopes(&visit).await?;
     let is_for_alerts = visit.params().has("alerts");
     let (formats, secret_hint) = if is_for_alerts {
@@ -53,7 +53,7 @@ pub(super) async fn add(visit: Visit) -> Outcome {
     }))
 }
 
-pub(super) async fn edit(visit: Visit) -> Outcome {
+pub(super) async fn edit(visit: Visit) -> PageResult {
     let endpoint = endpoints::show(visit.admin()?, visit.params().text("id")).await?.endpoint.masked(Mask::Hide);
     let (name, path) = (&endpoint.record.name, links::endpoint(endpoint.record.endpoint_id));
     let (values, scopes) = (values::of_endpoint(&endpoint), scopes(&visit).await?);

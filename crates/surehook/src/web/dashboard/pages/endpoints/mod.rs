@@ -8,7 +8,7 @@ use maud::{Markup, Render as _, html};
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Field};
-use super::{Outcome, Routes, Screen, Visit, action, deliveries, diagnosis, links, page, status};
+use super::{PageResult, Routes, Screen, Visit, action, deliveries, diagnosis, links, page, status};
 use crate::app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use crate::app::diagnosis::Action;
 use crate::app::endpoints::{self, EndpointDetail, EndpointHealth, EndpointView};
@@ -37,7 +37,7 @@ pub(super) fn dead_letters_link(name: &str) -> Markup {
     html! { a.button href=(links::with_query("dead-letters", [("endpoint", name)])) { "Review dead letters" } }
 }
 
-async fn list(visit: Visit) -> Outcome {
+async fn list(visit: Visit) -> PageResult {
     let mut endpoints = endpoints::list(visit.admin()?, false).await?;
     let screen = Screen::new("Endpoints")
         .subtitle("The URLs that receive webhooks.")
@@ -62,7 +62,7 @@ async fn list(visit: Visit) -> Outcome {
     }))
 }
 
-async fn show(visit: Visit) -> Outcome {
+async fn show(visit: Visit) -> PageResult {
     let EndpointDetail { endpoint, now, warnings, .. } =
         endpoints::show(visit.admin()?, visit.params().text("id")).await?;
     let endpoint = endpoint.masked(Mask::Hide);

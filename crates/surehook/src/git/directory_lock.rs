@@ -14,16 +14,16 @@ const RETRY_EVERY: Duration = Duration::from_millis(10);
 
 /// Held until dropped.
 #[derive(Debug)]
-pub(crate) struct Gate(File);
+pub(crate) struct DirectoryLock(File);
 
-impl Gate {
+impl DirectoryLock {
     /// Keeps the gate from being closed. `None`: it was still closed after `wait_max`.
-    pub(crate) async fn enter(directory: &Path, wait_max: Duration) -> io::Result<Option<Self>> {
+    pub(crate) async fn shared(directory: &Path, wait_max: Duration) -> io::Result<Option<Self>> {
         Self::lock(directory, wait_max, File::try_lock_shared).await
     }
 
     /// Closes the gate. `None`: it was still in use after `wait_max`.
-    pub(crate) async fn close(directory: &Path, wait_max: Duration) -> io::Result<Option<Self>> {
+    pub(crate) async fn exclusive(directory: &Path, wait_max: Duration) -> io::Result<Option<Self>> {
         Self::lock(directory, wait_max, File::try_lock).await
     }
 
@@ -46,7 +46,7 @@ impl Gate {
     }
 }
 
-impl Drop for Gate {
+impl Drop for DirectoryLock {
     fn drop(&mut self) {
         // Closing is not enough while a child process is between fork and exec.
         let _ = self.0.unlock();

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::refs::{open_file, ref_path};
 use super::snapshot::log_path;
+pub use crate::compat::in_directory::*;
 pub use crate::model::cursor::HighWater;
 
 /// The file that holds the last committed sequence number, which reveals a restored database.
@@ -76,7 +77,7 @@ pub fn read_high_water(git_dir: &Path) -> Option<HighWater> {
 
 /// Writes the high-water mark atomically and durably. Within an epoch it never decreases.
 pub fn write_high_water(git_dir: &Path, mark: HighWater) -> io::Result<()> {
-    if read_high_water(git_dir).is_some_and(|there| there.epoch == mark.epoch && there.sequence >= mark.sequence) {
+    if read_high_water(git_dir).is_some_and(|stored| stored.epoch == mark.epoch && stored.sequence >= mark.sequence) {
         return Ok(());
     }
     write_durably(git_dir, HIGH_WATER_FILE, format!("{} {}\n", mark.sequence, mark.epoch).as_bytes())
@@ -102,7 +103,7 @@ pub(super) fn write_durably(git_dir: &Path, name: &str, content: &[u8]) -> io::R
 
 /// Syncs these refs, their reflogs and their directories, so that a power failure cannot leave them behind the
 /// database.
-pub fn make_lasting<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
+pub fn sync_refs<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
     let mut paths: BTreeSet<PathBuf> = BTreeSet::from([git_dir.to_path_buf(), git_dir.join("packed-refs")]);
     for name in names {
         for path in [ref_path(git_dir, name), log_path(git_dir, name)] {
@@ -152,7 +153,7 @@ mod tests {
         let few: Vec<Vec<u8>> = (0..3).map(|n| format!("refs/heads/a/{n}").into_bytes()).collect();
         let many: Vec<Vec<u8>> = (0..100).map(|n| format!("refs/heads/{n}").into_bytes()).collect();
         for names in [few, many] {
-            make_lasting(directory.path(), names.iter().map(Vec::as_slice)).unwrap();
+            sync_refs(directory.path(), names.iter().map(Vec::as_slice)).unwrap();
         }
     }
 }

@@ -2,35 +2,34 @@
 //! outcome of a capture that started after its call.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use uuid::Uuid;
 
+pub use crate::compat::in_queue::*;
+
 /// The capture queues of all repositories.
-pub struct Turns<Outcome> {
-    slots: Mutex<HashMap<Uuid, Arc<Slot<Outcome>>>>,
+pub struct CaptureQueue<T> {
+    slots: Mutex<HashMap<Uuid, Arc<Slot<T>>>>,
 }
 
-struct Slot<Outcome> {
+struct Slot<T> {
     /// Locked during a run. Holds the number of the last call that the previous run covered, and its outcome.
-    last: tokio::sync::Mutex<Option<(u64, Outcome)>>,
+    last: tokio::sync::Mutex<Option<(u64, T)>>,
     calls: AtomicU64,
 }
 
-impl<Outcome> Default for Turns<Outcome> {
+impl<T> Default for CaptureQueue<T> {
     fn default() -> Self {
         Self { slots: Mutex::default() }
     }
 }
 
-impl<Outcome: Clone> Turns<Outcome> {
+impl<T: Clone> CaptureQueue<T> {
     /// Runs `work`, or waits for a run that began after this call.
-    pub async fn take<Run: Future<Output = Outcome>>(
-        &self,
-        repository_id: Uuid,
-        work: impl FnOnce() -> Run,
-    ) -> Outcome {
+    pub async fn take<Run: Future<Output = T>>(&self, repository_id: Uuid, work: impl FnOnce() -> Run) -> T {
         let slot = self.slot(repository_id);
         let call = slot.calls.fetch_add(1, Ordering::SeqCst) + 1;
         let mut last = slot.last.lock().await;
@@ -45,8 +44,8 @@ impl<Outcome: Clone> Turns<Outcome> {
         outcome
     }
 
-    fn slot(&self, repository_id: Uuid) -> Arc<Slot<Outcome>> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+    fn slot(&self, repository_id: Uuid) -> Arc<Slot<T>> {
+        let mut slots = self.slots.lock();
         let new = || Slot { last: tokio::sync::Mutex::new(None), calls: AtomicU64::new(0) };
         Arc::clone(slots.entry(repository_id).or_insert_with(|| Arc::new(new())))
     }
@@ -60,15 +59,15 @@ mod tests {
 
     #[tokio::test]
     async fn calls_during_a_run_share_the_next_one() {
-        let turns: Turns<usize> = Turns::default();
+        let queue: CaptureQueue<usize> = CaptureQueue::default();
         let runs = AtomicUsize::new(0);
-        let gate = tokio::sync::Notify::new();
+        let release = tokio::sync::Notify::new();
         let work = || {
             let run = runs.fetch_add(1, Ordering::SeqCst) + 1;
-            let gate = &gate;
+            let release = &release;
             async move {
                 if run == 1 {
-                    gate.notified().await;
+                    release.notified().await;
                 }
                 run
             }
@@ -76,14 +75,14 @@ mod tests {
         let id = Uuid::nil();
         let later = async {
             tokio::task::yield_now().await;
-            let three = futures_util::future::join3(turns.take(id, work), turns.take(id, work), turns.take(id, work));
+            let three = futures_util::future::join3(queue.take(id, work), queue.take(id, work), queue.take(id, work));
             let open = async {
                 tokio::task::yield_now().await;
-                gate.notify_one();
+                release.notify_one();
             };
             futures_util::future::join(three, open).await.0
         };
-        let (first, others) = futures_util::future::join(turns.take(id, work), later).await;
+        let (first, others) = futures_util::future::join(queue.take(id, work), later).await;
         assert_eq!((first, others), (1, (2, 2, 2)));
     }
 }

@@ -7,8 +7,8 @@ use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-pub use crate::compat::in_store_announce::*;
-use crate::model::cursor::{Cursor, Place};
+pub use crate::compat::in_cursors::*;
+use crate::model::cursor::{Cursor, Position};
 
 /// The longest ref name that is captured. The index on the cursors cannot hold much longer keys.
 pub const REF_NAME_BYTES_MAX: usize = 1_000;
@@ -32,7 +32,7 @@ pub(crate) struct Advance<'a> {
     pub(crate) after: ObjectId,
     /// The number of the update within its ref.
     pub(crate) seq: i64,
-    pub(crate) place: Place,
+    pub(crate) position: Position,
 }
 
 /// The cursors of a repository.
@@ -60,9 +60,12 @@ fn from_rows(rows: Vec<Row>) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError>
             Ok(row.try_get::<_, Option<&[u8]>>(column)?.and_then(|hash| hash.try_into().ok()))
         };
         let (line_hash, birth_hash) = (hash(4)?, hash(5)?);
-        let place =
-            offset.and_then(|offset| u64::try_from(offset).ok()).map(|offset| Place { offset, line_hash, birth_hash });
-        let cursor = Cursor { value, place, seq: row.try_get(2)? };
+        let position = offset.and_then(|offset| u64::try_from(offset).ok()).map(|offset| Position {
+            offset,
+            line_hash,
+            birth_hash,
+        });
+        let cursor = Cursor { value, place: position, seq: row.try_get(2)? };
         refs.insert(row.try_get(0)?, RefRow { cursor, set_aside: row.try_get(6)? });
     }
     Ok(refs)
@@ -98,20 +101,20 @@ pub(crate) enum Advanced {
 pub(crate) async fn advance_refs(
     transaction: &Transaction<'_>,
     repository_id: Uuid,
-    steps: &[Advance<'_>],
+    updates: &[Advance<'_>],
 ) -> Result<Advanced, DatabaseError> {
     let mut first: BTreeMap<&[u8], &Advance<'_>> = BTreeMap::new();
     let mut last: BTreeMap<&[u8], &Advance<'_>> = BTreeMap::new();
-    for step in steps {
-        first.entry(step.name).or_insert(step);
-        last.insert(step.name, step);
+    for update in updates {
+        first.entry(update.name).or_insert(update);
+        last.insert(update.name, update);
     }
     let names: Vec<&[u8]> = last.keys().copied().collect();
-    let read: Vec<i64> = first.values().map(|step| step.seq - 1).collect();
-    let before: Vec<&[u8]> = first.values().map(|step| step.before.as_slice()).collect();
-    let values: Vec<&[u8]> = last.values().map(|step| step.after.as_slice()).collect();
-    let seqs: Vec<i64> = last.values().map(|step| step.seq).collect();
-    let Places { offsets, hashes, births } = places(last.values().map(|step| step.place));
+    let read: Vec<i64> = first.values().map(|update| update.seq - 1).collect();
+    let before: Vec<&[u8]> = first.values().map(|update| update.before.as_slice()).collect();
+    let values: Vec<&[u8]> = last.values().map(|update| update.after.as_slice()).collect();
+    let seqs: Vec<i64> = last.values().map(|update| update.seq).collect();
+    let PositionColumns { offsets, hashes, births } = positions(last.values().map(|update| update.position));
     // An upsert always probes the primary key. A join may scan all refs of the repository once per update, because the
     // statistics are stale during a large push.
     let rows = transaction
@@ -138,31 +141,31 @@ pub(crate) async fn advance_refs(
 
 /// Places as columns.
 #[derive(Default)]
-struct Places {
+struct PositionColumns {
     offsets: Vec<i64>,
     hashes: Vec<Option<Vec<u8>>>,
     births: Vec<Option<Vec<u8>>>,
 }
 
-fn places(places: impl Iterator<Item = Place>) -> Places {
-    let mut columns = Places::default();
-    for place in places {
-        columns.offsets.push(i64::try_from(place.offset).unwrap_or(i64::MAX));
-        columns.hashes.push(place.line_hash.map(|hash| hash.to_vec()));
-        columns.births.push(place.birth_hash.map(|hash| hash.to_vec()));
+fn positions(positions: impl Iterator<Item = Position>) -> PositionColumns {
+    let mut columns = PositionColumns::default();
+    for position in positions {
+        columns.offsets.push(i64::try_from(position.offset).unwrap_or(i64::MAX));
+        columns.hashes.push(position.line_hash.map(|hash| hash.to_vec()));
+        columns.births.push(position.birth_hash.map(|hash| hash.to_vec()));
     }
     columns
 }
 
 /// Saves the cursor positions in rewritten reflogs. Skips cursors that have advanced meanwhile.
-pub async fn move_places(
+pub async fn move_positions(
     client: &impl Sql,
     repository_id: Uuid,
-    moved: &[(&[u8], i64, Place)],
+    moved: &[(&[u8], i64, Position)],
 ) -> Result<(), DatabaseError> {
     let names: Vec<&[u8]> = moved.iter().map(|(name, _, _)| *name).collect();
     let seqs: Vec<i64> = moved.iter().map(|(_, seq, _)| *seq).collect();
-    let Places { offsets, hashes, births } = places(moved.iter().map(|(_, _, place)| *place));
+    let PositionColumns { offsets, hashes, births } = positions(moved.iter().map(|(_, _, position)| *position));
     client
         .execute(
             "UPDATE repository_refs AS r SET log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash
@@ -196,11 +199,11 @@ pub async fn set_aside(
 pub async fn insert_baseline(
     client: &impl Sql,
     repository_id: Uuid,
-    baseline: &BTreeMap<Vec<u8>, (ObjectId, Place)>,
+    baseline: &BTreeMap<Vec<u8>, (ObjectId, Position)>,
 ) -> Result<u64, DatabaseError> {
     let names: Vec<&[u8]> = baseline.keys().map(Vec::as_slice).collect();
     let values: Vec<&[u8]> = baseline.values().map(|(value, _)| value.as_slice()).collect();
-    let Places { offsets, hashes, births } = places(baseline.values().map(|(_, place)| *place));
+    let PositionColumns { offsets, hashes, births } = positions(baseline.values().map(|(_, position)| *position));
     let inserted = client
         .execute(
             "INSERT INTO repository_refs (repository_id, ref, value, log_offset, log_line_hash, log_birth_hash)

@@ -8,10 +8,11 @@ use bytes::{Bytes, BytesMut};
 
 use super::pktline::{Band, Decoder, Packet, encode};
 use super::push_request::Framing;
+pub use crate::compat::in_push_response::*;
 
 /// Separates the output that can be forwarded from the report.
 #[derive(Debug)]
-pub struct AnswerFilter {
+pub struct ResponseFilter {
     framing: Framing,
     decoder: Decoder,
     held: BytesMut,
@@ -35,7 +36,7 @@ pub enum Ending {
     Broken,
 }
 
-impl AnswerFilter {
+impl ResponseFilter {
     /// Creates a filter that holds at most `held_bytes_max` bytes of the report.
     #[must_use]
     pub fn new(framing: Framing, held_bytes_max: usize) -> Self {
@@ -123,7 +124,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn run(framing: Framing, bytes: &[u8], cut: usize, exit: Exit) -> (Vec<u8>, Ending) {
-        let mut filter = AnswerFilter::new(framing, 1000);
+        let mut filter = ResponseFilter::new(framing, 1000);
         let mut passed = Vec::new();
         for piece in bytes.chunks(cut) {
             passed.extend_from_slice(&filter.push(piece));
@@ -132,22 +133,22 @@ mod tests {
     }
 
     #[test]
-    fn progress_passes_and_the_verdict_waits() {
-        let (work, alive) = (progress("unpacking"), packet(b"\x01"));
+    fn progress_is_forwarded_and_the_report_is_held() {
+        let (work, keepalive) = (progress("unpacking"), packet(b"\x01"));
         let (report, late) = (packet(b"\x01000eunpack ok\n0000"), progress("post-receive says"));
-        let answer = [&work[..], &alive, &report, &late, FLUSH].concat();
+        let response = [&work[..], &keepalive, &report, &late, FLUSH].concat();
         for cut in [1, 3, 1000] {
-            let (passed, ending) = run(Framing::SideBand, &answer, cut, Exit::Failure);
-            assert_eq!(passed, [&work[..], &alive, &late].concat());
+            let (passed, ending) = run(Framing::SideBand, &response, cut, Exit::Failure);
+            assert_eq!(passed, [&work[..], &keepalive, &late].concat());
             assert_eq!(ending, Ending::Whole([&report[..], FLUSH].concat().into()));
         }
     }
 
     #[test]
-    fn what_git_did_not_finish_is_broken() {
-        let answer = [&progress("a")[..], &packet(b"\x01000eunpack ok\n0000"), FLUSH].concat();
-        for end in 0..answer.len() {
-            let (passed, ending) = run(Framing::SideBand, &answer[..end], 7, Exit::Success);
+    fn a_truncated_response_is_broken() {
+        let response = [&progress("a")[..], &packet(b"\x01000eunpack ok\n0000"), FLUSH].concat();
+        for end in 0..response.len() {
+            let (passed, ending) = run(Framing::SideBand, &response[..end], 7, Exit::Success);
             assert_eq!(ending, Ending::Broken, "{end}");
             assert!(passed.is_empty() || passed == progress("a"));
         }
@@ -158,10 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn plain_answers_wait_whole() {
-        let answer = b"000eunpack ok\n0000";
-        assert_eq!(run(Framing::Plain, answer, 3, Exit::Failure), (vec![], Ending::Whole(Bytes::from_static(answer))));
-        assert_eq!(run(Framing::Plain, &answer[..14], 3, Exit::Success).1, Ending::Broken);
+    fn responses_without_side_band_are_held_in_full() {
+        let response = b"000eunpack ok\n0000";
+        assert_eq!(
+            run(Framing::Plain, response, 3, Exit::Failure),
+            (vec![], Ending::Whole(Bytes::from_static(response)))
+        );
+        assert_eq!(run(Framing::Plain, &response[..14], 3, Exit::Success).1, Ending::Broken);
         assert_eq!(run(Framing::Plain, b"", 3, Exit::Success).1, Ending::Whole(Bytes::new()));
         assert_eq!(run(Framing::Plain, b"", 3, Exit::Failure).1, Ending::Broken);
         let long = [packet(&[b'a'; 1200]), FLUSH.into()].concat();
@@ -170,9 +174,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_panics_and_passes_whole_packets(bytes in prop::collection::vec(any::<u8>(), 0..300), cut in 1_usize..20) {
-            let answer = [EMPTY_PROGRESS, &bytes].concat();
-            let (passed, _) = run(Framing::SideBand, &answer, cut, Exit::Success);
+        fn arbitrary_input_forwards_only_whole_packets(bytes in prop::collection::vec(any::<u8>(), 0..300), cut in 1_usize..20) {
+            let response = [EMPTY_PROGRESS, &bytes].concat();
+            let (passed, _) = run(Framing::SideBand, &response, cut, Exit::Success);
             let mut decoder = Decoder::default();
             decoder.push(&passed);
             while decoder.next().unwrap().is_some() {}

@@ -3,28 +3,31 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::changes::{Checkpoints, RefFiles};
-use super::prepare::{Doubt, FactsCache, Question, baseline as read_baseline};
-use super::run::{Confirmed, Run, blocking, owner_error};
+use super::prepare::{FactsCache, PrepareError, PrepareRequest, baseline as read_baseline};
+use super::queue::CaptureQueue;
+use super::run::{Confirmed, Run, interrupted, owner_error};
 use super::snapshot;
-use super::turns::Turns;
 use super::unchanged::{self, Unchanged};
+use crate::blocking;
+pub use crate::compat::in_capturer::*;
 use crate::git::owner::Owner;
 use crate::model::cursor::HighWater;
 use crate::payload::facts::Limits;
 use crate::store::alerts::{self, AlertKind};
-use crate::store::announce as store;
+use crate::store::cursors as store;
 use crate::store::repositories::{self, Repository, RepositoryState};
 use crate::store::watches;
 
 /// The result of a capture.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Announced {
+pub struct Captured {
     /// How many events were committed.
     pub events: usize,
     /// The sequence number of the last event.
@@ -37,7 +40,7 @@ pub struct Announced {
     pub unknown: Vec<String>,
 }
 
-impl Announced {
+impl Captured {
     fn is_complete(&self) -> bool {
         self.unsettled == 0 && self.set_aside == 0 && self.unknown.is_empty()
     }
@@ -45,7 +48,7 @@ impl Announced {
 
 /// Why a capture failed. Transactions that it had committed remain, and it can be retried.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum AnnounceError {
+pub enum CaptureError {
     /// There is no such repository.
     #[error("repository {0} does not exist")]
     Unknown(Uuid),
@@ -66,13 +69,13 @@ pub enum AnnounceError {
     Broken(String),
 }
 
-impl From<DatabaseError> for AnnounceError {
+impl From<DatabaseError> for CaptureError {
     fn from(error: DatabaseError) -> Self {
         Self::Database(Arc::new(error))
     }
 }
 
-impl From<tokio_postgres::Error> for AnnounceError {
+impl From<tokio_postgres::Error> for CaptureError {
     fn from(error: tokio_postgres::Error) -> Self {
         DatabaseError::from(error).into()
     }
@@ -88,12 +91,12 @@ pub enum Baseline {
 }
 
 /// Captures the repositories of one storage.
-pub struct Announcer {
+pub struct Capturer {
     pub(super) database: Database,
     storage_root: PathBuf,
     pub(super) limits: Limits,
     pub(super) wake: Arc<dyn Fn() + Send + Sync>,
-    turns: Turns<Result<Announced, AnnounceError>>,
+    queue: CaptureQueue<Result<Captured, CaptureError>>,
     unchanged: Unchanged,
     checkpoints: Mutex<Checkpoints>,
     /// The ref alerts that this process last wrote for each repository.
@@ -107,8 +110,8 @@ struct RefAlerts {
     set_aside: Option<String>,
 }
 
-impl Announcer {
-    /// Creates an announcer for the storage at `storage_root`. `wake` is called after each commit of events.
+impl Capturer {
+    /// Creates a capturer for the storage at `storage_root`. `wake` is called after each commit of events.
     pub fn new(
         database: Database,
         storage_root: impl Into<PathBuf>,
@@ -120,61 +123,61 @@ impl Announcer {
             storage_root: storage_root.into(),
             limits,
             wake,
-            turns: Turns::default(),
+            queue: CaptureQueue::default(),
             unchanged: Unchanged::default(),
             checkpoints: Mutex::default(),
             ref_alerts: Mutex::default(),
         }
     }
 
-    /// Creates an announcer for a short-lived command. It wakes no worker, because workers poll once a second.
+    /// Creates a capturer for a short-lived command. It wakes no worker, because workers poll once a second.
     pub fn of_command(database: &Database, storage_root: &Path) -> Self {
         Self::new(database.clone(), storage_root, Arc::new(|| ()), Limits::default())
     }
 
     /// Captures a repository. On success, every readable update that was on disk at the time of the call is committed.
     /// Captures of one repository run one at a time, and waiting calls share the next one.
-    pub async fn announce(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
-        self.checkpoints().invalidate(repository_id);
+    pub async fn capture(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
+        self.checkpoints.lock().invalidate(repository_id);
         self.capture_push(repository_id).await
     }
 
-    /// Like [`Self::announce`], but skips refs whose files are unchanged since the last capture.
-    pub(crate) async fn capture_push(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
-        self.turns.take(repository_id, || self.run(repository_id, Confirmed::No)).await
+    /// Like [`Self::capture`], but skips refs whose files are unchanged since the last capture.
+    pub(crate) async fn capture_push(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
+        self.queue.take(repository_id, || self.run(repository_id, Confirmed::No)).await
     }
 
-    /// Like [`Self::announce`], which succeeds even if single refs are unreadable, set aside or still changing. Returns one
+    /// Like [`Self::capture`], which succeeds even if single refs are unreadable, set aside or still changing. Returns one
     /// of `names` that is not fully captured afterwards, if there is any.
     pub(crate) async fn capture_refs(
         &self,
         repository_id: Uuid,
         names: Vec<Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>, AnnounceError> {
-        if self.announce(repository_id).await?.is_complete() || names.is_empty() {
+    ) -> Result<Option<Vec<u8>>, CaptureError> {
+        if self.capture(repository_id).await?.is_complete() || names.is_empty() {
             return Ok(None);
         }
         let repository = self.repository(repository_id).await?;
         let (git_dir, kind) = (repository.git_dir(&self.storage_root), repository.hash_kind());
         let rows = store::read_refs(&self.database.session().await?, repository_id).await?;
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
-        blocking(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await
+        blocking::run(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await.map_err(interrupted)
     }
 
     /// Confirms that the refs of a held repository were deleted on purpose, captures the deletions and reactivates it.
-    pub async fn confirm_held(&self, repository_id: Uuid) -> Result<Announced, AnnounceError> {
-        self.turns.take(repository_id, || self.run(repository_id, Confirmed::Yes)).await
+    pub async fn confirm_held(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
+        self.queue.take(repository_id, || self.run(repository_id, Confirmed::Yes)).await
     }
 
     /// Creates cursors for the current refs and returns their number. Existing cursors are kept. Idempotent.
-    pub async fn baseline(&self, repository_id: Uuid, baseline: Baseline) -> Result<u64, AnnounceError> {
+    pub async fn baseline(&self, repository_id: Uuid, baseline: Baseline) -> Result<u64, CaptureError> {
         let repository = self.repository(repository_id).await?;
         let git_dir = repository.git_dir(&self.storage_root);
         let object_format = repository.object_format.clone();
         let directory = git_dir.clone();
         let read = move || {
             let cursors = BTreeMap::new();
-            let question = Question {
+            let request = PrepareRequest {
                 git_dir: &git_dir,
                 repository_id,
                 object_format: &object_format,
@@ -184,10 +187,11 @@ impl Announcer {
                 deletions: &BTreeSet::new(),
                 confirmed: false,
             };
-            read_baseline(&question)
+            read_baseline(&request)
         };
         // Only an imported repository has refs at this point, so read them as its owner.
-        let mut refs = blocking(move || Owner::read(&directory, read)).await?.map_err(owner_error)??;
+        let mut refs =
+            blocking::run(move || Owner::read(&directory, read)).await.map_err(interrupted)?.map_err(owner_error)??;
         if baseline == Baseline::Told {
             for (value, _) in refs.values_mut() {
                 *value = value.kind().null();
@@ -198,7 +202,7 @@ impl Announcer {
     }
 
     /// Captures every followed repository of the storage that may have changed. One failure does not stop the others.
-    pub async fn scan(&self, storage_id: Uuid) -> Result<Vec<(Uuid, Result<Announced, AnnounceError>)>, AnnounceError> {
+    pub async fn scan(&self, storage_id: Uuid) -> Result<Vec<(Uuid, Result<Captured, CaptureError>)>, CaptureError> {
         let mut outcomes = Vec::new();
         for repository in repositories::list_of_storage(&self.database, storage_id).await? {
             if repository.state.is_followed() {
@@ -209,55 +213,55 @@ impl Announcer {
     }
 
     /// Captures a repository unless its fingerprint matches that of a capture that found nothing.
-    async fn capture_if_changed(&self, repository: &Repository) -> Result<Announced, AnnounceError> {
+    async fn capture_if_changed(&self, repository: &Repository) -> Result<Captured, CaptureError> {
         let (id, row) = (repository.repository_id, (repository.last_sequence, repository.sequence_epoch));
         let git_dir = repository.git_dir(&self.storage_root);
         // Taken first, so that a change during the capture invalidates it.
-        let print = blocking(move || unchanged::print(&git_dir)).await?.ok();
-        if let Some(print) = &print
+        let fingerprint = blocking::run(move || unchanged::fingerprint(&git_dir)).await.map_err(interrupted)?.ok();
+        if let Some(fingerprint) = &fingerprint
             && repository.state == RepositoryState::Active
-            && self.unchanged.spares(id, print, row)
+            && self.unchanged.spares(id, fingerprint, row)
         {
-            return Ok(Announced::default());
+            return Ok(Captured::default());
         }
-        let outcome = self.announce(id).await;
-        match (&outcome, print) {
-            (Ok(announced), Some(print)) if *announced == Announced::default() => {
-                self.unchanged.remember(id, print, row);
+        let outcome = self.capture(id).await;
+        match (&outcome, fingerprint) {
+            (Ok(result), Some(fingerprint)) if *result == Captured::default() => {
+                self.unchanged.remember(id, fingerprint, row);
             }
             _ => self.unchanged.forget(id),
         }
         outcome
     }
 
-    async fn repository(&self, repository_id: Uuid) -> Result<Repository, AnnounceError> {
+    async fn repository(&self, repository_id: Uuid) -> Result<Repository, CaptureError> {
         let found = repositories::find_by_id(&self.database, repository_id).await?;
-        found.ok_or(AnnounceError::Unknown(repository_id))
+        found.ok_or(CaptureError::Unknown(repository_id))
     }
 
-    async fn run(&self, repository_id: Uuid, confirmed: Confirmed) -> Result<Announced, AnnounceError> {
+    async fn run(&self, repository_id: Uuid, confirmed: Confirmed) -> Result<Captured, CaptureError> {
         let repository = self.repository(repository_id).await?;
         if !repository.state.is_followed() {
-            return Err(AnnounceError::NotFollowed(repository.state));
+            return Err(CaptureError::NotFollowed(repository.state));
         }
         let git_dir = repository.git_dir(&self.storage_root);
         let name = repository.name.clone();
-        let (noted, captured, cache) = (Mutex::default(), Mutex::default(), FactsCache::default());
-        let run = Run { announcer: self, repository, git_dir, noted, confirmed, cache, captured };
+        let (push_records, captured, cache) = (Mutex::default(), Mutex::default(), FactsCache::default());
+        let run = Run { capturer: self, repository, git_dir, push_records, confirmed, cache, captured };
         let outcome = self.run_from_checkpoint(&run).await;
-        if let Ok(announced) = &outcome {
-            self.update_ref_alerts(repository_id, &name, announced).await?;
+        if let Ok(result) = &outcome {
+            self.update_ref_alerts(repository_id, &name, result).await?;
         }
         let (state, reason) = match &outcome {
             Ok(_) => (RepositoryState::Active, None),
             // Its watch determines whether it was renamed, deleted or unmounted, and raises at most one alert.
-            Err(AnnounceError::Unavailable(_))
+            Err(CaptureError::Unavailable(_))
                 if !run.git_dir.exists() && watches::path_of(&self.database, repository_id).await?.is_some() =>
             {
                 return outcome;
             }
-            Err(AnnounceError::Unavailable(reason)) => (RepositoryState::Unavailable, Some(reason.as_str())),
-            Err(AnnounceError::Held(reason)) => (RepositoryState::Held, Some(reason.as_str())),
+            Err(CaptureError::Unavailable(reason)) => (RepositoryState::Unavailable, Some(reason.as_str())),
+            Err(CaptureError::Held(reason)) => (RepositoryState::Held, Some(reason.as_str())),
             Err(_) => return outcome,
         };
         run.set_state(state, reason).await?;
@@ -265,9 +269,9 @@ impl Announcer {
     }
 
     /// Captures the refs that changed since the repository's checkpoint, and saves a new one if none is left behind.
-    async fn run_from_checkpoint(&self, run: &Run<'_>) -> Result<Announced, AnnounceError> {
+    async fn run_from_checkpoint(&self, run: &Run<'_>) -> Result<Captured, CaptureError> {
         let Repository { repository_id, last_sequence: sequence, sequence_epoch: epoch, state, .. } = run.repository;
-        let earlier = self.checkpoints().take(repository_id, HighWater { sequence, epoch });
+        let earlier = self.checkpoints.lock().take(repository_id, HighWater { sequence, epoch });
         let earlier = earlier.filter(|_| state == RepositoryState::Active);
         let compare = move |git_dir: &Path| {
             let files = RefFiles::list(git_dir).ok();
@@ -276,41 +280,32 @@ impl Announcer {
         };
         let (files, changed) = run.read_as_owner(compare).await?;
         let hook_records = run.read_hook_records().await?;
-        let announced = run.all(changed.as_deref()).await?;
-        if announced.is_complete() {
+        let result = run.all(changed.as_deref()).await?;
+        if result.is_complete() {
             run.expire_hook_records(hook_records).await?;
         }
-        if let Some(mut files) = files.filter(|_| announced.is_complete()) {
-            files.include(std::mem::take(&mut run.captured.lock().unwrap_or_else(PoisonError::into_inner)));
-            let expected = HighWater { sequence: sequence + announced.events as i64, epoch };
-            self.checkpoints().save(repository_id, files, expected);
+        if let Some(mut files) = files.filter(|_| result.is_complete()) {
+            files.include(std::mem::take(&mut run.captured.lock()));
+            let expected = HighWater { sequence: sequence + result.events as i64, epoch };
+            self.checkpoints.lock().save(repository_id, files, expected);
         }
-        Ok(announced)
-    }
-
-    fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
-        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+        Ok(result)
     }
 
     /// Opens or resolves the alerts about individual refs, if they have changed.
-    async fn update_ref_alerts(
-        &self,
-        repository_id: Uuid,
-        name: &str,
-        announced: &Announced,
-    ) -> Result<(), AnnounceError> {
-        let unreadable = announced.unknown.first().map(|first| match announced.unknown.len() {
+    async fn update_ref_alerts(&self, repository_id: Uuid, name: &str, result: &Captured) -> Result<(), CaptureError> {
+        let unreadable = result.unknown.first().map(|first| match result.unknown.len() {
             1 => format!("{name}: {first}"),
             many => format!("{name}: {first}, and {} more", many - 1),
         });
-        let set_aside = (announced.set_aside > 0).then(|| {
+        let set_aside = (result.set_aside > 0).then(|| {
             format!(
                 "{name}: {} refs cannot be recorded; see repository_refs.set_aside for the reasons",
-                announced.set_aside
+                result.set_aside
             )
         });
         let now = RefAlerts { unreadable, set_aside };
-        let known = self.ref_alerts.lock().unwrap_or_else(PoisonError::into_inner).get(&repository_id).cloned();
+        let known = self.ref_alerts.lock().get(&repository_id).cloned();
         if known.as_ref() == Some(&now) {
             return Ok(());
         }
@@ -323,16 +318,16 @@ impl Announcer {
                 None => alerts::resolve(&session, &[kind], &subject).await?,
             };
         }
-        self.ref_alerts.lock().unwrap_or_else(PoisonError::into_inner).insert(repository_id, now);
+        self.ref_alerts.lock().insert(repository_id, now);
         Ok(())
     }
 }
 
-impl From<Doubt> for AnnounceError {
-    fn from(doubt: Doubt) -> Self {
-        match doubt {
-            Doubt::Unavailable(reason) => Self::Unavailable(reason),
-            Doubt::Held(reason) => Self::Held(reason),
+impl From<PrepareError> for CaptureError {
+    fn from(error: PrepareError) -> Self {
+        match error {
+            PrepareError::Unavailable(reason) => Self::Unavailable(reason),
+            PrepareError::Held(reason) => Self::Held(reason),
         }
     }
 }

@@ -1,0 +1,10 @@
+//! Runs file system calls and other blocking work off the async runtime.
+#![expect(clippy::disallowed_methods, reason = "the only caller of spawn_blocking")]
+
+use std::io;
+
+/// Runs `work` on the blocking thread pool. Fails if it panics or the runtime shuts down first. Dropping the future
+/// does not stop work that has started.
+pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+}
