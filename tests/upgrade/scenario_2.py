@@ -124,7 +124,7 @@ def add_dead_letters(site):
     with socket.socket() as closed, untrusted_server(site) as untrusted:
         closed.bind(("127.0.0.1", 0))
         options = {name: f"--url {site.receiver.url}/{name} --allow-private" for name in FAILING}
-        options["slow"] += " --timeout 500ms"
+        options["slow"] += " --timeout 2s"
         options["closed"] = f"--url http://127.0.0.1:{closed.getsockname()[1]}/ --allow-private"
         options["untrusted"] = f"--url https://127.0.0.1:{untrusted.server_port}/ --allow-private"
         options["unrendered"] += " --template {{undefined_field}}"
@@ -199,6 +199,17 @@ def operate(site, address):
     site.outputs += [(f"GET /api/v1/{route}", api(site, address, route)) for route in API_LISTS]
     site.outputs += [(f"GET /-/{page}", page_status(address, page, site.credentials["session"])) for page in PAGES]
     site.cli("endpoint test healthy")
+    wait_for_alert(site, "broken", is_resolved=False)
+    site.cli("dlq dismiss --endpoint broken")
+    wait_for_alert(site, "broken", is_resolved=True)
+
+
+def wait_for_alert(site, name, is_resolved):
+    def has_arrived():
+        alerts = [json.loads(request["body"]) for request in site.receiver.received("alerts")]
+        return any(alert["name"] == name and bool(alert["resolved_at"]) == is_resolved for alert in alerts)
+
+    wait_for(f"an alert about {name}", has_arrived)
 
 
 def operate_offline(site):
@@ -207,7 +218,6 @@ def operate_offline(site):
     site.cli("migrate")
     delivery = site.cli("delivery list --endpoint healthy --state published")[-1]["delivery_id"]
     site.cli(f"delivery redeliver {delivery} --force")
-    site.cli("dlq dismiss --endpoint broken")
     site.cli(f"repo undelete {TRASHED}")
     site.cli(f"repo rename {TRASHED} renamed")
     site.cli(f"repo fetch {FOLLOWED}")
