@@ -120,7 +120,7 @@ impl World {
         let update = |(name, id): &(&str, &str)| (name.as_bytes().to_vec(), id.parse().unwrap());
         let (updates, push_options) = (updates.iter().map(update).collect(), vec![option.into()]);
         let push = NotedPush { push_id: Uuid::new_v4(), pusher: Some("ada".into()), push_options, updates };
-        pushes::record_push(&self.database, repo.id, &push).await.unwrap();
+        pushes::note(&self.database, repo.id, &push).await.unwrap();
     }
 
     pub(crate) async fn row(&self, repo: &Repo) -> Repository {

@@ -80,9 +80,9 @@ fn the_alert_rules_pass_their_tests() {
     }
 }
 
-const DOCUMENT: &str = include_str!("../../../../docs/metrics.md");
+const DOCUMENT: &str = include_str!("../../../../docs/reference/metrics.md");
 
-/// A row of the tables in docs/metrics.md.
+/// A row of the tables in docs/reference/metrics.md.
 #[derive(Debug)]
 struct Documented {
     name: String,
@@ -159,7 +159,7 @@ async fn documented_metrics_match_a_scrape() {
     // This metric has a series only while an expired partition is kept.
     let always = documented.iter().filter(|row| row.name != "surehook_retention_held_weeks");
     let written: BTreeSet<_> = always.map(|row| (row.name.clone(), row.kind.clone())).collect();
-    assert_eq!(written, shown, "docs/metrics.md against /metrics");
+    assert_eq!(written, shown, "docs/reference/metrics.md against /metrics");
     let kinds: BTreeSet<String> = kind_names().map(str::to_owned).collect();
     for (series, labels, _) in samples(&text) {
         let family = |row: &&Documented| {
@@ -183,7 +183,7 @@ async fn documented_metrics_match_a_scrape() {
         assert!(rules.contains(alert.as_str()) || kinds.contains(alert), "no such alert: {alert}");
     }
     for rule in rules.iter().filter(|rule| **rule != "SurehookDown") {
-        assert!(named.contains(*rule), "docs/metrics.md does not say which metric {rule} uses");
+        assert!(named.contains(*rule), "docs/reference/metrics.md does not say which metric {rule} uses");
     }
 }
 
