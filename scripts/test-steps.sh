@@ -1,7 +1,12 @@
 # shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-standard_steps='format clippy lint-scripts units licences rust-api build schema tests upgrade ownership interop api limits browser drill demo readme'
+# These compile nothing and spend much of their time waiting, so they run beside each other. The longest come first.
+overlapping_steps='tests interop limits api browser upgrade drill ownership readme demo schema lint-scripts units'
+standard_steps="format clippy dependencies licences rust-api build $overlapping_steps"
+# Parts of the step `tests`.
+quick_test_steps='core-tests unit-tests'
+quick_steps="format clippy build $quick_test_steps"
 long_steps='pooled slow properties fuzz kills drills naive newest postgres-upgrade interop-long schemathesis timeouts first-run benches package lint-release install'
 
 prepare_steps() {
@@ -73,6 +78,16 @@ step_units() {
     fi
 }
 
+# The step `clippy` reports the dependencies that a crate does not use. This reports those that no crate inherits.
+step_dependencies() {
+    for name in $(sed -n '/^\[workspace.dependencies]/,/^\[/s/^\([a-z0-9_-]*\) = .*/\1/p' Cargo.toml); do
+        if ! grep -qE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml; then
+            echo "no crate uses the workspace dependency $name"
+            return 1
+        fi
+    done
+}
+
 step_licences() {
     if cargo deny --version >/dev/null 2>&1; then
         cargo deny --locked check licenses bans sources
@@ -98,6 +113,21 @@ step_schema() {
 
 step_tests() {
     cargo_tests
+}
+
+step_unit_tests() {
+    cargo_tests --lib
+}
+
+# The tests that scripts/core-tests.txt selects.
+step_core_tests() {
+    workspace test --quiet --test product --test outbox -- --list >"$target/all-tests.txt"
+    # shellcheck disable=SC2046 # one filter per word
+    set -- $(grep -v '^#' scripts/core-tests.txt)
+    for filter; do
+        grep -qF -e "$filter" "$target/all-tests.txt" || { echo "no test matches $filter" && return 1; }
+    done
+    cargo_tests --test product --test outbox -- "$@"
 }
 
 step_upgrade() {

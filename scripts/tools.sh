@@ -19,9 +19,16 @@ skip() {
     [ "${CI:-}" != true ]
 }
 
+# lock_tool NAME: makes other steps wait to install the same tool until the calling subshell ends.
+lock_tool() {
+    exec 9>"$tools/$1.lock"
+    flock 9
+}
+
 # apt_tools PACKAGE...: installs missing Debian packages without starting their services. Fails if it cannot.
 apt_tools() (
     have apt-get || exit 1
+    lock_tool apt
     for package; do
         shift
         dpkg-query -s "$package" 2>/dev/null | grep -q '^Status: .* installed' || set -- "$@" "$package"
@@ -44,6 +51,7 @@ apt_tools() (
 # conda_tools NAME PACKAGE...: installs conda-forge packages once, and prints their bin directory. Needs micromamba.
 conda_tools() (
     prefix=$tools/$1
+    lock_tool "$1"
     shift
     if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
         have micromamba || exit 1
@@ -58,6 +66,7 @@ conda_tools() (
 # python_tools NAME REQUIREMENT...: installs Python packages once in a virtual environment, and prints its bin directory.
 python_tools() (
     prefix=$tools/$1
+    lock_tool "$1"
     shift
     if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
         python3 -m venv "$prefix" >&2 || exit 1
