@@ -185,7 +185,7 @@ step_readme() {
 
 # The outbox's suites through pgbouncer in transaction mode, except those that need a session of their own.
 step_pooled() {
-    TEST_POOLED=1 cargo_tests --test outbox -- --skip lost_answers:: --skip news:: --skip plans::
+    TEST_POOLED=1 cargo_tests --test outbox -- --skip lost_responses:: --skip notifications:: --skip plans::
 }
 
 # The ignored tests, including the kill storms.
@@ -196,7 +196,7 @@ step_slow() {
 step_properties() {
     export PROPTEST_CASES="${PROPTEST_CASES:-200000}"
     cargo_tests --lib --test webhook
-    cargo_tests --test product announce::payloads::
+    cargo_tests --test product capture::payloads::
 }
 
 step_fuzz() {

@@ -14,7 +14,7 @@ use surehook_drill::plan::Plan;
 use surehook_drill::report::{html, table};
 use surehook_drill::run::{Outcome, RunOptions, run};
 use surehook_drill::scenario::Scenario;
-use surehook_testkit::dice::fresh_seed;
+use surehook_testkit::rng::fresh_seed;
 
 /// The audit failed, or the drill could not run.
 const FAILED: u8 = 1;

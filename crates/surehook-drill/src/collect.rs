@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use surehook_testkit::ledger::{self, Tries};
+use surehook_testkit::ledger::{self, PushLog};
 use surehook_testkit::postgres::try_connect;
 
 use crate::against::{Against, textbook};
@@ -32,7 +32,7 @@ pub struct Settled {
 /// Audits until all is well or nothing changes any more, at most for `within`.
 pub async fn settle(
     stack: &Stack,
-    tries: &[Tries],
+    tries: &[PushLog],
     within: Duration,
     say: impl Fn(&Verdict),
 ) -> anyhow::Result<Settled> {
@@ -51,9 +51,9 @@ pub async fn settle(
             (seen, last_change) = (now, Instant::now());
         }
         for (remote, tries) in stack.remotes.iter().zip(tries) {
-            let diary = stack.directory().join(format!("diary-{}.txt", remote.name));
+            let activity = stack.directory().join(format!("diary-{}.txt", remote.name));
             // Only for debugging; the verdict does not depend on it.
-            let _ = std::fs::write(diary, tries.diary.join("\n"));
+            let _ = std::fs::write(activity, tries.activity.join("\n"));
         }
         let still = last_change.elapsed() > FINAL_AFTER && verdict.pending == 0;
         if verdict.is_clean() && verdict.dead == 0 || still || begun.elapsed() > within {
@@ -88,7 +88,7 @@ async fn replay_suspects(stack: &Stack) -> anyhow::Result<HashSet<String>> {
     Ok(suspects)
 }
 
-async fn collect(stack: &Stack, tries: &[Tries], replayed: &HashSet<String>) -> anyhow::Result<(Records, Attempts)> {
+async fn collect(stack: &Stack, tries: &[PushLog], replayed: &HashSet<String>) -> anyhow::Result<(Records, Attempts)> {
     let mut records = Records { replayed: replayed.clone(), ..Records::default() };
     for (remote, tries) in stack.remotes.iter().zip(tries) {
         records.repositories.insert(remote.name.clone(), repository(stack, &remote.path, tries).await);
@@ -133,7 +133,7 @@ fn renumber(recorded: &mut [RecordedEvent]) {
 }
 
 /// Combines a repository's refs and reflogs with its clients' results.
-async fn repository(stack: &Stack, path: &Path, tries: &Tries) -> Repository {
+async fn repository(stack: &Stack, path: &Path, tries: &PushLog) -> Repository {
     let refs = ledger::refs(&stack.git.at(path)).await;
     let paths = refs.iter().map(|(name, value)| (name.clone(), path_to(path, name, value))).collect();
     Repository {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use serde_json::json;
-use surehook_testkit::dice::Dice;
+use surehook_testkit::rng::SeededRng;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::against::Against;
@@ -25,10 +25,10 @@ const POLL_FOR_END_EVERY: Duration = Duration::from_millis(100);
 /// Runs a plan until its last fault has ended. Remaining faults are skipped if the load ends first.
 pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Timeline) -> anyhow::Result<()> {
     let begun = Instant::now();
-    let mut dice = Dice::new(plan.seed ^ 0x5eed);
+    let mut rng = SeededRng::new(plan.seed ^ 0x5eed);
     let pacer = &Pacer::default();
     let steps = plan.steps.iter().map(|step| {
-        let mut dice = dice.split();
+        let mut rng = rng.split();
         async move {
             let due = begun + Duration::from_millis(step.at_ms);
             if !until(due, load).await {
@@ -36,7 +36,7 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
             }
             let from_ms = timeline.now_ms();
             let note = if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
-                inject(step.fault, stack, load, &mut dice).await?
+                inject(step.fault, stack, load, &mut rng).await?
             } else {
                 Skipped("waiting for a push to succeed")
             };
@@ -63,7 +63,7 @@ async fn last(for_ms: u64, load: &Load) {
     until(Instant::now() + Duration::from_millis(for_ms), load).await;
 }
 
-async fn inject(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) -> anyhow::Result<Injection> {
+async fn inject(fault: Fault, stack: &Stack, load: &Load, rng: &mut SeededRng) -> anyhow::Result<Injection> {
     match fault {
         Fault::ReceiverAway { for_ms } => {
             stack.proxy.enable(false).await?;
@@ -86,7 +86,7 @@ async fn inject(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) -> an
             last(for_ms, load).await;
             stack.fail_gates(false);
         }
-        Fault::KillGit => return Ok(kill_git(stack, dice)),
+        Fault::KillGit => return Ok(kill_git(stack, rng)),
         Fault::KillServer { tree } => return kill_host(stack, tree).await,
         Fault::RestartServer => return restart_server(stack).await,
         Fault::KillWorker => match stack.take_worker().await {
@@ -125,9 +125,9 @@ async fn inject(fault: Fault, stack: &Stack, load: &Load, dice: &mut Dice) -> an
         Fault::FreezePostgres { for_ms } => {
             stack.sender.pause();
             last(for_ms, load).await;
-            stack.sender.go_on().await;
+            stack.sender.unpause().await;
         }
-        Fault::CutSessions => stack.sender.cut_sessions("surehook").await,
+        Fault::CutSessions => stack.sender.terminate_connections("surehook").await,
         Fault::KillReceiverPostgres => {
             stack.receiving.kill().await;
             stack.receiving.resume().await;
@@ -175,12 +175,12 @@ async fn toxic_for(
 }
 
 /// Kills one of the processes that a push consists of, on either side.
-fn kill_git(stack: &Stack, dice: &mut Dice) -> Injection {
+fn kill_git(stack: &Stack, rng: &mut SeededRng) -> Injection {
     let victims: Vec<Seen> = processes().into_iter().filter(|seen| is_push(stack, seen)).collect();
     if victims.is_empty() {
         return Skipped("no git process is running");
     }
-    let victim = dice.pick(&victims);
+    let victim = rng.pick(&victims);
     send(victim.id, Signal::KILL);
     Injected(victim.name.clone())
 }

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use surehook_testkit::dice::Dice;
-use surehook_testkit::ledger::Tries;
+use surehook_testkit::ledger::PushLog;
 use surehook_testkit::postgres::try_connect;
-use surehook_testkit::pusher::{Habit, Host, Pusher, Target};
+use surehook_testkit::pusher::{Host, PushAction, Pusher, Target};
+use surehook_testkit::rng::SeededRng;
 use surehook_testkit::try_eventually;
 use tokio::sync::RwLockReadGuard;
 
@@ -45,7 +45,7 @@ struct RepositoryClients<'a> {
     stack: &'a Stack,
     remote: &'a Remote,
     load: &'a Load,
-    habits: Vec<Habit>,
+    actions: Vec<PushAction>,
     follows: bool,
     deletes_shared: bool,
 }
@@ -59,8 +59,8 @@ impl Host for RepositoryClients<'_> {
         self.stack.target(self.remote, number)
     }
 
-    fn habits(&self) -> &[Habit] {
-        &self.habits
+    fn actions(&self) -> &[PushAction] {
+        &self.actions
     }
 
     fn deletes_freely(&self) -> bool {
@@ -102,25 +102,25 @@ impl Host for RepositoryClients<'_> {
 }
 
 /// Runs clients until the load ends, and returns their results by repository.
-pub async fn many(stack: &Stack, load: &Load, shape: &Shape, mut dice: Dice) -> Vec<Tries> {
+pub async fn many(stack: &Stack, load: &Load, shape: &Shape, mut rng: SeededRng) -> Vec<PushLog> {
     let follows = |remote: &Remote| stack.against == crate::against::Against::Surehook && !remote.is_hosted;
     let theirs: Vec<RepositoryClients<'_>> = stack
         .remotes
         .iter()
         .map(|remote| {
             let follows = follows(remote);
-            let without = [Habit::DeleteAndMakeAgain, Habit::RefusedAtomic, Habit::Refused];
-            let habits = shape.habits.iter().copied().filter(|habit| !follows || !without.contains(habit)).collect();
-            RepositoryClients { stack, remote, load, habits, follows, deletes_shared: shape.deletes_shared }
+            let without = [PushAction::DeleteAndMakeAgain, PushAction::RefusedAtomic, PushAction::Refused];
+            let actions = shape.actions.iter().copied().filter(|habit| !follows || !without.contains(habit)).collect();
+            RepositoryClients { stack, remote, load, actions, follows, deletes_shared: shape.deletes_shared }
         })
         .collect();
-    let tries: Vec<Mutex<Tries>> = theirs.iter().map(|_| Mutex::default()).collect();
+    let tries: Vec<Mutex<PushLog>> = theirs.iter().map(|_| Mutex::default()).collect();
     let mut clients = Vec::new();
     for (at, host) in theirs.iter().enumerate() {
         for n in 0..shape.clients_each {
-            let (dice, tries, number) = (dice.split(), &tries[at], at * shape.clients_each + n);
+            let (rng, tries, number) = (rng.split(), &tries[at], at * shape.clients_each + n);
             clients.push(async move {
-                Pusher::new(&stack.git, host, number, dice, tries).await.push_until_it_is_over().await;
+                Pusher::new(&stack.git, host, number, rng, tries).await.push_until_stopped().await;
             });
         }
     }
@@ -131,7 +131,7 @@ pub async fn many(stack: &Stack, load: &Load, shape: &Shape, mut dice: Dice) -> 
 
 /// One push each, all at the same moment: one into each repository, or into as many branches where there is only one.
 /// `begin` is called when all is prepared.
-pub async fn once(stack: &Stack, load: &Load, pushes: usize, begin: impl FnOnce()) -> Vec<Tries> {
+pub async fn once(stack: &Stack, load: &Load, pushes: usize, begin: impl FnOnce()) -> Vec<PushLog> {
     let work = stack.git.init("once").await;
     let tree = work.ok(["write-tree"]).await;
     let mut wanted = Vec::new();
@@ -141,7 +141,7 @@ pub async fn once(stack: &Stack, load: &Load, pushes: usize, begin: impl FnOnce(
         let branch = if stack.remotes.len() == 1 { format!("branch-{number}") } else { "main".to_owned() };
         wanted.push((at, format!("refs/heads/{branch}"), commit));
     }
-    let tries: Vec<Mutex<Tries>> = stack.remotes.iter().map(|_| Mutex::default()).collect();
+    let tries: Vec<Mutex<PushLog>> = stack.remotes.iter().map(|_| Mutex::default()).collect();
     begin();
     let clients = wanted.into_iter().enumerate().map(|(number, (at, name, commit))| {
         let (work, remote, tries) = (work.clone(), &stack.remotes[at], &tries[at]);

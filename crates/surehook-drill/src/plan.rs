@@ -1,7 +1,7 @@
 //! The schedule of faults, derived deterministically from a seed. No I/O.
 
 use serde::Serialize;
-use surehook_testkit::dice::Dice;
+use surehook_testkit::rng::SeededRng;
 
 use crate::scenario::Scenario;
 
@@ -136,19 +136,19 @@ struct Track {
 impl Plan {
     /// The plan of this seed.
     pub fn new(scenario: Scenario, seed: u64, duration_ms: u64) -> Self {
-        let mut dice = Dice::new(seed);
+        let mut rng = SeededRng::new(seed);
         let mut steps = Vec::new();
         if let Scenario::AcceptanceSpread | Scenario::AcceptanceOne = scenario {
             // This fault lasts from before the first push until everything is delivered.
             steps.push(Step { at_ms: 0, fault: Fault::Timeouts { percent: 50, for_ms: duration_ms } });
         }
         for track in tracks(scenario) {
-            let mut dice = dice.split();
-            let mut at_ms = dice.below(track.pause_ms.1);
+            let mut rng = rng.split();
+            let mut at_ms = rng.below(track.pause_ms.1);
             while at_ms < duration_ms {
-                let fault = fault(*dice.pick(track.kinds), &mut dice, duration_ms - at_ms);
+                let fault = fault(*rng.pick(track.kinds), &mut rng, duration_ms - at_ms);
                 steps.push(Step { at_ms, fault });
-                at_ms += fault.lasts_ms() + between(&mut dice, track.pause_ms);
+                at_ms += fault.lasts_ms() + between(&mut rng, track.pause_ms);
             }
         }
         steps.sort_by_key(|step| step.at_ms);
@@ -156,8 +156,8 @@ impl Plan {
     }
 }
 
-fn between(dice: &mut Dice, (least, most): (u64, u64)) -> u64 {
-    least + dice.below(most - least)
+fn between(rng: &mut SeededRng, (least, most): (u64, u64)) -> u64 {
+    least + rng.below(most - least)
 }
 
 fn tracks(scenario: Scenario) -> Vec<Track> {
@@ -190,17 +190,17 @@ fn tracks(scenario: Scenario) -> Vec<Track> {
     }
 }
 
-fn fault(kind: Kind, dice: &mut Dice, left_ms: u64) -> Fault {
-    let mut lasting = |least_ms, most_ms| between(dice, (least_ms, most_ms)).min(left_ms);
+fn fault(kind: Kind, rng: &mut SeededRng, left_ms: u64) -> Fault {
+    let mut lasting = |least_ms, most_ms| between(rng, (least_ms, most_ms)).min(left_ms);
     match kind {
         Kind::Away => Fault::ReceiverAway { for_ms: 2_000.min(left_ms) },
         Kind::LongAway => Fault::ReceiverAway { for_ms: 120_000.min(left_ms) },
         Kind::Timeouts => Fault::Timeouts { for_ms: lasting(3_000, 15_000), percent: 50 },
         Kind::Resets => Fault::Resets { for_ms: lasting(2_000, 10_000), percent: 50 },
-        Kind::Slow => Fault::Slow { for_ms: lasting(2_000, 10_000), by_ms: 100 + dice.below(900) },
+        Kind::Slow => Fault::Slow { for_ms: lasting(2_000, 10_000), by_ms: 100 + rng.below(900) },
         Kind::FrontDoor => Fault::FrontDoor { for_ms: lasting(3_000, 15_000) },
         Kind::Git => Fault::KillGit,
-        Kind::Server => Fault::KillServer { tree: dice.one_in(2) },
+        Kind::Server => Fault::KillServer { tree: rng.one_in(2) },
         Kind::Restart => Fault::RestartServer,
         Kind::Worker => Fault::KillWorker,
         // Often long enough for the worker to be declared dead.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
-use surehook_testkit::dice::Dice;
+use surehook_testkit::rng::SeededRng;
 
 use crate::against::Against;
 use crate::collect::settle;
@@ -106,7 +106,7 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
     let duration = choice.duration.unwrap_or(Duration::from_secs(shape.duration_s));
     let plan = Plan::new(choice.scenario, choice.seed, u64::try_from(duration.as_millis())?);
     let bar = bar(choice, duration);
-    let mut dice = Dice::new(choice.seed);
+    let mut rng = SeededRng::new(choice.seed);
     let wanted = StackOptions {
         against: choice.against,
         surehook: choice.surehook.clone(),
@@ -114,9 +114,9 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
         shape: &shape,
         builtin_proxy: choice.builtin_proxy,
     };
-    let mut stack = Stack::start(wanted, dice.split(), |words| bar.set_message(words.to_owned())).await?;
+    let mut stack = Stack::start(wanted, rng.split(), |words| bar.set_message(words.to_owned())).await?;
     if let Some(format) = choice.forge {
-        stack.add_forge_endpoint(format, &shape, dice.split()).await?;
+        stack.add_forge_endpoint(format, &shape, rng.split()).await?;
     }
     let load = Load { pushes_max: choice.pushes.filter(|_| shape.clients_each > 0).unwrap_or(0), ..Load::default() };
     let timeline = Timeline::default();
@@ -135,7 +135,7 @@ pub async fn run(choice: &RunOptions) -> anyhow::Result<Outcome> {
                 load.over.store(true, Ordering::SeqCst);
             };
             let pushing = async {
-                let tries = many(&stack, &load, &shape, dice.split()).await;
+                let tries = many(&stack, &load, &shape, rng.split()).await;
                 load.over.store(true, Ordering::SeqCst);
                 tries
             };

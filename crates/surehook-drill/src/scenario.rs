@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 use serde::Serialize;
-use surehook_testkit::pusher::{HABITS_OF_PEOPLE, Habit};
+use surehook_testkit::pusher::{PushAction, TYPICAL_ACTIONS};
 
 /// A combination of workload and faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
@@ -50,7 +50,7 @@ pub struct Shape {
     /// Clients of each repository; 0: each pushes once, all of them at the same moment.
     pub clients_each: usize,
     /// The clients' actions.
-    pub habits: Vec<Habit>,
+    pub actions: Vec<PushAction>,
     /// Whether the branch that all clients move is deleted now and then.
     pub deletes_shared: bool,
     /// Workers beside the one in serve.
@@ -101,7 +101,7 @@ impl Scenario {
             hosted: 2,
             imported: 0,
             clients_each: 3,
-            habits: HABITS_OF_PEOPLE.to_vec(),
+            actions: TYPICAL_ACTIONS.to_vec(),
             deletes_shared: false,
             workers: 0,
             endpoint: PATIENT.to_vec(),
@@ -128,12 +128,12 @@ impl Scenario {
             Self::Outage => Shape { duration_s: 150, ..people },
             Self::KillWorker => Shape { workers: 3, ..people },
             Self::Mirror => {
-                Shape { hosted: 1, clients_each: 1, habits: vec![Habit::Many(1000)], duration_s: 20, ..people }
+                Shape { hosted: 1, clients_each: 1, actions: vec![PushAction::Many(1000)], duration_s: 20, ..people }
             }
             Self::Race | Self::RaceDeletions => Shape {
                 hosted: 1,
                 clients_each: 8,
-                habits: vec![Habit::MoveShared],
+                actions: vec![PushAction::MoveShared],
                 deletes_shared: self == Self::RaceDeletions,
                 ..people
             },

@@ -56,7 +56,7 @@ pub async fn events(sender: &Client) -> anyhow::Result<Vec<RecordedEvent>> {
 
 /// An event by its payload; `sequence` counts where the payload has no number.
 pub fn from_payload(payload: &[u8], repository: String, body_hash: String, sequence: i64) -> RecordedEvent {
-    let ledger::Told { event_id, name, before, after, sequence: own, epoch } = ledger::Told::parse(payload);
+    let ledger::RefEvent { event_id, name, before, after, sequence: own, epoch } = ledger::RefEvent::parse(payload);
     let sequence = if sequence == 0 { own } else { sequence };
     RecordedEvent { event_id, repository, name, before, after, sequence, epoch, body_hash }
 }

@@ -5,30 +5,30 @@ use std::collections::BTreeMap;
 use surehook_drill::audit::audit;
 use surehook_drill::records::{Arrival, Built, Delivery, RecordedEvent, Records, Repository, Status, ZEROS};
 use surehook_drill::verdict::Verdict;
-use surehook_testkit::dice::Dice;
+use surehook_testkit::rng::SeededRng;
 
 const REPOSITORIES: [&str; 2] = ["left", "right"];
 const REFS: [&str; 3] = ["refs/heads/main", "refs/heads/topic", "refs/tags/v1"];
 
 /// What honest clients, disk, sender and receiver would have written down.
 fn honest(seed: u64) -> Records {
-    let mut dice = Dice::new(seed);
+    let mut rng = SeededRng::new(seed);
     let mut records = Records::default();
     let mut next = 0;
     for name in REPOSITORIES {
         let mut repository = Repository::default();
         let mut sender_status: BTreeMap<&str, String> = BTreeMap::new();
-        let steps = 20 + dice.below(20);
+        let steps = 20 + rng.below(20);
         for sequence in 1..=i64::try_from(steps).expect("a small number") {
-            let ref_name = *dice.pick(&REFS);
+            let ref_name = *rng.pick(&REFS);
             let before = sender_status.get(ref_name).cloned().unwrap_or_else(|| ZEROS.into());
             next += 1;
-            let is_deletion = before != ZEROS && dice.one_in(5);
+            let is_deletion = before != ZEROS && rng.one_in(5);
             let after = if is_deletion { ZEROS.to_owned() } else { format!("{next:040x}") };
             let step = (ref_name.to_owned(), after.clone());
             *repository.attempted.entry(step.clone()).or_default() += 1;
             // Some clients died before they heard of it.
-            if !dice.one_in(4) {
+            if !rng.one_in(4) {
                 repository.accepted.push(step);
             }
             match after.as_str() {
@@ -70,17 +70,17 @@ fn honest(seed: u64) -> Records {
 }
 
 /// Changes honest records of many seeds and says what the auditor finds.
-fn each(change: impl Fn(&mut Records, &mut Dice), check: impl Fn(&Verdict)) {
+fn each(change: impl Fn(&mut Records, &mut SeededRng), check: impl Fn(&Verdict)) {
     for seed in 0..200 {
         let mut records = honest(seed);
-        change(&mut records, &mut Dice::new(seed + 1000));
+        change(&mut records, &mut SeededRng::new(seed + 1000));
         let verdict = audit(&records);
         check(&verdict);
     }
 }
 
-fn any(dice: &mut Dice, count: usize) -> usize {
-    usize::try_from(dice.below(count as u64)).expect("a place in memory")
+fn any(rng: &mut SeededRng, count: usize) -> usize {
+    usize::try_from(rng.below(count as u64)).expect("a place in memory")
 }
 
 #[test]
@@ -97,8 +97,8 @@ fn consistent_records_pass() {
 #[test]
 fn missing_event_counts_as_lost() {
     each(
-        |records, dice| {
-            let at = any(dice, records.recorded.len());
+        |records, rng| {
+            let at = any(rng, records.recorded.len());
             let id = records.recorded.remove(at).event_id;
             records.deliveries.retain(|delivery| delivery.event_id != id);
             let gone = records.arrivals.iter().position(|arrival| arrival.event_id == id).expect("it arrived");
@@ -113,8 +113,8 @@ fn missing_event_counts_as_lost() {
 #[test]
 fn published_delivery_without_arrival_counts_as_lost() {
     each(
-        |records, dice| {
-            let at = any(dice, records.arrivals.len());
+        |records, rng| {
+            let at = any(rng, records.arrivals.len());
             let webhook_id = records.arrivals.remove(at).webhook_id;
             records.builds.retain(|built| built.webhook_id != webhook_id);
         },
@@ -125,8 +125,8 @@ fn published_delivery_without_arrival_counts_as_lost() {
 #[test]
 fn event_for_a_rejected_push_counts_as_invented() {
     each(
-        |records, dice| {
-            let name = *dice.pick(&REPOSITORIES);
+        |records, rng| {
+            let name = *rng.pick(&REPOSITORIES);
             let mut event = records.recorded.iter().rfind(|event| event.repository == name).expect("an event").clone();
             event.event_id = "invented".into();
             event.name = REFS[0].into();
@@ -141,8 +141,8 @@ fn event_for_a_rejected_push_counts_as_invented() {
 #[test]
 fn arrival_without_delivery_counts_as_invented() {
     each(
-        |records, dice| {
-            let mut arrival = records.arrivals[any(dice, records.arrivals.len())].clone();
+        |records, rng| {
+            let mut arrival = records.arrivals[any(rng, records.arrivals.len())].clone();
             arrival.webhook_id = "stranger".into();
             arrival.event_id = "stranger".into();
             records.builds.push(Built { webhook_id: "stranger".into(), found_commit: true });
@@ -155,9 +155,9 @@ fn arrival_without_delivery_counts_as_invented() {
 #[test]
 fn swapped_arrivals_count_as_out_of_order() {
     each(
-        |records, dice| {
+        |records, rng| {
             // The last arrival of a repository is never the first of it.
-            let at = 1 + any(dice, 10);
+            let at = 1 + any(rng, 10);
             records.arrivals.swap(at - 1, at);
         },
         |verdict| assert_eq!(verdict.out_of_order, 1, "{verdict:?}"),
@@ -167,8 +167,8 @@ fn swapped_arrivals_count_as_out_of_order() {
 #[test]
 fn second_result_for_one_id_counts_as_built_twice() {
     each(
-        |records, dice| {
-            let built = records.builds[any(dice, records.builds.len())].clone();
+        |records, rng| {
+            let built = records.builds[any(rng, records.builds.len())].clone();
             records.builds.push(built);
         },
         |verdict| assert_eq!(verdict.built_twice, 1, "{verdict:?}"),
@@ -178,8 +178,8 @@ fn second_result_for_one_id_counts_as_built_twice() {
 #[test]
 fn an_event_under_a_second_id_is_built_twice() {
     each(
-        |records, dice| {
-            let mut again = records.arrivals[any(dice, records.arrivals.len())].clone();
+        |records, rng| {
+            let mut again = records.arrivals[any(rng, records.arrivals.len())].clone();
             again.webhook_id = "again".into();
             records.deliveries.push(Delivery {
                 delivery_id: "again".into(),
@@ -196,8 +196,8 @@ fn an_event_under_a_second_id_is_built_twice() {
 #[test]
 fn pending_and_dead_deliveries_do_not_count_as_lost() {
     let stays = |status| {
-        move |records: &mut Records, dice: &mut Dice| {
-            let at = any(dice, records.arrivals.len());
+        move |records: &mut Records, rng: &mut SeededRng| {
+            let at = any(rng, records.arrivals.len());
             let arrival = records.arrivals.remove(at);
             records.builds.retain(|built| built.webhook_id != arrival.webhook_id);
             let delivery = records.deliveries.iter_mut().find(|delivery| delivery.event_id == arrival.event_id);
@@ -211,8 +211,8 @@ fn pending_and_dead_deliveries_do_not_count_as_lost() {
 #[test]
 fn unfinished_build_is_pending_and_missing_result_is_lost() {
     each(
-        |records, dice| {
-            let at = any(dice, records.arrivals.len());
+        |records, rng| {
+            let at = any(rng, records.arrivals.len());
             records.arrivals[at].is_finished = false;
             let id = records.arrivals[at].webhook_id.clone();
             records.builds.retain(|built| built.webhook_id != id);
@@ -220,7 +220,7 @@ fn unfinished_build_is_pending_and_missing_result_is_lost() {
         |verdict| assert_eq!((verdict.pending, verdict.lost), (1, 0), "{verdict:?}"),
     );
     each(
-        |records, dice| drop(records.builds.remove(any(dice, records.builds.len()))),
+        |records, rng| drop(records.builds.remove(any(rng, records.builds.len()))),
         |verdict| assert_eq!(verdict.lost, 1, "{verdict:?}"),
     );
 }
@@ -228,8 +228,8 @@ fn unfinished_build_is_pending_and_missing_result_is_lost() {
 #[test]
 fn a_changed_body_is_found() {
     each(
-        |records, dice| {
-            let at = any(dice, records.arrivals.len());
+        |records, rng| {
+            let at = any(rng, records.arrivals.len());
             records.arrivals[at].body_hash = "other".into();
         },
         |verdict| assert_eq!(verdict.changed, 1, "{verdict:?}"),
@@ -239,8 +239,8 @@ fn a_changed_body_is_found() {
 #[test]
 fn build_without_its_commit_is_detected() {
     each(
-        |records, dice| {
-            let at = any(dice, records.builds.len());
+        |records, rng| {
+            let at = any(rng, records.builds.len());
             records.builds[at].found_commit = false;
         },
         |verdict| assert_eq!(verdict.built_early, 1, "{verdict:?}"),

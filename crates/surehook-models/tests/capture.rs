@@ -167,7 +167,7 @@ fn a_deletion_is_refused_while_its_ref_is_unsettled() {
     });
 }
 
-/// The reflog is gone with the ref, and so is the database that had its events. Listed in docs/guarantees.md.
+/// The reflog is gone with the ref, and so is the database that had its events. Listed in docs/reference/guarantees.md.
 #[test]
 fn deletion_between_backup_and_restore_loses_updates_as_documented() {
     breaks("deleted before the restore", LOST, |m| m.bounds.restores = 1);

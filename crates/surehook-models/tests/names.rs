@@ -29,13 +29,13 @@ fn assert_function_exists(function: &str, file: &str) {
 #[test]
 fn capture_model_steps_name_product_functions() {
     let steps = [
-        (Action::ReadRefs(0), "surehook/src/store/announce.rs"),
+        (Action::ReadRefs(0), "surehook/src/store/cursors.rs"),
         (Action::ReadLog(0), "surehook/src/capture/snapshot.rs"),
         (Action::ReadLoose(0), "surehook/src/capture/refs.rs"),
         (Action::LogStamp(0), "surehook/src/capture/snapshot.rs"),
         (Action::Confirm(0), "surehook/src/capture/snapshot.rs"),
         (Action::AcceptPush(0), "surehook/src/capture/accept.rs"),
-        (Action::WriteHighWater(0), "surehook/src/capture/folder.rs"),
+        (Action::WriteHighWater(0), "surehook/src/capture/directory.rs"),
         (Action::Trim, "surehook/src/capture/trim.rs"),
     ];
     for (step, file) in steps {
@@ -47,12 +47,12 @@ fn capture_model_steps_name_product_functions() {
     for (name, file) in [
         ("settle", "surehook/src/capture/snapshot.rs"),
         ("acquire", "surehook/src/git/ref_lock.rs"),
-        ("capture_refs", "surehook/src/capture/announce.rs"),
+        ("capture_refs", "surehook/src/capture/capturer.rs"),
         ("arrange", "surehook/src/capture/reservation.rs"),
         ("round", "surehook/src/capture/run.rs"),
-        ("take", "surehook/src/capture/turns.rs"),
-        ("advance_refs", "surehook/src/store/announce.rs"),
-        ("move_places", "surehook/src/store/announce.rs"),
+        ("take", "surehook/src/capture/queue.rs"),
+        ("advance_refs", "surehook/src/store/cursors.rs"),
+        ("move_positions", "surehook/src/store/cursors.rs"),
     ] {
         assert_function_exists(name, file);
     }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, Wake, Worker, WorkerSettings};
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -128,7 +128,7 @@ async fn watch(client: Client, done: impl Fn() -> bool) -> (f64, Duration) {
 }
 
 async fn beside_a_hanging_one_plain(url: &str) -> Result<Outcome> {
-    let (hanging, healthy) = (Receiver::start(|_| Answer::Hang).await, Receiver::accepting().await);
+    let (hanging, healthy) = (Receiver::start(|_| MockResponse::Hang).await, Receiver::accepting().await);
     plain::create(&postgres::connect(url).await).await?;
     let worker = {
         let url = url.to_owned();
@@ -144,7 +144,7 @@ async fn beside_a_hanging_one_plain(url: &str) -> Result<Outcome> {
 }
 
 async fn beside_a_hanging_one_surehook(url: &str) -> Result<Outcome> {
-    let (hanging, healthy) = (Receiver::start(|_| Answer::Hang).await, Receiver::accepting().await);
+    let (hanging, healthy) = (Receiver::start(|_| MockResponse::Hang).await, Receiver::accepting().await);
     let database = Database::connect(url, WORKER, 8)?;
     migrate(&database, "outbox", OUTBOX).await?;
     let client = postgres::connect(url).await;

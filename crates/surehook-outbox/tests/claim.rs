@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use crate::common::{DEADLINE, Outbox, is_pooled, settings};
 use surehook_outbox::WorkerSettings;
-use surehook_outbox::model::retry::{Head, Outcome};
+use surehook_outbox::model::retry::{AttemptOutcome, Head};
 use surehook_outbox::store::claim::{self, ClaimedLane, Quota, Reading};
 use surehook_outbox::store::record::{Attempt, Batch, Ends, LaneState, Release, record};
 use surehook_outbox::store::workers;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
 impl Outbox {
@@ -175,7 +175,7 @@ async fn lane_changed_during_recording_gets_each_attempt_once() {
                 seq,
                 attempt: 1,
                 delivery_id: Uuid::new_v4(),
-                outcome: Outcome::Success,
+                outcome: AttemptOutcome::Success,
                 ends: Some(Ends::Published),
                 status_code: Some(204),
                 error: None,
@@ -296,8 +296,8 @@ async fn graceful_stop_releases_lanes_without_counting_attempts() {
     for _ in 0..5 {
         let outbox = Outbox::new().await;
         let receiver = Receiver::start(|r| match r.path.as_str() {
-            "/fast" => Answer::status(200).after(Duration::from_millis(100)),
-            _ => Answer::Hang,
+            "/fast" => MockResponse::status(200).after(Duration::from_millis(100)),
+            _ => MockResponse::Hang,
         })
         .await;
         outbox.endpoint("fast", &receiver.url("/fast"), "in_flight_max = 10, timeout_ms = 60000").await;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::common::Outbox;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 /// Texts of the form key/number arrive in the order of their numbers, first arrivals counted.
 fn assert_in_order(receiver: &Receiver) {
@@ -36,7 +36,10 @@ async fn circuit_opens_for_an_unavailable_endpoint_and_closes_after_a_probe() {
     let is_up = Arc::new(AtomicBool::new(false));
     let up = Arc::clone(&is_up);
     let receiver =
-        Receiver::start(move |_| if up.load(Ordering::SeqCst) { Answer::status(200) } else { Answer::Reset }).await;
+        Receiver::start(
+            move |_| if up.load(Ordering::SeqCst) { MockResponse::status(200) } else { MockResponse::Reset },
+        )
+        .await;
     outbox.endpoint("ci", &receiver.url("/"), "retry_max_delay_ms = 60000, max_unanswered = 3").await;
     fill_lanes(&outbox, 3).await;
     let worker = outbox.worker();
@@ -64,7 +67,7 @@ async fn circuit_opens_for_an_unavailable_endpoint_and_closes_after_a_probe() {
 #[tokio::test]
 async fn concurrency_limit_grows_for_a_slow_receiver() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(50))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(50))).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     fill_lanes(&outbox, 20).await;
     let worker = outbox.worker();

@@ -1,8 +1,8 @@
 //! Rows that are missing, moved, dated in the future or rejected by the database.
 
 use crate::common::Outbox;
-use surehook_outbox::store::operate::{OnHead, skip};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_outbox::store::operate::{HeadOutcome, skip};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 #[tokio::test]
 async fn missing_row_is_dead_lettered_and_the_lane_continues() {
@@ -37,7 +37,7 @@ async fn missing_row_that_blocks_its_lane_can_be_skipped() {
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq WHERE reason = 'row_missing'").await;
     let letter = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
-    assert_eq!(skip(&outbox.database, letter, false).await.unwrap(), OnHead::Done);
+    assert_eq!(skip(&outbox.database, letter, false).await.unwrap(), HeadOutcome::Done);
     outbox.wake.wake();
     outbox.drained().await;
     worker.stop().await;
@@ -91,7 +91,7 @@ async fn events_recorded_before_the_clock_was_set_back_are_delivered() {
 #[tokio::test]
 async fn unrecordable_attempt_does_not_block_other_deliveries() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|request| Answer::status(if request.text() == "7" { 418 } else { 200 })).await;
+    let receiver = Receiver::start(|request| MockResponse::status(if request.text() == "7" { 418 } else { 200 })).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1").await;
     outbox
         .sql

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::{DEADLINE, Outbox, SECRET, settings};
-use surehook_outbox::{KeptWorker, Loops, WorkerSettings};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_outbox::{Loops, SupervisedWorker, WorkerSettings};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::secret::Secret;
 use surehook_webhook::signature::{verify_standard_signature, verify_x_signature};
 use uuid::Uuid;
@@ -66,7 +66,7 @@ async fn order_is_kept_when_first_attempts_fail() {
         move |request| {
             let id = request.header("x-webhook-id").unwrap_or_default().to_owned();
             let unlucky = request.body.len() % 3 == 0 && seen.insert(id);
-            if unlucky { Answer::status(503) } else { Answer::status(200) }
+            if unlucky { MockResponse::status(503) } else { MockResponse::status(200) }
         }
     })
     .await;
@@ -175,7 +175,7 @@ async fn uncommitted_enqueue_does_not_block_other_lanes() {
 #[tokio::test]
 async fn connections_are_reused_and_the_cap_per_endpoint_holds() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(20))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(20))).await;
     outbox.endpoint("ci", &receiver.url("/"), "in_flight_max = 3").await;
     for n in 0..60 {
         outbox.record_without_wake(&format!("key-{}", n % 20), b"{}").await;
@@ -216,7 +216,9 @@ async fn a_rotation_signs_with_both_secrets() {
 #[tokio::test]
 async fn failing_delivery_does_not_block_an_unordered_endpoint() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|r| if r.text() == "bad" { Answer::status(503) } else { Answer::status(200) }).await;
+    let receiver =
+        Receiver::start(|r| if r.text() == "bad" { MockResponse::status(503) } else { MockResponse::status(200) })
+            .await;
     outbox.endpoint("ci", &receiver.url("/"), "ordered = false").await;
     outbox.record_event("a", "bad").await;
     outbox.record_event("a", "good").await;
@@ -225,7 +227,7 @@ async fn failing_delivery_does_not_block_an_unordered_endpoint() {
         receiver.requests().iter().any(|r| r.text() == "good").then_some(())
     })
     .await;
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     outbox.drained().await;
     worker.stop().await;
 }
@@ -234,13 +236,13 @@ async fn failing_delivery_does_not_block_an_unordered_endpoint() {
 #[tokio::test]
 async fn worker_with_a_long_poll_interval_is_not_restarted() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_secs(6))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_secs(6))).await;
     outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
     let died = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&died);
     let loops = Loops::new(Arc::new(move |_| _ = count.fetch_add(1, Ordering::SeqCst)));
     let settings = WorkerSettings { poll: Duration::from_secs(600), still_after: Duration::from_secs(2), ..settings() };
-    let worker = KeptWorker::start(outbox.database.clone(), settings, outbox.wake.clone(), loops);
+    let worker = SupervisedWorker::start(outbox.database.clone(), settings, outbox.wake.clone(), loops);
     outbox.record_event("a", "{}").await;
     outbox.drained().await;
     worker.stop().await;

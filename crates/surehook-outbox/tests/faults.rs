@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use crate::common::{DEADLINE, Outbox, settings};
 use surehook_outbox::{NewEvent, Rendering, WorkerSettings, enqueue_many};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
 /// Delivers one event to a receiver that misbehaves a few times and then accepts; returns attempts and the last error.
-async fn deliver_after_failures(responses: Vec<Answer>) -> (usize, String) {
+async fn deliver_after_failures(responses: Vec<MockResponse>) -> (usize, String) {
     let outbox = Outbox::new().await;
     // Only a hanging receiver may run into the timeout.
-    let timeout = if matches!(responses[0], Answer::Hang) { "timeout_ms = 300" } else { "timeout_ms = 60000" };
-    let receiver = Receiver::with_answers(responses, Answer::status(200)).await;
+    let timeout = if matches!(responses[0], MockResponse::Hang) { "timeout_ms = 300" } else { "timeout_ms = 60000" };
+    let receiver = Receiver::with_responses(responses, MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), timeout).await;
     outbox.record_event("a", "{\"z\":1,\"a\":\"é\"}").await;
     let worker = outbox.worker();
@@ -35,19 +35,19 @@ async fn deliver_after_failures(responses: Vec<Answer>) -> (usize, String) {
 #[tokio::test]
 async fn each_failure_is_retried_and_its_error_recorded() {
     for (response, expected) in [
-        (Answer::status(500), "HTTP 500 Internal Server Error"),
-        (Answer::status(404), "HTTP 404 Not Found"),
-        (Answer::status(408), "HTTP 408"),
-        (Answer::status(425), "HTTP 425"),
-        (Answer::status(429), "HTTP 429"),
-        (Answer::status(502), "HTTP 502"),
-        (Answer::status(503), "HTTP 503"),
-        (Answer::status(504), "HTTP 504"),
-        (Answer::Close, "closed"),
-        (Answer::Reset, "reset"),
-        (Answer::Hang, "no response within 300ms"),
-        (Answer::HalfHead, ""),
-        (Answer::Garbage, "invalid HTTP"),
+        (MockResponse::status(500), "HTTP 500 Internal Server Error"),
+        (MockResponse::status(404), "HTTP 404 Not Found"),
+        (MockResponse::status(408), "HTTP 408"),
+        (MockResponse::status(425), "HTTP 425"),
+        (MockResponse::status(429), "HTTP 429"),
+        (MockResponse::status(502), "HTTP 502"),
+        (MockResponse::status(503), "HTTP 503"),
+        (MockResponse::status(504), "HTTP 504"),
+        (MockResponse::Close, "closed"),
+        (MockResponse::Reset, "reset"),
+        (MockResponse::Hang, "no response within 300ms"),
+        (MockResponse::HalfHead, ""),
+        (MockResponse::Garbage, "invalid HTTP"),
     ] {
         let what = format!("{response:?}");
         let (requests, error) = deliver_after_failures(vec![response.clone(), response]).await;
@@ -62,7 +62,7 @@ async fn retry_after_delays_the_next_attempt() {
     let mut busy = std::collections::HashSet::new();
     let receiver = Receiver::start(move |r| {
         let is_first = busy.insert(r.text().to_owned());
-        if is_first { Answer::with_header(429, "Retry-After", r.text()) } else { Answer::status(200) }
+        if is_first { MockResponse::with_header(429, "Retry-After", r.text()) } else { MockResponse::status(200) }
     })
     .await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -96,15 +96,15 @@ async fn retry_after_delays_the_next_attempt() {
 #[tokio::test]
 async fn status_2xx_succeeds_however_the_body_ends() {
     for response in [
-        Answer::status(204),
-        Answer::Endless,
-        Answer::Drip { interval: Duration::from_millis(50) },
-        Answer::HalfBody { code: 200 },
-        Answer::Status { code: 200, headers: vec![], body: vec![0; 100_000] },
+        MockResponse::status(204),
+        MockResponse::Endless,
+        MockResponse::Drip { interval: Duration::from_millis(50) },
+        MockResponse::HalfBody { code: 200 },
+        MockResponse::Status { code: 200, headers: vec![], body: vec![0; 100_000] },
     ] {
         let what = format!("{response:?}");
         let outbox = Outbox::new().await;
-        let receiver = Receiver::with_answers([response], Answer::status(500)).await;
+        let receiver = Receiver::with_responses([response], MockResponse::status(500)).await;
         outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 400").await;
         outbox.record_event("a", "{}").await;
         let worker = outbox.worker();
@@ -121,9 +121,9 @@ async fn status_2xx_succeeds_however_the_body_ends() {
 async fn response_with_nul_bytes_is_recorded() {
     let outbox = Outbox::new().await;
     let body = b"nul \0 and \xff\xfe".to_vec();
-    let receiver = Receiver::with_answers(
-        [Answer::Status { code: 500, headers: vec![], body: body.clone() }],
-        Answer::status(200),
+    let receiver = Receiver::with_responses(
+        [MockResponse::Status { code: 500, headers: vec![], body: body.clone() }],
+        MockResponse::status(200),
     )
     .await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -140,8 +140,8 @@ async fn redirects_are_never_followed() {
     let outbox = Outbox::new().await;
     let trap = Receiver::accepting().await;
     let url = trap.url("/login");
-    let redirects = [301, 302, 303, 307, 308].map(|code| Answer::with_header(code, "Location", &url));
-    let receiver = Receiver::with_answers(redirects, Answer::status(200)).await;
+    let redirects = [301, 302, 303, 307, 308].map(|code| MockResponse::with_header(code, "Location", &url));
+    let receiver = Receiver::with_responses(redirects, MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     outbox.record_event("a", "{}").await;
     let worker = outbox.worker();
@@ -156,7 +156,9 @@ async fn redirects_are_never_followed() {
 #[tokio::test]
 async fn five_rejections_dead_letter_the_head_and_the_lane_continues() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|r| if r.text() == "bad" { Answer::status(500) } else { Answer::status(200) }).await;
+    let receiver =
+        Receiver::start(|r| if r.text() == "bad" { MockResponse::status(500) } else { MockResponse::status(200) })
+            .await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     outbox.record_event("a", "bad").await;
     outbox.record_event("a", "good").await;
@@ -176,7 +178,9 @@ async fn five_rejections_dead_letter_the_head_and_the_lane_continues() {
 #[tokio::test]
 async fn on_dead_block_stops_the_lane_at_a_dead_letter() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|r| if r.text() == "bad" { Answer::status(400) } else { Answer::status(200) }).await;
+    let receiver =
+        Receiver::start(|r| if r.text() == "bad" { MockResponse::status(400) } else { MockResponse::status(200) })
+            .await;
     outbox.endpoint("ci", &receiver.url("/"), "on_dead = 'block'").await;
     outbox.record_event("a", "bad").await;
     outbox.record_event("a", "good").await;
@@ -202,7 +206,7 @@ async fn receiver_outage_kills_no_delivery_and_keeps_the_order() {
         outbox.record_event("a", &format!("{n:02}")).await;
     }
     outbox.until("SELECT attempts >= 12 FROM outbox_lanes").await;
-    let receiver = Receiver::start_at(address, |_| Answer::status(200)).await;
+    let receiver = Receiver::start_at(address, |_| MockResponse::status(200)).await;
     outbox.drained().await;
     worker.stop().await;
     let bodies: Vec<String> = receiver.requests().iter().map(|r| r.text().to_owned()).collect();
@@ -213,7 +217,7 @@ async fn receiver_outage_kills_no_delivery_and_keeps_the_order() {
 #[tokio::test]
 async fn counting_every_transient_failure_dead_letters_at_the_limit() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::Close).await;
+    let receiver = Receiver::start(|_| MockResponse::Close).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_unanswered = 5, count_every_silence = true").await;
     outbox.record_event("a", "{}").await;
     let worker = outbox.worker();
@@ -226,7 +230,8 @@ async fn counting_every_transient_failure_dead_letters_at_the_limit() {
 #[tokio::test]
 async fn transient_failures_count_while_other_lanes_succeed() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|r| if r.text() == "bad" { Answer::Close } else { Answer::status(200) }).await;
+    let receiver =
+        Receiver::start(|r| if r.text() == "bad" { MockResponse::Close } else { MockResponse::status(200) }).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_unanswered = 2, retry_max_delay_ms = 1200").await;
     outbox.record_event("bad lane", "bad").await;
     let worker = outbox.worker();
@@ -241,7 +246,7 @@ async fn transient_failures_count_while_other_lanes_succeed() {
 #[tokio::test]
 async fn status_410_pauses_the_endpoint_and_keeps_pending_deliveries() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::with_answers([Answer::status(410)], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([MockResponse::status(410)], MockResponse::status(200)).await;
     let id = outbox.endpoint("ci", &receiver.url("/"), "").await;
     outbox.record_event("a", "1").await;
     outbox.record_event("a", "2").await;
@@ -260,7 +265,7 @@ async fn status_410_pauses_the_endpoint_and_keeps_pending_deliveries() {
 #[tokio::test]
 async fn status_409_succeeds_if_configured() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(409)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(409)).await;
     outbox.endpoint("ci", &receiver.url("/"), "conflict = 'success'").await;
     outbox.record_event("a", "{}").await;
     let worker = outbox.worker();
@@ -276,7 +281,7 @@ async fn status_409_succeeds_if_configured() {
 #[tokio::test]
 async fn hanging_endpoint_starves_no_other_and_holds_no_transaction() {
     let outbox = Outbox::new().await;
-    let hole = Receiver::start(|_| Answer::Hang).await;
+    let hole = Receiver::start(|_| MockResponse::Hang).await;
     let receiver = Receiver::accepting().await;
     outbox.endpoint("hole", &hole.url("/"), "timeout_ms = 60000, event_types = '{Swallowed}'").await;
     outbox.endpoint("healthy", &receiver.url("/"), "event_types = '{Happened}'").await;
@@ -409,8 +414,8 @@ async fn connection_failures_are_retried_and_marked_as_not_sent() {
 async fn time_spent_queued_does_not_count_toward_max_age() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|request| match request.text() {
-        "works" => Answer::status(200),
-        _ => Answer::status(503),
+        "works" => MockResponse::status(200),
+        _ => MockResponse::status(503),
     })
     .await;
     outbox.endpoint("ci", &receiver.url("/"), "retry_max_delay_ms = 3600000").await;
@@ -440,7 +445,7 @@ async fn time_spent_queued_does_not_count_toward_max_age() {
 #[tokio::test]
 async fn idle_endpoint_gets_a_lane_when_slow_ones_fill_the_limit() {
     let outbox = Outbox::new().await;
-    let (slow, quick) = (Receiver::start(|_| Answer::Hang).await, Receiver::accepting().await);
+    let (slow, quick) = (Receiver::start(|_| MockResponse::Hang).await, Receiver::accepting().await);
     outbox.endpoint("slow", &slow.url("/"), "timeout_ms = 60000, event_types = '{Swallowed}'").await;
     outbox.endpoint("quick", &quick.url("/"), "event_types = '{Happened}'").await;
     let many = "SELECT count(outbox_enqueue('Swallowed', 'key-' || i, 'x')) FROM generate_series(1, 5) AS i";

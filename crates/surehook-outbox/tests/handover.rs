@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::{Outbox, settings};
 use surehook_outbox::{Enqueued, NewEvent, Session, Transaction, Worker, WorkerSettings, enqueue};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
 /// So long that no test here waits for the end of a lease.
@@ -182,8 +182,8 @@ async fn open_handover_does_not_block_shutdown() {
 
 #[tokio::test]
 async fn handover_does_not_overtake_pending_deliveries() {
-    let answers = [202, 503, 503, 503].map(Answer::status);
-    let receiver = Receiver::with_answers(answers, Answer::status(202)).await;
+    let answers = [202, 503, 503, 503].map(MockResponse::status);
+    let receiver = Receiver::with_responses(answers, MockResponse::status(202)).await;
     let (outbox, worker, mut session) = warm_worker(&receiver, settings()).await;
     hand_over(&outbox, "app", "first").await;
     receiver.wait_for(2).await;

@@ -8,11 +8,11 @@ use surehook_outbox::admin::jobs::{self, JobSettings};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::endpoints::NewEndpoint;
 use surehook_outbox::store::jobs::{
-    Backfill, Job, JobState, NewReplay, OnJob, Stepped, add_with_backfill, cancel, create_replay, find, list, resume,
-    step,
+    Backfill, Job, JobOutcome, JobState, NewReplay, Stepped, add_with_backfill, cancel, create_replay, find, list,
+    resume, step,
 };
-use surehook_outbox::store::operate::{DeadLetterFilter, DeadLetterReason, HowToReplay, Replayed, replay};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_outbox::store::operate::{DeadLetterFilter, DeadLetterReason, ReplaySettings, Replayed, replay};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -98,7 +98,7 @@ fn service(outbox: &Outbox, node: &str) -> (CancellationToken, tokio::task::Join
 #[tokio::test]
 async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::with_answers([], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
     dead_letters(&outbox, &receiver.url("/"), 5, 40).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
     assert_eq!((job.items_total, job.state), (200, JobState::Running));
@@ -304,18 +304,18 @@ async fn cancelled_job_resumes_at_its_position() {
     dead_letters(&outbox, "http://127.0.0.1:9/", 1, 4).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
     step_once(&outbox, &job).await;
-    let OnJob::Done(cancelled) = cancel(&outbox.database, job.job_id).await.unwrap() else { panic!() };
+    let JobOutcome::Done(cancelled) = cancel(&outbox.database, job.job_id).await.unwrap() else { panic!() };
     assert_eq!((cancelled.state, cancelled.items_done), (JobState::Cancelled, 1));
-    assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), OnJob::AlreadySo(_)));
+    assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), JobOutcome::AlreadySo(_)));
     assert!(matches!(step_once(&outbox, &job).await, Stepped::Nothing { due_in: None }));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 3);
     assert_eq!(list(&outbox.database, Some(JobState::Running), 10).await.unwrap().len(), 0);
 
-    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), OnJob::Done(_)));
+    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), JobOutcome::Done(_)));
     let job = run_to_completion(&outbox, &job).await;
     assert_eq!((job.state, job.items_done), (JobState::Done, 4));
-    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), OnJob::AlreadySo(_)));
-    assert!(matches!(cancel(&outbox.database, Uuid::new_v4()).await.unwrap(), OnJob::Unknown));
+    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), JobOutcome::AlreadySo(_)));
+    assert!(matches!(cancel(&outbox.database, Uuid::new_v4()).await.unwrap(), JobOutcome::Unknown));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE replays = 1").await, 4);
 }
 
@@ -382,7 +382,7 @@ async fn repeated_step_failures_fail_the_job_until_it_is_resumed() {
 #[tokio::test]
 async fn replay_with_a_new_id_replaces_the_dead_letter() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::with_answers([Answer::status(500)], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([MockResponse::status(500)], MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1").await;
     outbox.record_event("repo", "main 1").await;
     let worker = outbox.worker();
@@ -404,21 +404,21 @@ async fn replay_with_a_new_id_replaces_the_dead_letter() {
     assert_eq!(ids, [old.to_string(), new.to_string()]);
     assert_eq!(requests[0].body, requests[1].body);
     assert_eq!(outbox.states().await, [("failed".to_owned(), 1), ("published".to_owned(), 1)]);
-    let again = replay(&outbox.database, old, &HowToReplay { subject_of: None, new_id: true }).await.unwrap();
+    let again = replay(&outbox.database, old, &ReplaySettings { subject_of: None, new_id: true }).await.unwrap();
     assert_eq!(again, Replayed::AlreadyReplaced { by: Some(new) });
 }
 
 #[tokio::test]
 async fn replay_with_a_new_id_unblocks_the_lane_in_order() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::with_answers([Answer::status(500)], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([MockResponse::status(500)], MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1, on_dead = 'block'").await;
     outbox.record_event("repo", "main 1").await;
     outbox.record_event("repo", "main 2").await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let old: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
-    let how = HowToReplay { subject_of: None, new_id: true };
+    let how = ReplaySettings { subject_of: None, new_id: true };
     let Replayed::Revived { delivery_id } = replay(&outbox.database, old, &how).await.unwrap() else { panic!() };
     outbox.wake.wake();
     surehook_testkit::eventually(DEADLINE, async || (receiver.requests().len() == 3).then_some(())).await;

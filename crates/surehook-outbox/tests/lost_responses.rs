@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::common::{DEADLINE, Outbox, settings};
-use surehook_outbox::worker::notifications::{self, NewsSeen};
+use surehook_outbox::worker::notifications::{self, ListenerState};
 use surehook_outbox::{Database, Sessions, Worker, WorkerSettings};
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
@@ -131,7 +131,7 @@ async fn deliver_losing_responses_to(pattern: &'static str, breaks: usize, statu
     let outbox = Outbox::new().await;
     outbox.sql.batch_execute(CHARGES).await.unwrap();
     // Slower than the recorder gathers, so that it speaks of lanes which are still in hand, too.
-    let receiver = Receiver::start(move |_| Answer::status(status).after(Duration::from_millis(15))).await;
+    let receiver = Receiver::start(move |_| MockResponse::status(status).after(Duration::from_millis(15))).await;
     // A lease would hold the lanes for more than two minutes.
     outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000, max_attempts = 1").await;
     for n in 0..40 {
@@ -171,7 +171,7 @@ async fn commit_with_a_lost_response_is_retried_and_written_once() {
 #[tokio::test]
 async fn stop_after_a_lost_claim_releases_every_lane() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(503)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(503)).await;
     outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
     for n in 0..20 {
         outbox.record_without_wake(&format!("key-{n}"), b"{}").await;
@@ -192,7 +192,7 @@ async fn lane_reclaimed_during_a_read_skips_no_delivery() {
     let refused_once = AtomicUsize::new(0);
     let receiver = Receiver::start(move |request| {
         let refuses = request.text() == "quick 3" && refused_once.fetch_add(1, Ordering::SeqCst) == 0;
-        Answer::status(if refuses { 503 } else { 200 })
+        MockResponse::status(if refuses { 503 } else { 200 })
     })
     .await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
@@ -238,7 +238,7 @@ struct ProxiedWorker {
 impl ProxiedWorker {
     async fn start() -> Self {
         let outbox = Outbox::new().await;
-        let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(5))).await;
+        let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(5))).await;
         outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
         let url = outbox.test_database.url();
         let proxy = Proxy::start(socket(url), "no statement says this", 0);
@@ -246,8 +246,8 @@ impl ProxiedWorker {
         let database = Database::connect(&proxy.url(name(url)), "proxied", sessions).unwrap();
         let (listens_again, stop) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
         let count = Arc::clone(&listens_again);
-        let observer: notifications::NewsObserver = Arc::new(move |seen| {
-            count.fetch_add(usize::from(seen == NewsSeen::Listening { again: true }), Ordering::SeqCst);
+        let observer: notifications::ListenerObserver = Arc::new(move |seen| {
+            count.fetch_add(usize::from(seen == ListenerState::Listening { again: true }), Ordering::SeqCst);
         });
         let running = notifications::run(database.clone(), outbox.wake.clone(), Some(observer), stop.clone());
         let listener = tokio::spawn(running);

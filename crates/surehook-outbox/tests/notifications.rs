@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::common::{DEADLINE, Outbox, commit_event, settings};
 use futures_util::FutureExt as _;
-use surehook_outbox::worker::notifications::{self, NewsSeen};
+use surehook_outbox::worker::notifications::{self, ListenerState};
 use surehook_outbox::{Database, Pooler, Wake, Worker, WorkerSettings};
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Pgbouncer, Settings};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -39,12 +39,12 @@ impl Node {
         let (wake, stop) = (Wake::default(), CancellationToken::new());
         let (began, began_again) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let (first, more) = (Arc::clone(&began), Arc::clone(&began_again));
-        let observer: notifications::NewsObserver = Arc::new(move |seen| match seen {
-            NewsSeen::Listening { again } => {
+        let observer: notifications::ListenerObserver = Arc::new(move |seen| match seen {
+            ListenerState::Listening { again } => {
                 first.fetch_add(1, Ordering::SeqCst);
                 more.fetch_add(usize::from(again), Ordering::SeqCst);
             }
-            NewsSeen::Deaf => {}
+            ListenerState::Deaf => {}
         });
         let running = notifications::run(database.clone(), wake.clone(), Some(observer), stop.clone());
         Self { database, wake, stop, task: tokio::spawn(running), began, began_again }
@@ -90,7 +90,7 @@ async fn notification_wakes_another_node_without_polling() {
     outbox.drained().await;
     // A program that ends tells it itself.
     outbox.record_without_wake("b", b"{}").await;
-    notifications::tell(&outbox.database).await.unwrap();
+    notifications::notify(&outbox.database).await.unwrap();
     receiver.wait_for(202).await;
     worker.stop().await;
     producer.stop().await;
@@ -119,7 +119,7 @@ async fn listen_for_notifications(outbox: &Outbox) -> (tokio_postgres::Client, m
 #[tokio::test]
 async fn enqueue_transaction_sends_no_notification() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(503)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(503)).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     let (_listens, mut received) = listen_for_notifications(&outbox).await;
     outbox.count("SELECT count(*) FROM (SELECT outbox_enqueue('Happened', 'a', '{}')) AS e").await;
@@ -170,7 +170,7 @@ async fn notifications_are_20_ms_apart_and_do_not_wake_their_sender() {
 #[tokio::test]
 async fn repeatedly_killed_listener_loses_no_event() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(5))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(5))).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     let (producer, other) = (Node::start(&outbox).await, Node::start(&outbox).await);
     let worker = other.worker(NEVER);
@@ -206,7 +206,7 @@ async fn database_restart_under_load_loses_no_event() {
     surehook_outbox::store::migrate::migrate(&producer.database, "outbox", surehook_outbox::store::migrate::OUTBOX)
         .await
         .unwrap();
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(5))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(5))).await;
     let sql = postgres::connect(&url).await;
     sql.execute(
         "INSERT INTO endpoints (name, url, secret, allow_private) VALUES ('ci', $1, 's', true)",

@@ -4,7 +4,7 @@ use surehook_outbox::model::endpoint::{EndpointState, OnDead, Scope};
 use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::operate::{
     DeadLetterFilter, DeadLetterReason, DeadLetterState, DeliveryFilter, DeliveryStatus, Dismissed, EventFilter,
-    HowToReplay, LaneStanding, OnHead, Replayed, attempts, dismiss, dismiss_many, explain, list_dead_letters,
+    HeadOutcome, LaneStatus, ReplaySettings, Replayed, attempts, dismiss, dismiss_many, explain, list_dead_letters,
     list_deliveries, list_events, replay, retry_now, show_dead_letter, show_delivery, show_event, skip,
 };
 use surehook_outbox::store::{Database, Session};
@@ -118,7 +118,7 @@ fn ref_of(payload: &[u8]) -> Option<String> {
     payload["ref"].as_str().map(str::to_owned)
 }
 
-const UNLESS_OUTDATED: HowToReplay = HowToReplay { subject_of: Some(ref_of), new_id: false };
+const UNLESS_OUTDATED: ReplaySettings = ReplaySettings { subject_of: Some(ref_of), new_id: false };
 
 const LEASE: &str = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now() + interval '1 min',
     ready_at = now() + interval '1 min', epoch = epoch + 1 WHERE lane_id = $1";
@@ -144,7 +144,7 @@ async fn removal_cancels_only_that_endpoints_deliveries() {
     assert_eq!(others.iter().filter(|found| found.status == DeliveryStatus::Pending).count(), 6);
     assert_eq!(
         retry_now(&world.database, first[0].delivery_id).await.unwrap(),
-        OnHead::Ended(DeliveryStatus::Cancelled)
+        HeadOutcome::Ended(DeliveryStatus::Cancelled)
     );
 }
 
@@ -203,21 +203,21 @@ async fn explain_reports_why_a_delivery_waits() {
     let explained = async |delivery| explain(&world.database, delivery).await.unwrap().unwrap();
 
     let now = explained(first).await;
-    assert!(matches!(now.lane, LaneStanding::Due { .. }));
+    assert!(matches!(now.lane, LaneStatus::Due { .. }));
     assert_eq!((now.ahead, now.head_delivery_id, now.attempts.len()), (0, None, 0));
     let behind = explained(second).await;
     assert_eq!((behind.ahead, behind.head_delivery_id), (1, Some(first)));
 
     world.sql(BACK_OFF, lane).await;
     let waiting = explained(first).await;
-    assert!(matches!(waiting.lane, LaneStanding::BackingOff { until } if until > waiting.as_of));
+    assert!(matches!(waiting.lane, LaneStatus::BackingOff { until } if until > waiting.as_of));
     assert_eq!((waiting.head_strikes, waiting.max_attempts), (2, 5));
     world.sql(LEASE, lane).await;
-    assert!(matches!(explained(first).await.lane, LaneStanding::Leased { .. }));
+    assert!(matches!(explained(first).await.lane, LaneStatus::Leased { .. }));
     world
         .sql("UPDATE outbox_lanes SET leased_until = now() - interval '1 s', ready_at = now() WHERE lane_id = $1", lane)
         .await;
-    assert!(matches!(explained(first).await.lane, LaneStanding::LeaseExpired { .. }));
+    assert!(matches!(explained(first).await.lane, LaneStatus::LeaseExpired { .. }));
     world
         .sql(
             "UPDATE outbox_lanes SET owner = NULL, leased_until = NULL, ready_at = 'infinity' WHERE lane_id = $1",
@@ -225,7 +225,7 @@ async fn explain_reports_why_a_delivery_waits() {
         )
         .await;
     let blocked = explained(first).await;
-    assert_eq!((blocked.lane, blocked.delivery.next_attempt_at), (LaneStanding::Blocked, None));
+    assert_eq!((blocked.lane, blocked.delivery.next_attempt_at), (LaneStatus::Blocked, None));
     endpoints::pause(&world.database, "ci", "moving").await.unwrap();
     let paused = explained(second).await;
     assert_eq!(
@@ -242,16 +242,16 @@ async fn retry_now_moves_the_head_only() {
     let (first, second) = (world.sent("app", "1").await, world.sent("app", "2").await);
     let lane = world.lane(first).await;
     world.sql(BACK_OFF, lane).await;
-    assert_eq!(retry_now(&world.database, second).await.unwrap(), OnHead::Behind { head: Some(first), ahead: 1 });
-    assert_eq!(retry_now(&world.database, first).await.unwrap(), OnHead::Done);
+    assert_eq!(retry_now(&world.database, second).await.unwrap(), HeadOutcome::Behind { head: Some(first), ahead: 1 });
+    assert_eq!(retry_now(&world.database, first).await.unwrap(), HeadOutcome::Done);
     let now = explain(&world.database, first).await.unwrap().unwrap();
-    assert!(matches!(now.lane, LaneStanding::Due { .. }));
+    assert!(matches!(now.lane, LaneStatus::Due { .. }));
     assert_eq!((now.head_attempts, now.head_strikes), (2, 2), "its counts stay");
     world.sql(LEASE, lane).await;
-    assert!(matches!(retry_now(&world.database, first).await.unwrap(), OnHead::Leased { .. }));
+    assert!(matches!(retry_now(&world.database, first).await.unwrap(), HeadOutcome::Leased { .. }));
     world.end_head(lane, "published", false).await;
-    assert_eq!(retry_now(&world.database, first).await.unwrap(), OnHead::Ended(DeliveryStatus::Published));
-    assert_eq!(retry_now(&world.database, Uuid::new_v4()).await.unwrap(), OnHead::Unknown);
+    assert_eq!(retry_now(&world.database, first).await.unwrap(), HeadOutcome::Ended(DeliveryStatus::Published));
+    assert_eq!(retry_now(&world.database, Uuid::new_v4()).await.unwrap(), HeadOutcome::Unknown);
 }
 
 #[tokio::test]
@@ -260,25 +260,25 @@ async fn skip_ends_the_head_and_the_lane_continues() {
     world.endpoint("ci").await;
     let (first, second) = (world.sent("app", "1").await, world.sent("app", "2").await);
     let lane = world.lane(first).await;
-    assert_eq!(skip(&world.database, second, true).await.unwrap(), OnHead::Behind { head: Some(first), ahead: 1 });
+    assert_eq!(skip(&world.database, second, true).await.unwrap(), HeadOutcome::Behind { head: Some(first), ahead: 1 });
     world.sql(BACK_OFF, lane).await;
     world.sql(LEASE, lane).await;
-    assert!(matches!(skip(&world.database, first, false).await.unwrap(), OnHead::Leased { .. }));
+    assert!(matches!(skip(&world.database, first, false).await.unwrap(), HeadOutcome::Leased { .. }));
     let epoch = async || -> i64 {
         world.session.query_one("SELECT epoch FROM outbox_lanes WHERE lane_id = $1", &[&lane]).await.unwrap().get(0)
     };
     let before = epoch().await;
-    assert_eq!(skip(&world.database, first, true).await.unwrap(), OnHead::Done);
+    assert_eq!(skip(&world.database, first, true).await.unwrap(), HeadOutcome::Done);
     assert_eq!(epoch().await, before + 1);
     assert_eq!(world.status(first).await, DeliveryStatus::Skipped);
     let tried = attempts(&world.database, first).await.unwrap();
     assert_eq!((tried.len(), tried[0].outcome.as_str(), tried[0].attempt), (1, "not_sent", 2));
     let next = explain(&world.database, second).await.unwrap().unwrap();
-    assert!(matches!(next.lane, LaneStanding::Due { .. }));
+    assert!(matches!(next.lane, LaneStatus::Due { .. }));
     assert_eq!((next.ahead, next.head_attempts, next.head_strikes), (0, 0, 0));
-    assert_eq!(skip(&world.database, second, false).await.unwrap(), OnHead::Done);
-    assert_eq!(explain(&world.database, second).await.unwrap().unwrap().lane, LaneStanding::Idle);
-    assert_eq!(skip(&world.database, second, false).await.unwrap(), OnHead::Ended(DeliveryStatus::Skipped));
+    assert_eq!(skip(&world.database, second, false).await.unwrap(), HeadOutcome::Done);
+    assert_eq!(explain(&world.database, second).await.unwrap().unwrap().lane, LaneStatus::Idle);
+    assert_eq!(skip(&world.database, second, false).await.unwrap(), HeadOutcome::Ended(DeliveryStatus::Skipped));
 }
 
 #[tokio::test]
@@ -312,7 +312,7 @@ async fn a_dead_letter_is_replayed_under_its_id() {
         replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(),
         Replayed::Appended { delivery_id: dead, ahead: 0 }
     );
-    assert_eq!(skip(&world.database, dead, false).await.unwrap(), OnHead::Done);
+    assert_eq!(skip(&world.database, dead, false).await.unwrap(), HeadOutcome::Done);
     let (letter, _) = show_dead_letter(&world.database, dead).await.unwrap().unwrap();
     assert_eq!((letter.state, letter.replays), (DeadLetterState::Dead, 2));
 
@@ -323,8 +323,8 @@ async fn a_dead_letter_is_replayed_under_its_id() {
     world.end_head(delivery.lane_id, "published", false).await;
     assert_eq!(replay(&world.database, dead, &UNLESS_OUTDATED).await.unwrap(), Replayed::AlreadyDelivered);
     endpoints::remove(&world.database, "ci").await.unwrap();
-    assert_eq!(replay(&world.database, dead, &HowToReplay::default()).await.unwrap(), Replayed::EndpointRemoved);
-    assert_eq!(replay(&world.database, Uuid::new_v4(), &HowToReplay::default()).await.unwrap(), Replayed::Unknown);
+    assert_eq!(replay(&world.database, dead, &ReplaySettings::default()).await.unwrap(), Replayed::EndpointRemoved);
+    assert_eq!(replay(&world.database, Uuid::new_v4(), &ReplaySettings::default()).await.unwrap(), Replayed::Unknown);
 }
 
 #[tokio::test]
@@ -356,7 +356,7 @@ async fn replay_is_refused_after_a_newer_event_for_the_same_subject() {
     world.end_head(lane, "published", false).await;
     assert_eq!(replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(), outdated(true));
     assert_eq!(
-        replay(&world.database, first, &HowToReplay::default()).await.unwrap(),
+        replay(&world.database, first, &ReplaySettings::default()).await.unwrap(),
         Replayed::Appended { delivery_id: first, ahead: 0 }
     );
     assert_eq!(world.status(other).await, DeliveryStatus::Published);
@@ -393,7 +393,7 @@ async fn concurrent_or_replayed_newer_event_outdates_a_dead_letter() {
     world.end_head(lane, "failed", false).await;
 
     // It was dead itself, and sent again under a new id.
-    let anew = HowToReplay { new_id: true, ..UNLESS_OUTDATED };
+    let anew = ReplaySettings { new_id: true, ..UNLESS_OUTDATED };
     let Replayed::Appended { delivery_id, .. } = replay(&world.database, second, &anew).await.unwrap() else {
         panic!()
     };
@@ -453,17 +453,17 @@ async fn retry_replay_and_skip_each_unblock_a_lane() {
         assert_eq!(world.status(first).await, DeliveryStatus::Failed);
         assert_eq!(world.status(second).await, DeliveryStatus::Pending);
         match act {
-            "retry" => assert_eq!(retry_now(&world.database, first).await.unwrap(), OnHead::Done),
+            "retry" => assert_eq!(retry_now(&world.database, first).await.unwrap(), HeadOutcome::Done),
             "replay" => assert_eq!(
                 replay(&world.database, first, &UNLESS_OUTDATED).await.unwrap(),
                 Replayed::Revived { delivery_id: first },
                 "it goes out before the newer one, which waits behind it"
             ),
-            _ => assert_eq!(skip(&world.database, first, false).await.unwrap(), OnHead::Done),
+            _ => assert_eq!(skip(&world.database, first, false).await.unwrap(), HeadOutcome::Done),
         }
         let (letter, _) = show_dead_letter(&world.database, first).await.unwrap().unwrap();
         let next = explain(&world.database, second).await.unwrap().unwrap();
-        assert!(matches!(next.lane, LaneStanding::Due { .. }));
+        assert!(matches!(next.lane, LaneStatus::Due { .. }));
         if act == "skip" {
             assert_eq!((world.status(first).await, next.ahead), (DeliveryStatus::Failed, 0));
             assert_eq!(letter.state, DeadLetterState::Dead);

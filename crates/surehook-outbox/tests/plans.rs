@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::common::{Outbox, settings};
 use jiff::Timestamp;
 use surehook_outbox::store::SETTINGS;
-use surehook_outbox::store::claim::{self, CLAIM, CLAIM_NATIVE, Quota, READ, READ_NATIVE, Reading, SCENE};
+use surehook_outbox::store::claim::{self, CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, Quota, READ, READ_NATIVE, Reading};
 use surehook_outbox::store::record::{Batch, LaneState, RECORD, Release, record};
-use surehook_outbox::worker::subscriber::Told;
+use surehook_outbox::worker::subscriber::Message;
 use surehook_outbox::{Subscribers, WorkerSettings};
 use uuid::Uuid;
 
@@ -71,7 +71,7 @@ async fn hot_statements_cost_the_same_behind_a_hundred_thousand_deliveries() {
             .batch_execute("VACUUM ANALYZE outbox_lanes, outbox_deliveries, outbox_events, endpoints")
             .await
             .unwrap();
-        let scene = explain(&outbox, SCENE, "uuid[]", &format!("'{{{endpoint}}}'")).await;
+        let scene = explain(&outbox, POLL_ENDPOINTS, "uuid[]", &format!("'{{{endpoint}}}'")).await;
         assert_no_scan(&scene, "the scene");
         let mut cost = vec![buffers(&scene)];
         for (claim, read) in [(CLAIM, READ), (CLAIM_NATIVE, READ_NATIVE)] {
@@ -175,7 +175,7 @@ async fn plans_made_on_empty_tables_use_no_sequential_scan() {
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
     outbox.sql.batch_execute("SET enable_seqscan = off").await.unwrap();
     let before = outbox.count(SEQUENTIAL_SCANS).await;
-    let subscribers = Subscribers::default().with("counter", |_: Told| async { Ok(()) });
+    let subscribers = Subscribers::default().with("counter", |_: Message| async { Ok(()) });
     let worker = outbox.worker_with(WorkerSettings { subscribers, ..settings() });
     for lane in 0..300 {
         outbox.record_event(&format!("lane-{lane}"), "{}").await;
@@ -236,7 +236,7 @@ async fn plans_made_on_empty_tables_stay_cheap_after_growth() {
         END $$";
     outbox.sql.batch_execute(never_analysed).await.unwrap();
     outbox.sql.batch_execute("VACUUM ANALYZE").await.unwrap();
-    let subscribers = Subscribers::default().with("counter", |_: Told| async { Ok(()) });
+    let subscribers = Subscribers::default().with("counter", |_: Message| async { Ok(()) });
     let worker = outbox.worker_with(WorkerSettings { subscribers, ..settings() });
     outbox.record_event("first", "{}").await;
     outbox.drained().await;

@@ -14,7 +14,7 @@ async fn migration_works_through_a_declared_pooler_and_rejects_an_undeclared_one
         for _ in 0..3 {
             let error = migrate(&unnamed, "outbox", OUTBOX).await.unwrap_err();
             assert!(matches!(error, DatabaseError::UnknownPooler), "{error}");
-            assert!(error.is_of_an_unknown_pooler() && !error.is_away());
+            assert!(error.is_undeclared_pooler() && !error.is_unavailable());
         }
         unnamed.close().await;
         let named = Database::connect_through(Pooler::Transaction, &url, "test", 3).unwrap();
@@ -40,6 +40,6 @@ async fn missing_prepared_statement_error_names_the_pooler() {
     let transaction = two.transaction().await.unwrap();
     let error = sum().await.unwrap_err();
     transaction.rollback().await.unwrap();
-    assert!(error.is_of_an_unknown_pooler() && !error.is_away(), "{error}");
+    assert!(error.is_undeclared_pooler() && !error.is_unavailable(), "{error}");
     assert!(error.to_string().contains("pooler"), "{error}");
 }

@@ -4,17 +4,17 @@ use crate::common::{Outbox, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::operate::{
-    DeliveryFilter, DeliveryStatus, HowToReplay, Replayed, attempts, list_deliveries, replay,
+    DeliveryFilter, DeliveryStatus, ReplaySettings, Replayed, attempts, list_deliveries, replay,
 };
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test]
 async fn removal_cancels_pending_and_in_flight_deliveries_of_that_endpoint_only() {
     let outbox = Outbox::new().await;
     let release = CancellationToken::new();
-    let slow = Receiver::with_answers([], Answer::status(200).held_until(&release)).await;
-    let other = Receiver::start(|_| Answer::status(200)).await;
+    let slow = Receiver::with_responses([], MockResponse::status(200).held_until(&release)).await;
+    let other = Receiver::start(|_| MockResponse::status(200)).await;
     let gone = outbox.endpoint("gone", &slow.url("/"), "in_flight_max = 5, timeout_ms = 60000").await;
     let stays = outbox.endpoint("stays", &other.url("/"), "").await;
     for n in 0..105 {
@@ -63,19 +63,19 @@ async fn removal_cancels_pending_and_in_flight_deliveries_of_that_endpoint_only(
 #[tokio::test]
 async fn removal_returns_a_pending_replay_to_the_dead_letter_queue() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::start(|_| Answer::status(500)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(500)).await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 1").await;
     outbox.record_event("repo", "1").await;
     let worker = outbox.worker();
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq WHERE state = 'dead'").await;
     worker.stop().await;
     let dead = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
-    let replayed = replay(&outbox.database, dead, &HowToReplay::default()).await.unwrap();
+    let replayed = replay(&outbox.database, dead, &ReplaySettings::default()).await.unwrap();
     assert!(matches!(replayed, Replayed::Appended { .. }));
     let removed = endpoints::remove(&outbox.database, "ci").await.unwrap();
     assert_eq!(removed.cancelled, 1);
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await, 1);
-    assert_eq!(replay(&outbox.database, dead, &HowToReplay::default()).await.unwrap(), Replayed::EndpointRemoved);
+    assert_eq!(replay(&outbox.database, dead, &ReplaySettings::default()).await.unwrap(), Replayed::EndpointRemoved);
 }
 
 /// Somebody enqueues in a transaction that lasts: neither the removal nor those who enqueue beside him wait for it.

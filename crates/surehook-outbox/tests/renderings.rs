@@ -3,7 +3,7 @@
 use surehook_outbox::http::Sender;
 use surehook_outbox::store::claim::{self, Range};
 use surehook_outbox::{NewEvent, Rendering, enqueue_many};
-use surehook_testkit::receiver::{Answer, Receiver, Request};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use surehook_webhook::envelope::check_custom_header_for;
 
 use crate::common::Outbox;
@@ -84,7 +84,7 @@ async fn a_failed_rendering_is_a_dead_letter_without_a_request() {
 #[tokio::test]
 async fn inspection_returns_both_sides_without_secrets() {
     let (outbox, receiver) = enqueued("gitlab", "{}").await;
-    receiver.answer_all(Answer::with_header(301, "X-Reason", "other branch"));
+    receiver.respond_to_all(MockResponse::with_header(301, "X-Reason", "other branch"));
     let options = "UPDATE endpoints SET accept_statuses = '{301}', url_credentials = 'u:p', state = 'paused'";
     outbox.sql.execute(options, &[]).await.unwrap();
     let lane = outbox.sql.query_one("SELECT lane_id, endpoint_id FROM outbox_lanes", &[]).await.unwrap();

@@ -3,9 +3,9 @@
 use crate::common::{DEADLINE, Outbox, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::store::operate::{
-    DeadLetterState, HowToReplay, OnHead, Replayed, replay, retry_now, show_dead_letter, skip,
+    DeadLetterState, HeadOutcome, ReplaySettings, Replayed, replay, retry_now, show_dead_letter, skip,
 };
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -18,7 +18,9 @@ async fn head(outbox: &Outbox) -> Uuid {
 #[tokio::test]
 async fn a_replay_sends_the_same_id_and_bytes() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::with_answers([Answer::status(500), Answer::status(500)], Answer::status(200)).await;
+    let receiver =
+        Receiver::with_responses([MockResponse::status(500), MockResponse::status(500)], MockResponse::status(200))
+            .await;
     outbox.endpoint("ci", &receiver.url("/"), "max_attempts = 2, retry_max_delay_ms = 10").await;
     let body = r#"{"b":1.0,"a":"é"}"#;
     outbox.record_event("repo-1", body).await;
@@ -26,7 +28,7 @@ async fn a_replay_sends_the_same_id_and_bytes() {
     outbox.until("SELECT count(*) = 1 FROM outbox_dlq").await;
     let dead: Uuid = outbox.sql.query_one("SELECT delivery_id FROM outbox_dlq", &[]).await.unwrap().get(0);
     assert_eq!(
-        replay(&outbox.database, dead, &HowToReplay { subject_of: Some(|_| None), new_id: false }).await.unwrap(),
+        replay(&outbox.database, dead, &ReplaySettings { subject_of: Some(|_| None), new_id: false }).await.unwrap(),
         Replayed::Appended { delivery_id: dead, ahead: 0 }
     );
     outbox.until("SELECT state = 'delivered' FROM outbox_dlq").await;
@@ -46,7 +48,7 @@ async fn a_replay_sends_the_same_id_and_bytes() {
 #[tokio::test]
 async fn retry_now_skips_the_backoff() {
     let outbox = Outbox::new().await;
-    let receiver = Receiver::with_answers([Answer::status(500)], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([MockResponse::status(500)], MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "retry_max_delay_ms = 3600000").await;
     outbox.record_event("repo-1", "{}").await;
     // The next attempt is far away: without the retry, the test would end at its own deadline.
@@ -54,7 +56,7 @@ async fn retry_now_skips_the_backoff() {
     outbox.until("SELECT count(*) = 1 FROM outbox_lanes WHERE attempts = 1 AND owner IS NULL").await;
     outbox.sql.execute("UPDATE outbox_lanes SET ready_at = now() + interval '1 hour'", &[]).await.unwrap();
     let delivery = head(&outbox).await;
-    assert_eq!(retry_now(&outbox.database, delivery).await.unwrap(), OnHead::Done);
+    assert_eq!(retry_now(&outbox.database, delivery).await.unwrap(), HeadOutcome::Done);
     outbox.drained().await;
     worker.stop().await;
     assert_eq!(outbox.states().await, [("published".to_owned(), 1)]);
@@ -64,16 +66,16 @@ async fn retry_now_skips_the_backoff() {
 async fn result_of_a_skipped_delivery_is_discarded() {
     let outbox = Outbox::new().await;
     let release = CancellationToken::new();
-    let slow = Answer::status(200).held_until(&release);
-    let receiver = Receiver::with_answers([slow], Answer::status(200)).await;
+    let slow = MockResponse::status(200).held_until(&release);
+    let receiver = Receiver::with_responses([slow], MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
     outbox.record_event("repo-1", "1").await;
     let worker = outbox.worker_with(WorkerSettings { node: "skipping".into(), ..settings() });
     receiver.wait_for(1).await;
     outbox.record_event("repo-1", "2").await;
     let delivery = head(&outbox).await;
-    assert!(matches!(skip(&outbox.database, delivery, false).await.unwrap(), OnHead::Leased { .. }));
-    assert_eq!(skip(&outbox.database, delivery, true).await.unwrap(), OnHead::Done);
+    assert!(matches!(skip(&outbox.database, delivery, false).await.unwrap(), HeadOutcome::Leased { .. }));
+    assert_eq!(skip(&outbox.database, delivery, true).await.unwrap(), HeadOutcome::Done);
     release.cancel();
     outbox.drained().await;
     worker.stop().await;

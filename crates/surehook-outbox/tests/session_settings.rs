@@ -78,5 +78,5 @@ async fn connection_errors_keep_their_classification_and_hide_passwords() {
     let database = Database::connect(&url, "test", 1).unwrap();
     assert!(!format!("{database:?}").contains("s3cret"));
     let error = database.session().await.unwrap_err();
-    assert!(error.is_away() && error.sqlstate() == Some("3D000"), "{error}");
+    assert!(error.is_unavailable() && error.sqlstate() == Some("3D000"), "{error}");
 }

@@ -1,15 +1,15 @@
-//! `docs/delivery-states.md`, the enums of the code and the CHECK constraints of the schema name the same states.
+//! `docs/reference/delivery.md`, the enums of the code and the CHECK constraints of the schema name the same states.
 
 use std::collections::BTreeSet;
 
 use crate::common::Outbox;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::retry::{DeathReason, Outcome};
+use surehook_outbox::model::retry::{AttemptOutcome, DeathReason};
 use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState, DeliveryStatus};
 use surehook_outbox::store::record::Ends;
 
-const PAGE: &str = include_str!("../../../docs/delivery-states.md");
+const PAGE: &str = include_str!("../../../docs/reference/delivery.md");
 
 type Words = BTreeSet<String>;
 
@@ -48,7 +48,7 @@ async fn allowed(outbox: &Outbox, table: &str, column: &str) -> Words {
 
 /// Every variant, so that a new one fails to compile here until it is added.
 fn outcomes() -> Words {
-    use Outcome::{Busy, Conflict, Gone, NotSent, Strike, Success, Unanswered};
+    use AttemptOutcome::{Busy, Conflict, Gone, NotSent, Strike, Success, Unanswered};
     let all = [Success, Conflict, Strike, Unanswered, Busy, Gone, NotSent];
     words(all.map(|outcome| match outcome {
         Success | Conflict | Strike | Unanswered | Busy | Gone | NotSent => outcome.as_str(),

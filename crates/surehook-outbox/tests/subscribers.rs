@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 use crate::common::{Outbox, settings};
 use surehook_outbox::model::endpoint::{EndpointChange, Scope};
 use surehook_outbox::store::endpoints::{self, EndpointError, NewEndpoint};
-use surehook_outbox::worker::subscriber::{Subscriber, Told};
+use surehook_outbox::worker::subscriber::{Message, Subscriber};
 use surehook_outbox::{Subscribers, Worker, WorkerSettings};
 
 /// What handlers were told, in the order in which that was.
 #[derive(Clone, Default)]
-struct Received(Arc<Mutex<Vec<Told>>>);
+struct Received(Arc<Mutex<Vec<Message>>>);
 
 impl Received {
-    fn note(&self, event: Told) -> String {
+    fn note(&self, event: Message) -> String {
         let text = String::from_utf8(event.payload.to_vec()).unwrap();
         self.0.lock().unwrap().push(event);
         text
@@ -49,7 +49,7 @@ async fn handler_gets_events_in_order_with_limited_retries() {
     }
     let received = Received::default();
     let noting = received.clone();
-    let worker = worker_with(&outbox, "cache", move |event: Told| {
+    let worker = worker_with(&outbox, "cache", move |event: Message| {
         let tried = event.tried;
         let text = noting.note(event);
         async move {
@@ -92,7 +92,7 @@ async fn handler_error_with_a_nul_byte_is_recorded() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
     outbox.record_event("a", "{}").await;
-    let worker = worker_with(&outbox, "cache", |_: Told| async { Err("no product a\0b".into()) });
+    let worker = worker_with(&outbox, "cache", |_: Message| async { Err("no product a\0b".into()) });
     outbox.drained().await;
     worker.stop().await;
     let letter = outbox.sql.query_one("SELECT last_error FROM outbox_dlq", &[]).await.unwrap();
@@ -106,11 +106,11 @@ async fn delivery_waits_for_a_worker_with_its_handler() {
     outbox.record_event("a", "for the cache").await;
     let received = Received::default();
     let noting = received.clone();
-    let other = worker_with(&outbox, "search", |_: Told| async { panic!("nothing was told to this one") });
+    let other = worker_with(&outbox, "search", |_: Message| async { panic!("nothing was told to this one") });
     // It has looked.
     outbox.until("SELECT coalesce(sum(heartbeat), 0) >= 2 FROM outbox_workers").await;
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes WHERE epoch > 0").await, 0, "nobody touched it");
-    let worker = worker_with(&outbox, "cache", move |event: Told| {
+    let worker = worker_with(&outbox, "cache", move |event: Message| {
         noting.note(event);
         async { Ok(()) }
     });
@@ -127,7 +127,7 @@ async fn delivery_abandoned_by_a_stopped_worker_is_handled_by_the_next() {
     outbox.sql.execute("UPDATE endpoints SET timeout_ms = 60000, updated_at = now()", &[]).await.unwrap();
     outbox.record_event("a", "x").await;
     let (begun, mut has_begun) = tokio::sync::mpsc::unbounded_channel();
-    let first = worker_with(&outbox, "cache", move |_: Told| {
+    let first = worker_with(&outbox, "cache", move |_: Message| {
         begun.send(()).unwrap();
         std::future::pending()
     });
@@ -135,7 +135,7 @@ async fn delivery_abandoned_by_a_stopped_worker_is_handled_by_the_next() {
     first.stop_now().await;
     let received = Received::default();
     let noting = received.clone();
-    let second = worker_with(&outbox, "cache", move |event: Told| {
+    let second = worker_with(&outbox, "cache", move |event: Message| {
         noting.note(event);
         async { Ok(()) }
     });
@@ -169,7 +169,7 @@ async fn handler_error_closes_the_circuit_that_timeouts_opened() {
     }
     let (hangs, fails) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(true)));
     let (is_hanging, is_failing) = (Arc::clone(&hangs), Arc::clone(&fails));
-    let worker = worker_with(&outbox, "cache", move |_: Told| {
+    let worker = worker_with(&outbox, "cache", move |_: Message| {
         let (hangs, fails) = (is_hanging.load(Ordering::SeqCst), is_failing.load(Ordering::SeqCst));
         async move {
             match (hangs, fails) {

@@ -13,7 +13,7 @@ pub const ZEROS: &str = "0000000000000000000000000000000000000000";
 
 /// An event, parsed from its payload.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub struct RefEvent {
     /// Its id.
     pub event_id: String,
     /// The ref.
@@ -28,7 +28,7 @@ pub struct Told {
     pub epoch: String,
 }
 
-impl Told {
+impl RefEvent {
     /// Parses a native payload. Panics if it is invalid.
     pub fn parse(payload: &[u8]) -> Self {
         let payload: serde_json::Value = serde_json::from_slice(payload).expect("a payload is JSON");
@@ -45,17 +45,17 @@ impl Told {
 }
 
 /// Returns a repository's events in sequence order.
-pub async fn told(sql: &Client, repository: &str) -> Vec<Told> {
+pub async fn events(sql: &Client, repository: &str) -> Vec<RefEvent> {
     let events = "SELECT payload FROM outbox_events WHERE aggregate_name = $1";
     let rows = sql.query(events, &[&repository]).await.expect("the events of the repository");
-    let mut told: Vec<Told> = rows.iter().map(|row| Told::parse(row.get(0))).collect();
-    told.sort_by_key(|told| told.sequence);
-    told
+    let mut recorded: Vec<RefEvent> = rows.iter().map(|row| RefEvent::parse(row.get(0))).collect();
+    recorded.sort_by_key(|recorded| recorded.sequence);
+    recorded
 }
 
 /// The clients' requests and results, as pairs of ref and value.
 #[derive(Debug, Default)]
-pub struct Tries {
+pub struct PushLog {
     /// Requested updates, with their counts.
     pub attempted: HashMap<(String, String), usize>,
     /// Updates that git reported as accepted, including repeats.
@@ -63,14 +63,14 @@ pub struct Tries {
     /// Updates that git reported as rejected. An update in neither list has an unknown outcome.
     pub refused: Vec<(String, String)>,
     /// A log of client activity, for debugging.
-    pub diary: Vec<String>,
+    pub activity: Vec<String>,
 }
 
-impl Tries {
+impl PushLog {
     /// Records the updates that a push is about to request.
     pub fn attempt(&mut self, wanted: &[(String, String)]) {
         wanted.iter().for_each(|wanted| *self.attempted.entry(wanted.clone()).or_default() += 1);
-        self.diary.extend(wanted.iter().map(|(name, value)| format!("{} pushes {name} to {value}", clock())));
+        self.activity.extend(wanted.iter().map(|(name, value)| format!("{} pushes {name} to {value}", clock())));
     }
 
     /// Records the results from the output of `git push --porcelain`.
@@ -80,7 +80,7 @@ impl Tries {
             let mut parts = line.split('\t');
             let (Some(flag), Some(refs)) = (parts.next(), parts.next()) else { continue };
             let Some((_, name)) = refs.split_once(':') else { continue };
-            self.diary.push(format!("{} hears of {name}: {line}", clock()));
+            self.activity.push(format!("{} hears of {name}: {line}", clock()));
             // git also says "deleted" of a ref that was never there; that is no transition.
             let existed = flag != "-" || self.accepted.iter().any(|(accepted, _)| accepted == name);
             if matches!(flag, " " | "+" | "-" | "*") && existed {
@@ -99,12 +99,12 @@ fn clock() -> String {
 }
 
 /// Describes a ref's history for a failure message.
-fn describe_history(git_dir: &Path, name: &str, told: &[Told], tries: &Tries) -> String {
-    let events = told.iter().filter(|event| event.name == name);
+fn describe_history(git_dir: &Path, name: &str, recorded: &[RefEvent], tries: &PushLog) -> String {
+    let events = recorded.iter().filter(|event| event.name == name);
     let events = events.map(|event| format!("told as {}: {} -> {}", event.sequence, event.before, event.after));
-    let diary = tries.diary.iter().filter(|line| line.contains(name)).cloned();
+    let activity = tries.activity.iter().filter(|line| line.contains(name)).cloned();
     let log = std::fs::read_to_string(git_dir.join("logs").join(name)).unwrap_or_else(|error| error.to_string());
-    format!("{}\nlog: {log}", events.chain(diary).collect::<Vec<_>>().join("\n"))
+    format!("{}\nlog: {log}", events.chain(activity).collect::<Vec<_>>().join("\n"))
 }
 
 /// Reads the refs of an idle repository.
@@ -134,10 +134,15 @@ pub fn path_to(git_dir: &Path, name: &str, value: &str) -> Vec<String> {
 }
 
 /// Describes a lost, invented, repeated or reordered update, if there is one.
-pub fn disagreement(git_dir: &Path, refs: &BTreeMap<String, String>, told: &[Told], tries: &Tries) -> Option<String> {
-    let mut chains: BTreeMap<&str, Vec<&Told>> = BTreeMap::new();
-    for (index, event) in told.iter().enumerate() {
-        if usize::try_from(event.sequence) != Ok(index + 1) || event.epoch != told[0].epoch {
+pub fn disagreement(
+    git_dir: &Path,
+    refs: &BTreeMap<String, String>,
+    recorded: &[RefEvent],
+    tries: &PushLog,
+) -> Option<String> {
+    let mut chains: BTreeMap<&str, Vec<&RefEvent>> = BTreeMap::new();
+    for (index, event) in recorded.iter().enumerate() {
+        if usize::try_from(event.sequence) != Ok(index + 1) || event.epoch != recorded[0].epoch {
             return Some(format!("number {} of epoch {} stands at place {index}", event.sequence, event.epoch));
         }
         chains.entry(&event.name).or_default().push(event);
@@ -169,14 +174,14 @@ pub fn disagreement(git_dir: &Path, refs: &BTreeMap<String, String>, told: &[Tol
         let mut event_path = vec![ZEROS.to_owned()];
         event_path.extend(chain.iter().map(|event| event.after.clone()));
         if !event_path.ends_with(&path_to(git_dir, name, disk)) {
-            return Some(format!("{name} went another way:\n{}", describe_history(git_dir, name, told, tries)));
+            return Some(format!("{name} went another way:\n{}", describe_history(git_dir, name, recorded, tries)));
         }
     }
     let happened: HashSet<(&str, &str)> =
-        told.iter().map(|event| (event.name.as_str(), event.after.as_str())).collect();
+        recorded.iter().map(|event| (event.name.as_str(), event.after.as_str())).collect();
     let missing = tries.accepted.iter().find(|(name, value)| !happened.contains(&(name.as_str(), value.as_str())));
     missing.map(|(name, value)| {
-        let history = describe_history(git_dir, name, told, tries);
+        let history = describe_history(git_dir, name, recorded, tries);
         format!("a client was told that {name} is at {value}, and nobody else was:\n{history}")
     })
 }

@@ -1,7 +1,6 @@
 //! Fixtures for surehook's tests and drill: PostgreSQL, git clients, a recording receiver, a fault proxy, an event
 //! audit, seeded randomness and polling. Setup failures panic. Not part of the product.
 
-pub mod dice;
 pub mod fault_proxy;
 pub mod git;
 pub mod ledger;
@@ -9,6 +8,7 @@ pub mod postgres;
 pub mod prerequisite;
 pub mod pusher;
 pub mod receiver;
+pub mod rng;
 mod server_thread;
 pub mod sshd;
 mod wait;

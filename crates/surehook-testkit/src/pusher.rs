@@ -6,9 +6,9 @@ use std::sync::Mutex;
 
 use tokio::sync::RwLockReadGuard;
 
-use crate::dice::Dice;
 use crate::git::{Checkout, Sandbox};
-use crate::ledger::{Tries, ZEROS};
+use crate::ledger::{PushLog, ZEROS};
+use crate::rng::SeededRng;
 
 /// The target and rules for a group of clients.
 pub trait Host: Sync {
@@ -19,7 +19,7 @@ pub trait Host: Sync {
     fn target(&self, number: usize) -> Target;
 
     /// The possible actions. Repeating one makes it more likely.
-    fn habits(&self) -> &[Habit];
+    fn actions(&self) -> &[PushAction];
 
     /// Whether branches may be deleted at any moment, also in pushes that do other things.
     fn deletes_freely(&self) -> bool {
@@ -56,7 +56,7 @@ pub struct Target {
 
 /// One action of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Habit {
+pub enum PushAction {
     /// Add a commit to one of its branches.
     StepForward,
     /// Force one of its branches to an older value or to something new.
@@ -78,19 +78,19 @@ pub enum Habit {
 }
 
 /// A realistic mix of actions, for a [`Host`] whose hook rejects `refs/heads/refused-*`.
-pub const HABITS_OF_PEOPLE: [Habit; 12] = [
-    Habit::StepForward,
-    Habit::StepForward,
-    Habit::StepForward,
-    Habit::Rewrite,
-    Habit::Delete,
-    Habit::DeleteAndMakeAgain,
-    Habit::Tag,
-    Habit::Many(12),
-    Habit::RefusedAtomic,
-    Habit::Refused,
-    Habit::MoveShared,
-    Habit::MoveShared,
+pub const TYPICAL_ACTIONS: [PushAction; 12] = [
+    PushAction::StepForward,
+    PushAction::StepForward,
+    PushAction::StepForward,
+    PushAction::Rewrite,
+    PushAction::Delete,
+    PushAction::DeleteAndMakeAgain,
+    PushAction::Tag,
+    PushAction::Many(12),
+    PushAction::RefusedAtomic,
+    PushAction::Refused,
+    PushAction::MoveShared,
+    PushAction::MoveShared,
 ];
 
 /// One client of one repository. Most branches are its own, one it shares with the others.
@@ -98,8 +98,8 @@ pub const HABITS_OF_PEOPLE: [Habit; 12] = [
 pub struct Pusher<'a, H> {
     host: &'a H,
     number: usize,
-    dice: Dice,
-    tries: &'a Mutex<Tries>,
+    rng: SeededRng,
+    tries: &'a Mutex<PushLog>,
     work: Checkout<'a>,
     tree: String,
     commits: usize,
@@ -112,31 +112,31 @@ type Change = (String, Option<String>, bool);
 
 impl<'a, H: Host> Pusher<'a, H> {
     /// A client with a work tree of its own in the sandbox.
-    pub async fn new(git: &'a Sandbox, host: &'a H, number: usize, dice: Dice, tries: &'a Mutex<Tries>) -> Self {
+    pub async fn new(git: &'a Sandbox, host: &'a H, number: usize, rng: SeededRng, tries: &'a Mutex<PushLog>) -> Self {
         let work = git.init(&format!("client-{number}")).await;
         let tree = work.ok(["write-tree"]).await;
-        Self { host, number, dice, tries, work, tree, commits: 0, tips: BTreeMap::new() }
+        Self { host, number, rng, tries, work, tree, commits: 0, tips: BTreeMap::new() }
     }
 
     /// Pushes until [`Host::is_over`].
-    pub async fn push_until_it_is_over(mut self) {
+    pub async fn push_until_stopped(mut self) {
         while !self.host.is_over() {
-            match *self.dice.pick(self.host.habits()) {
-                Habit::StepForward => self.step_forward().await,
-                Habit::Rewrite => self.rewrite().await,
-                Habit::Delete => self.delete().await,
-                Habit::DeleteAndMakeAgain => self.delete_and_make_again().await,
-                Habit::Tag => self.tag().await,
-                Habit::Many(refs) => self.many(refs).await,
-                Habit::RefusedAtomic => self.with_a_refused_one(&["--atomic"]).await,
-                Habit::Refused => self.with_a_refused_one(&[]).await,
-                Habit::MoveShared => self.move_the_shared_one().await,
+            match *self.rng.pick(self.host.actions()) {
+                PushAction::StepForward => self.step_forward().await,
+                PushAction::Rewrite => self.rewrite().await,
+                PushAction::Delete => self.delete().await,
+                PushAction::DeleteAndMakeAgain => self.delete_and_make_again().await,
+                PushAction::Tag => self.tag().await,
+                PushAction::Many(refs) => self.many(refs).await,
+                PushAction::RefusedAtomic => self.with_a_refused_one(&["--atomic"]).await,
+                PushAction::Refused => self.with_a_refused_one(&[]).await,
+                PushAction::MoveShared => self.move_the_shared_one().await,
             }
         }
     }
 
     fn branch(&mut self) -> String {
-        format!("refs/heads/client-{}/{}", self.number, self.dice.below(3))
+        format!("refs/heads/client-{}/{}", self.number, self.rng.below(3))
     }
 
     /// Creates a unique commit.
@@ -163,7 +163,7 @@ impl<'a, H: Host> Pusher<'a, H> {
         // Back to an older value, or to something new beside it.
         let older = self.tips.get(&branch).and_then(|tips| tips.first()).cloned();
         let value = match older {
-            Some(older) if self.dice.one_in(2) => older,
+            Some(older) if self.rng.one_in(2) => older,
             older => self.commit(older.as_ref()).await,
         };
         self.push(&[(branch, Some(value), true)], &[]).await;
@@ -188,14 +188,14 @@ impl<'a, H: Host> Pusher<'a, H> {
     }
 
     async fn tag(&mut self) {
-        let name = format!("client-{}-{}", self.number, self.dice.below(4));
+        let name = format!("client-{}-{}", self.number, self.rng.below(4));
         let commit = self.commit(None).await;
         let mut value = commit.clone();
-        if self.dice.one_in(2) {
+        if self.rng.one_in(2) {
             self.work.ok(["tag", "--force", "--annotate", "--message", "a tag", &name, &commit]).await;
             value = self.work.ok(["rev-parse", &format!("refs/tags/{name}")]).await;
         }
-        let gone = self.host.deletes_freely() && self.dice.one_in(4);
+        let gone = self.host.deletes_freely() && self.rng.one_in(4);
         self.push(&[(format!("refs/tags/{name}"), (!gone).then_some(value), true)], &[]).await;
     }
 
@@ -206,7 +206,7 @@ impl<'a, H: Host> Pusher<'a, H> {
             let name = format!("refs/heads/many-{}/{n}", self.number);
             // Where one ref is not there to be deleted, git does not push the others either.
             let exists = self.tips.get(&name).is_some_and(|tips| !tips.is_empty());
-            let gone = self.host.deletes_freely() && self.dice.one_in(4) && exists;
+            let gone = self.host.deletes_freely() && self.rng.one_in(4) && exists;
             changes.push((name, (!gone).then(|| commit.clone()), true));
         }
         self.push(&changes, &[]).await;
@@ -223,7 +223,7 @@ impl<'a, H: Host> Pusher<'a, H> {
     /// Races with the other clients, so some pushes are rejected for a stale old value.
     async fn move_the_shared_one(&mut self) {
         let commit = self.commit(None).await;
-        let gone = self.host.deletes_freely() && self.host.deletes_shared() && self.dice.one_in(8);
+        let gone = self.host.deletes_freely() && self.host.deletes_shared() && self.rng.one_in(8);
         self.push(&[("refs/heads/shared".into(), (!gone).then_some(commit), true)], &[]).await;
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_testkit::fault_proxy::FaultProxy;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -44,7 +44,7 @@ const REQUEST: &str = "POST / HTTP/1.1\r\nContent-Length: 2\r\nConnection: close
 
 #[tokio::test]
 async fn toxiproxy_api_applies_each_toxic_to_its_share_of_connections() {
-    let receiver = Receiver::start(|_| Answer::status(200)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
     let api = Api { server: FaultProxy::start().await.unwrap() };
     let upstream = receiver.url("").trim_start_matches("http://").trim_end_matches('/').to_owned();
     let proxy = json!({"name": "ci", "listen": "127.0.0.1:0", "upstream": upstream});

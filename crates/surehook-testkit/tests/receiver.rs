@@ -4,7 +4,7 @@ use std::{io::ErrorKind, time::Duration};
 
 use futures_util::FutureExt as _;
 use http_body_util::{BodyExt as _, Full};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -22,7 +22,8 @@ async fn exchange(receiver: &Receiver) -> std::io::Result<String> {
 
 #[tokio::test]
 async fn requests_are_recorded_verbatim_and_connections_are_reused() {
-    let receiver = Receiver::with_answers([Answer::status(202)], Answer::with_header(409, "X-Seen", "yes")).await;
+    let receiver =
+        Receiver::with_responses([MockResponse::status(202)], MockResponse::with_header(409, "X-Seen", "yes")).await;
     let mut stream = TcpStream::connect(receiver.address()).await.unwrap();
     let first = b"POST /a?b=%20 HTTP/1.1\r\nX-OdD: 1 \r\nx-odd: \xff\r\nContent-Length: 4\r\n\r\n\x00\r\n\xff";
     let second = b"PUT /c HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2;x=y\r\nde\r\n0\r\n\r\n";
@@ -45,8 +46,14 @@ async fn requests_are_recorded_verbatim_and_connections_are_reused() {
 
 #[tokio::test]
 async fn scripted_failures_behave_as_documented() {
-    let script = [Answer::Close, Answer::Reset, Answer::HalfHead, Answer::HalfBody { code: 200 }, Answer::Garbage];
-    let receiver = Receiver::with_answers(script, Answer::Hang).await;
+    let script = [
+        MockResponse::Close,
+        MockResponse::Reset,
+        MockResponse::HalfHead,
+        MockResponse::HalfBody { code: 200 },
+        MockResponse::Garbage,
+    ];
+    let receiver = Receiver::with_responses(script, MockResponse::Hang).await;
     assert_eq!(exchange(&receiver).await.unwrap(), "");
     assert_eq!(exchange(&receiver).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
     assert_eq!(exchange(&receiver).await.unwrap(), "HTTP/1.1 200 OK\r\nContent-Ty");
@@ -56,12 +63,12 @@ async fn scripted_failures_behave_as_documented() {
     let mut hanging = TcpStream::connect(receiver.address()).await.unwrap();
     hanging.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     receiver.wait_for(6).await;
-    receiver.answer_all(Answer::Endless);
+    receiver.respond_to_all(MockResponse::Endless);
     let mut stream = TcpStream::connect(receiver.address()).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut much = vec![0; 1 << 20];
     stream.read_exact(&mut much).await.unwrap();
-    receiver.answer_all(Answer::Drip { interval: Duration::from_millis(1) });
+    receiver.respond_to_all(MockResponse::Drip { interval: Duration::from_millis(1) });
     let mut stream = TcpStream::connect(receiver.address()).await.unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     let mut some = vec![0; 100];
@@ -86,7 +93,7 @@ async fn receiver_responds_while_the_test_thread_is_blocked() {
 #[tokio::test]
 async fn held_response_is_sent_only_after_its_release() {
     let release = CancellationToken::new();
-    let receiver = Receiver::with_answers([Answer::Garbage.held_until(&release)], Answer::Close).await;
+    let receiver = Receiver::with_responses([MockResponse::Garbage.held_until(&release)], MockResponse::Close).await;
     let mut held = TcpStream::connect(receiver.address()).await.unwrap();
     held.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     receiver.wait_for(1).await;
@@ -99,8 +106,8 @@ async fn held_response_is_sent_only_after_its_release() {
 #[tokio::test]
 async fn hyper_client_accepts_the_responses() {
     let receiver = Receiver::start(|request| match request.path.as_str() {
-        "/slow" => Answer::status(204).after(Duration::from_millis(20)),
-        _ => Answer::RedirectTo("http://elsewhere.test/".to_owned()),
+        "/slow" => MockResponse::status(204).after(Duration::from_millis(20)),
+        _ => MockResponse::RedirectTo("http://elsewhere.test/".to_owned()),
     })
     .await;
     let executor = hyper_util::rt::TokioExecutor::new();

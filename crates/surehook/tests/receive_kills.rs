@@ -13,8 +13,8 @@ use crate::receiver_world::{Request, SECRET, World, body, push};
 use crate::world::DEADLINE;
 use surehook::receiver::receiver_id;
 use surehook::receiver::store::{self, Changed};
-use surehook_testkit::dice::Dice;
 use surehook_testkit::eventually;
+use surehook_testkit::rng::SeededRng;
 use uuid::Uuid;
 
 /// Appends a line to the journal when it starts and when it ends.
@@ -112,7 +112,7 @@ impl Drop for SetOnDrop<'_> {
 }
 
 async fn kills(rounds: usize) {
-    let mut dice = Dice::from_environment();
+    let mut rng = SeededRng::from_environment();
     let world = World::new().await;
     let mut receiver = start(&world);
     let address = Mutex::new(receiver.address);
@@ -137,15 +137,15 @@ async fn kills(rounds: usize) {
         tokio::task::block_in_place(|| {
             tokio::runtime::Handle::current().block_on(async {
                 for _ in 0..rounds {
-                    let more = 2 + usize::try_from(dice.below(6)).unwrap();
+                    let more = 2 + usize::try_from(rng.below(6)).unwrap();
                     goal.fetch_add(more, Ordering::SeqCst);
                     // The last ones are on their way when the receiver dies.
-                    let wanted = goal.load(Ordering::SeqCst) - 1 - usize::try_from(dice.below(2)).unwrap();
+                    let wanted = goal.load(Ordering::SeqCst) - 1 - usize::try_from(rng.below(2)).unwrap();
                     eventually(DEADLINE, async || (accepted.load(Ordering::SeqCst) >= wanted).then_some(())).await;
-                    for _ in 0..dice.below(200_000) {
+                    for _ in 0..rng.below(200_000) {
                         std::hint::spin_loop();
                     }
-                    if dice.below(3) == 0 {
+                    if rng.below(3) == 0 {
                         kill_everything(&world, &mut receiver).await;
                         runners_killed_max += JOBS;
                     } else {

@@ -1,8 +1,8 @@
 //! The receiver of the forge-format endpoint: it records every request, behind a gate of its own.
 
 use bytes::Bytes;
-use surehook_testkit::dice::Dice;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+use surehook_testkit::rng::SeededRng;
 
 use super::gate::Gate;
 use crate::forge::Format;
@@ -17,10 +17,13 @@ pub(crate) struct ForgeReceiver {
 }
 
 impl ForgeReceiver {
-    pub(super) async fn start(format: Format, mut dice: Dice) -> std::io::Result<Self> {
-        let gate = Gate::open(dice.split()).await?;
+    pub(super) async fn start(format: Format, mut rng: SeededRng) -> std::io::Result<Self> {
+        let gate = Gate::open(rng.split()).await?;
         let receiver =
-            Receiver::start(move |_| if dice.one_in(LOST_ONE_IN) { Answer::Close } else { Answer::status(200) }).await;
+            Receiver::start(
+                move |_| if rng.one_in(LOST_ONE_IN) { MockResponse::Close } else { MockResponse::status(200) },
+            )
+            .await;
         gate.lead_to(&receiver.address().to_string());
         Ok(Self { format, gate, receiver })
     }

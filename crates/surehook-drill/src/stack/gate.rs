@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
-use surehook_testkit::dice::Dice;
 use surehook_testkit::receiver::{Request, read_request};
+use surehook_testkit::rng::SeededRng;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
@@ -47,7 +47,7 @@ struct Shared {
 struct State {
     upstream: String,
     fails: bool,
-    dice: Dice,
+    rng: SeededRng,
     passed: Passed,
     seen: HashSet<String>,
     statuses: HashMap<u16, usize>,
@@ -69,13 +69,13 @@ enum Fate {
 
 impl Gate {
     /// Opens on a free port; the receiver is set later.
-    pub async fn open(dice: Dice) -> std::io::Result<Self> {
+    pub async fn open(rng: SeededRng) -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let state = State {
             upstream: String::new(),
             fails: false,
-            dice,
+            rng,
             passed: Passed::default(),
             seen: HashSet::new(),
             statuses: HashMap::new(),
@@ -125,7 +125,7 @@ impl Shared {
         if !state.seen.insert(id) {
             state.passed.repeated += 1;
         }
-        let fate = match state.dice.below(20) {
+        let fate = match state.rng.below(20) {
             _ if !state.fails => Fate::Pass,
             0 => Fate::Status("503 Service Unavailable"),
             1 => Fate::Status("502 Bad Gateway"),

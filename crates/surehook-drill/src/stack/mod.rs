@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use parking_lot::Mutex;
-use surehook_testkit::dice::Dice;
 use surehook_testkit::git::Sandbox;
 use surehook_testkit::postgres::{Cluster, Settings, connect};
 use surehook_testkit::pusher::Target;
+use surehook_testkit::rng::SeededRng;
 use surehook_testkit::sshd::{self, SshServer};
 use tokio::sync::Mutex as AsyncMutex;
 
@@ -100,7 +100,7 @@ pub struct StackOptions<'a> {
 
 impl Stack {
     /// Starts everything.
-    pub async fn start(wanted: StackOptions<'_>, dice: Dice, say: impl Fn(&str)) -> anyhow::Result<Self> {
+    pub async fn start(wanted: StackOptions<'_>, rng: SeededRng, say: impl Fn(&str)) -> anyhow::Result<Self> {
         let StackOptions { against, surehook, scenario, shape, builtin_proxy } = wanted;
         let directory = tempfile::Builder::new().prefix("surehook-drill-").tempdir_in("/var/tmp");
         let directory = directory.context("cannot create a directory in /var/tmp")?;
@@ -120,7 +120,7 @@ impl Stack {
             let admin = connect(&cluster.url("postgres")).await;
             crate::store::create_database(&admin, name).await?;
         }
-        let gate = Gate::open(dice).await.context("cannot start the gateway")?;
+        let gate = Gate::open(rng).await.context("cannot start the gateway")?;
         let proxy = Proxy::start(&gate.address().to_string(), builtin_proxy, &say).await?;
         let ssh = (shape.imported > 0 && sshd::is_installed()).then(|| SshServer::start(&path.join("ssh")));
         ssh.iter().for_each(SshServer::allow_git_shell);
@@ -153,8 +153,13 @@ impl Stack {
     }
 
     /// Adds a second endpoint with a forge format and a ref filter.
-    pub(crate) async fn add_forge_endpoint(&mut self, format: Format, shape: &Shape, dice: Dice) -> anyhow::Result<()> {
-        let forge = ForgeReceiver::start(format, dice).await.context("cannot start the forge-format receiver")?;
+    pub(crate) async fn add_forge_endpoint(
+        &mut self,
+        format: Format,
+        shape: &Shape,
+        rng: SeededRng,
+    ) -> anyhow::Result<()> {
+        let forge = ForgeReceiver::start(format, rng).await.context("cannot start the forge-format receiver")?;
         let url = format!("http://{}/", forge.gate.address());
         let add =
             ["endpoint", "add", ENDPOINT, "--repo=*", "--url", &url, "--format", format.name(), "--allow-private"];

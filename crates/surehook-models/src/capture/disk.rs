@@ -14,7 +14,7 @@ pub struct Line {
     pub second: u8,
 }
 
-/// A position in a reflog. Mirrors `capture::reflog::Place`, in lines instead of bytes.
+/// A position in a reflog. Mirrors `capture::reflog::Position`, in lines instead of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Offset {
     /// The number of preceding lines.
@@ -98,7 +98,7 @@ impl Disk {
         log.lines.push(line);
     }
 
-    /// `capture::folder::write_high_water`: an older one never replaces a newer one of the same epoch.
+    /// `capture::directory::write_high_water`: an older one never replaces a newer one of the same epoch.
     pub fn write_high_water(&mut self, mark: HighWater) {
         if !self.mark.is_some_and(|there| there.epoch == mark.epoch && there.sequence >= mark.sequence) {
             self.mark = Some(mark);

@@ -117,7 +117,7 @@ pub enum Action {
     GitMovesRef(usize),
     /// SIGKILL for a git. A lock that it held is removed (`git::stale::clean`).
     KillGit(usize),
-    /// `Turns::take` begins a run, which reads the cursor (`store::announce::read_refs`).
+    /// `CaptureQueue::take` begins a run, which reads the cursor (`store::cursors::read_refs`).
     ReadRefs(usize),
     /// `snapshot::read_log`.
     ReadLog(usize),
@@ -135,7 +135,7 @@ pub enum Action {
     AcceptPushResponseLost(usize),
     /// The same, but the transaction rolls back after the reservation is written.
     AcceptPushRolledBack(usize),
-    /// `folder::write_high_water`, the last step of a run.
+    /// `directory::write_high_water`, the last step of a run.
     WriteHighWater(usize),
     /// A database failure aborts the capture.
     BreakOff(usize),

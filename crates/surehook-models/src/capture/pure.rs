@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use surehook::capture::reflog;
 use surehook::capture::transitions;
 pub use surehook::capture::transitions::Evidence;
-use surehook::capture::trim::{Told, keep_from};
+use surehook::capture::trim::{Removable, keep_from};
 
 use super::disk::{Line, Offset, Value};
 
@@ -73,7 +73,7 @@ pub fn derive(cursor: Cursor, disk: Value, log: Option<&[Line]>) -> Derived {
 /// Returns the number of leading lines that `trim` removes.
 pub fn lines_to_trim(cursor: Cursor, lines: &[Line]) -> usize {
     let bytes = bytes(lines);
-    let from = keep_from(&bytes, Told::Before(to_product(cursor.offset)), i64::MAX, KIND).unwrap_or(0);
+    let from = keep_from(&bytes, Removable::Before(to_product(cursor.offset)), i64::MAX, KIND).unwrap_or(0);
     usize::try_from(from).unwrap_or(0) / line_bytes()
 }
 
@@ -124,15 +124,15 @@ fn hash(line: Line) -> [u8; 32] {
     Sha256::digest(text(&line)).into()
 }
 
-fn to_product(offset: Offset) -> reflog::Place {
-    reflog::Place {
+fn to_product(offset: Offset) -> reflog::Position {
+    reflog::Position {
         offset: u64::from(offset.lines) * line_bytes() as u64,
         line_hash: offset.line.map(hash),
         birth_hash: offset.birth.map(hash),
     }
 }
 
-fn to_model(offset: reflog::Place, known: &[Line]) -> Offset {
+fn to_model(offset: reflog::Position, known: &[Line]) -> Offset {
     let find = |wanted: [u8; 32]| known.iter().copied().find(|line| hash(*line) == wanted);
     Offset {
         lines: u8::try_from(offset.offset / line_bytes() as u64).unwrap_or(u8::MAX),

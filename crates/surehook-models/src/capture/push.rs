@@ -7,7 +7,7 @@ use super::disk::{Line, Value};
 use super::run::{Capturer, Outcome};
 use super::{Action, CaptureModel, State};
 
-/// A waiting call of `Turns::take`.
+/// A waiting call of `CaptureQueue::take`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Turn {
     /// No capture has started since the call.

@@ -161,7 +161,7 @@ impl CaptureModel {
         if steps.iter().any(|step| step.evidence == Evidence::Unexplained) {
             state.capturers[index] = Capturer::Doubtful(cursor, steps);
         } else if steps.is_empty() {
-            // `store::announce::move_places`: only where the cursor has not moved meanwhile.
+            // `store::cursors::move_positions`: only where the cursor has not moved meanwhile.
             if let Some(offset) = moved
                 && state.database.cursor.seq == cursor.seq
             {

@@ -46,7 +46,7 @@ impl Bounds {
 /// The product's safeguards. Disabling one must violate a property.
 #[derive(Clone, Copy, Debug)]
 pub struct Guards {
-    /// `store::announce::advance_refs` moves a cursor only from where the steps begin.
+    /// `store::cursors::advance_refs` moves a cursor only from where the steps begin.
     pub cursor_check: bool,
     /// The cursor stays at the entry that produced its value, and never passes later, skipped entries.
     pub offset_stays: bool,
@@ -58,13 +58,13 @@ pub struct Guards {
     pub deletion_names_value: bool,
     /// `trim::keep_from` does not trim a reflog that has uncaptured entries.
     pub trim_only_captured: bool,
-    /// `Turns::take`: a capture satisfies only calls made before it started.
+    /// `CaptureQueue::take`: a capture satisfies only calls made before it started.
     pub turn_begins_after_call: bool,
     /// `accept_push` begins a new epoch where the high-water mark is ahead of the database.
     pub high_water: bool,
     /// `RefLock::acquire`: a deletion excludes other pushes to its ref until it is captured. Git inherits the lock.
     pub deletion_is_alone: bool,
-    /// `Announcer::capture_refs`: a deletion is refused if the capture before it left the ref unsettled.
+    /// `Capturer::capture_refs`: a deletion is refused if the capture before it left the ref unsettled.
     pub deletion_waits_for_settled: bool,
     /// `Backend::refs_at_risk`: while the note of an earlier deletion remains, a push to the ref waits for a capture.
     pub recreation_waits: bool,

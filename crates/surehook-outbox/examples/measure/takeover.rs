@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use surehook_outbox::store::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, Wake};
 use surehook_testkit::postgres::{self, Client};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{Result, WORKER, add_endpoint, enqueue, plain, start};
 
@@ -54,7 +54,7 @@ impl Drop for Process {
 }
 
 async fn once(url: &str, surehook: bool, signal: &str, name: &str, head_start: Duration) -> Result<Option<Duration>> {
-    let receiver = Receiver::with_answers([Answer::Hang], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([MockResponse::Hang], MockResponse::status(200)).await;
     let client = postgres::connect(url).await;
     if surehook {
         add_endpoint(&client, name, &receiver, DEADLINE).await?;

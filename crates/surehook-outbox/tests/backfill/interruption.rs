@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_outbox::store::endpoints;
-use surehook_outbox::store::jobs::{Backfill, Job, JobState, OnJob, Stepped, cancel, create_backfill, resume};
+use surehook_outbox::store::jobs::{Backfill, Job, JobOutcome, JobState, Stepped, cancel, create_backfill, resume};
 use uuid::Uuid;
 
 use super::fixture::all;
@@ -33,7 +33,7 @@ async fn cancelled_backfill_releases_live_events_and_can_be_resumed() {
         (2, 0),
         "the job has them; in a new lane nothing is older"
     );
-    assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), OnJob::Done(_)));
+    assert!(matches!(cancel(&outbox.database, job.job_id).await.unwrap(), JobOutcome::Done(_)));
     outbox.record_numbered(&["a"], 12, 13).await;
     assert!(matches!(outbox.step_once(&job).await, Stepped::Nothing { due_in: None }));
     assert_eq!((outbox.released().await, outbox.held().await), (5, 0));
@@ -43,7 +43,7 @@ async fn cancelled_backfill_releases_live_events_and_can_be_resumed() {
     assert_eq!((&enqueued["b"][..], &enqueued["c"][..]), (&[10, 11, 12][..], &[10, 11][..]));
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes WHERE ready_at IS NULL").await, 0);
 
-    let OnJob::Done(resumed) = resume(&outbox.database, job.job_id).await.unwrap() else { panic!("it can go on") };
+    let JobOutcome::Done(resumed) = resume(&outbox.database, job.job_id).await.unwrap() else { panic!("it can go on") };
     assert_eq!((resumed.state, resumed.items_done, resumed.items_total), (JobState::Running, 5, 20));
     outbox.record_numbered(&["b"], 13, 14).await;
     let done = outbox.run_to_completion(&job).await;
@@ -89,7 +89,7 @@ async fn removing_the_endpoint_cancels_its_backfill() {
     assert_eq!((ended.state, ended.items_done), (JobState::Cancelled, 5));
     assert_eq!((outbox.released().await, outbox.held().await), (0, 0));
     assert_eq!(outbox.enqueued(ci).await, all(&["a"], 5));
-    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), OnJob::Refused { .. }));
+    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), JobOutcome::Refused { .. }));
 }
 
 /// The step holds the job's row and waits for a lane when its session is cut off, as by a kill.

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use surehook_outbox::store::jobs::{Backfill, JobState, Stepped, add_with_backfill, cancel};
 use surehook_outbox::{NewEvent, enqueue, enqueue_many};
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fixture::{RATE, all, by_aggregate, new_endpoint};
 use crate::common::{DEADLINE, Outbox};
@@ -19,7 +19,7 @@ const BEGINNING: Timestamp = Timestamp::UNIX_EPOCH;
 async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
     const AGGREGATES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let outbox = Arc::new(Outbox::for_backfills().await);
-    let receiver = Receiver::with_answers([], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
     outbox.record_numbered(&AGGREGATES, 0, 30).await;
     let enough = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = AGGREGATES

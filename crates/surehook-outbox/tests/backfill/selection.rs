@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::store::endpoints;
 use surehook_outbox::store::jobs::{
-    Backfill, BackfillError, JobState, OnJob, Stepped, add_with_backfill, count_backfill, create_backfill, resume,
+    Backfill, BackfillError, JobOutcome, JobState, Stepped, add_with_backfill, count_backfill, create_backfill, resume,
 };
 use uuid::Uuid;
 
@@ -106,10 +106,12 @@ async fn invalid_backfill_is_rejected_without_changes() {
     assert!(matches!(create(ci, BEGINNING).await, BackfillError::Running(id) if id == job.job_id));
     outbox.sql.execute("UPDATE outbox_jobs SET state = 'cancelled', ended_at = now()", &[]).await.unwrap();
     let second = outbox.backfill(ci, BEGINNING).await;
-    let OnJob::Refused { why } = resume(&outbox.database, job.job_id).await.unwrap() else { panic!("two at once") };
+    let JobOutcome::Refused { why } = resume(&outbox.database, job.job_id).await.unwrap() else {
+        panic!("two at once")
+    };
     assert!(why.contains(&second.job_id.to_string()), "{why}");
     outbox.run_to_completion(&second).await;
-    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), OnJob::Done(_)));
+    assert!(matches!(resume(&outbox.database, job.job_id).await.unwrap(), JobOutcome::Done(_)));
     assert_eq!(outbox.run_to_completion(&job).await.items_done, 0);
     assert_eq!(outbox.enqueued(ci).await, all(&["a"], 2));
 

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::store::jobs::{
-    Backfill, BackfillError, Job, OnJob, Stepped, cancel, create_backfill, resume, step,
+    Backfill, BackfillError, Job, JobOutcome, Stepped, cancel, create_backfill, resume, step,
 };
 use uuid::Uuid;
 
@@ -67,7 +67,9 @@ async fn cancelled_backfill_pins_nothing_and_cannot_resume_after_retention() {
     cancel(&outbox.database, job.job_id).await.unwrap();
     outbox.turn().await;
     assert_eq!(expired_partitions(&outbox).await, Vec::<i32>::new());
-    let OnJob::Refused { why } = resume(&outbox.database, job.job_id).await.unwrap() else { panic!("weeks are gone") };
+    let JobOutcome::Refused { why } = resume(&outbox.database, job.job_id).await.unwrap() else {
+        panic!("weeks are gone")
+    };
     assert!(why.contains("retention has deleted"), "{why}");
     let Err(BackfillError::Removed { oldest }) = backfill(&outbox, late, 9).await else { panic!("weeks are gone") };
     assert!(oldest > weeks_ago(&outbox, 6).await, "{oldest}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_outbox::maintenance::retention::{self, RetentionSettings, Turn};
+use surehook_outbox::maintenance::retention::{self, RetentionSettings, RunSummary};
 use surehook_outbox::store::retention::pins::Pin;
 use surehook_outbox::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;
@@ -134,7 +134,7 @@ impl Outbox {
         )
     }
 
-    pub(crate) async fn turn(&self) -> Turn {
+    pub(crate) async fn turn(&self) -> RunSummary {
         turn(&self.database).await.unwrap()
     }
 
@@ -175,11 +175,11 @@ impl Outbox {
 
     pub(crate) async fn lag_s(&self) -> f64 {
         let session = self.database.session().await.unwrap();
-        surehook_outbox::store::retention::standing(&session).await.unwrap().lag_s
+        surehook_outbox::store::retention::read_status(&session).await.unwrap().lag_s
     }
 }
 
-pub(crate) async fn turn(database: &Database) -> Result<Turn, DatabaseError> {
+pub(crate) async fn turn(database: &Database) -> Result<RunSummary, DatabaseError> {
     let settings = RetentionSettings { every: Duration::from_secs(1), ..RetentionSettings::default() };
-    retention::turn(database, settings, &CancellationToken::new(), &|| ()).await
+    retention::run_once(database, settings, &CancellationToken::new(), &|| ()).await
 }

@@ -16,8 +16,8 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::dice::{Dice, fresh_seed};
 use crate::receiver::{Request, read_request};
+use crate::rng::{SeededRng, fresh_seed};
 use crate::server_thread::ServerThread;
 
 use carry::{Effect, Side, carry};
@@ -92,14 +92,14 @@ type Started = std::io::Result<(SocketAddr, JoinHandle<()>)>;
 
 /// Its connections end with it.
 async fn accept(listener: TcpListener, upstream: String, toxics: Arc<Mutex<BTreeMap<String, Toxic>>>) {
-    let mut dice = Dice::new(fresh_seed());
+    let mut rng = SeededRng::new(fresh_seed());
     let mut open = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((client, _)) = accepted else { continue };
                 let drawn: Vec<Toxic> = toxics.lock().values().copied().collect();
-                let drawn = drawn.into_iter().filter(|toxic| dice.below(1_000_000) < toxic.toxicity);
+                let drawn = drawn.into_iter().filter(|toxic| rng.below(1_000_000) < toxic.toxicity);
                 let effects = drawn.map(|toxic| (toxic.side, toxic.effect)).collect::<Vec<_>>();
                 let upstream = upstream.clone();
                 open.spawn(async move { carry(client, &upstream, &effects).await });

@@ -226,7 +226,7 @@ impl Cluster {
         self.resume().await;
     }
 
-    /// Suspends the server and its backends until [`Cluster::go_on`]. Connections stay open.
+    /// Suspends the server and its backends until [`Cluster::unpause`]. Connections stay open.
     pub fn pause(&self) {
         let postmaster = self.pid().expect("the server runs");
         // The postmaster first: from then on it starts no other process.
@@ -235,7 +235,7 @@ impl Cluster {
     }
 
     /// Resumes the processes that [`Cluster::pause`] suspended, one at a time.
-    pub async fn go_on(&self) {
+    pub async fn unpause(&self) {
         for process in self.children().into_iter().chain(self.pid()) {
             self.signal_one(process, rustix::process::Signal::CONT);
             simulate_delay(BETWEEN_BACKENDS).await;
@@ -256,7 +256,7 @@ impl Cluster {
     }
 
     /// Terminates every connection to `database`.
-    pub async fn cut_sessions(&self, database: &str) {
+    pub async fn terminate_connections(&self, database: &str) {
         let admin = connect(&self.url("postgres")).await;
         admin
             .execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1", &[&database])

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 pub use request::Request;
-pub use response::Answer;
+pub use response::MockResponse;
 
 use crate::server_thread::ServerThread;
 use response::Connection;
@@ -46,7 +46,7 @@ pub fn reserve_port() -> (TcpSocket, SocketAddr) {
     (socket, address)
 }
 
-type Script = Box<dyn FnMut(&Request) -> Answer + Send>;
+type Script = Box<dyn FnMut(&Request) -> MockResponse + Send>;
 
 /// A receiver that runs on its own thread. Dropping it closes the port and every connection.
 #[derive(Debug)]
@@ -73,12 +73,12 @@ impl std::fmt::Debug for Shared {
 
 impl Receiver {
     /// Starts on a free port. `script` chooses each response, in order of arrival.
-    pub async fn start(script: impl FnMut(&Request) -> Answer + Send + 'static) -> Self {
+    pub async fn start(script: impl FnMut(&Request) -> MockResponse + Send + 'static) -> Self {
         Self::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), script).await
     }
 
     /// Starts at a given address, for example one from [`reserve_port`].
-    pub async fn start_at(address: SocketAddr, script: impl FnMut(&Request) -> Answer + Send + 'static) -> Self {
+    pub async fn start_at(address: SocketAddr, script: impl FnMut(&Request) -> MockResponse + Send + 'static) -> Self {
         let listener = TcpListener::bind(address).await.expect("the receiver's port");
         let address = listener.local_addr().expect("the receiver's address");
         let shared = Arc::new(Shared {
@@ -95,23 +95,23 @@ impl Receiver {
     }
 
     /// Starts with one response per request, and uses `after` once they run out.
-    pub async fn with_answers(responses: impl IntoIterator<Item = Answer>, after: Answer) -> Self {
-        let mut responses: VecDeque<Answer> = responses.into_iter().collect();
+    pub async fn with_responses(responses: impl IntoIterator<Item = MockResponse>, after: MockResponse) -> Self {
+        let mut responses: VecDeque<MockResponse> = responses.into_iter().collect();
         Self::start(move |_| responses.pop_front().unwrap_or_else(|| after.clone())).await
     }
 
     /// Starts with 200 for everything.
     pub async fn accepting() -> Self {
-        Self::start(|_| Answer::status(200)).await
+        Self::start(|_| MockResponse::status(200)).await
     }
 
     /// Replaces the script.
-    pub fn set_script(&self, script: impl FnMut(&Request) -> Answer + Send + 'static) {
+    pub fn set_script(&self, script: impl FnMut(&Request) -> MockResponse + Send + 'static) {
         *self.shared.script.lock() = Box::new(script);
     }
 
     /// Uses this response for all further requests.
-    pub fn answer_all(&self, response: Answer) {
+    pub fn respond_to_all(&self, response: MockResponse) {
         self.set_script(move |_| response.clone());
     }
 

@@ -13,7 +13,7 @@ use crate::wait::simulate_delay;
 
 /// The receiver's reaction to a recorded request.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum MockResponse {
     /// A valid response with a content length. The connection stays open.
     Status {
         /// The status code.
@@ -46,9 +46,9 @@ pub enum Answer {
     /// Sends bytes that are not HTTP, then closes.
     Garbage,
     /// Waits, then gives the inner response.
-    Delay(Duration, Box<Answer>),
+    Delay(Duration, Box<MockResponse>),
     /// Waits until the token is cancelled, then gives the inner response.
-    Held(CancellationToken, Box<Answer>),
+    Held(CancellationToken, Box<MockResponse>),
     /// 302 to this URL.
     RedirectTo(String),
 }
@@ -71,7 +71,7 @@ impl Connection {
     }
 }
 
-impl Answer {
+impl MockResponse {
     /// This status, no further headers, an empty body.
     pub fn status(code: u16) -> Self {
         Self::Status { code, headers: Vec::new(), body: Vec::new() }

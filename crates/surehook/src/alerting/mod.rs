@@ -6,7 +6,7 @@ pub mod watchdog;
 use std::time::Duration;
 
 use surehook_outbox::internal::LogThrottle;
-use surehook_outbox::supervision::liveness::Beat;
+use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +21,7 @@ pub async fn run(
     wake: Wake,
     node: String,
     config: AlertsConfig,
-    beat: Beat,
+    beat: LoopLiveness,
     stop: CancellationToken,
 ) {
     let mut failures = LogThrottle::default();
@@ -47,7 +47,7 @@ pub async fn run(
             }
             Err(_) => {}
         }
-        beat.rest();
+        beat.mark_idle();
         stop.run_until_cancelled(tokio::time::sleep(every)).await;
     }
 }

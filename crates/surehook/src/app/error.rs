@@ -95,19 +95,19 @@ impl From<DatabaseError> for AppError {
         if let Some(remedy) = error.remedy() {
             return Self::unavailable(error.to_string()).hint(remedy);
         }
-        if error.is_about_values() {
+        if error.is_data_error() {
             return Self::invalid(error.to_string()).hint("Correct the value and try again.");
         }
         let hint = match &error {
             DatabaseError::Url(_) => "Correct --database-url or SUREHOOK_DATABASE_URL.",
             DatabaseError::MigrationChanged { .. } => "Use the build that created this database, or another database.",
             DatabaseError::Unsuitable(_) => "Correct that, and try again.",
-            error if error.is_of_an_unknown_pooler() => {
+            error if error.is_undeclared_pooler() => {
                 "Pass --pooler transaction (or set SUREHOOK_POOLER=transaction, or pooler = \"transaction\" under [database] in \
                  the configuration file), or connect to PostgreSQL directly."
             }
-            error if error.is_away() => {
-                "Check that PostgreSQL is running, and check --database-url and the PG* variables. See docs/databases.md."
+            error if error.is_unavailable() => {
+                "Check that PostgreSQL is running, and check --database-url and the PG* variables. See docs/guides/databases.md."
             }
             _ => "Try again. If the error persists, report it together with PostgreSQL's log.",
         };

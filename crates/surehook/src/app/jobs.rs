@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub(crate) use surehook_outbox::store::jobs::JobState;
-use surehook_outbox::store::jobs::{self, Job, JobKind, OnJob, Stepped};
+use surehook_outbox::store::jobs::{self, Job, JobKind, JobOutcome, Stepped};
 use surehook_outbox::store::operate::DeadLetterReason;
 use surehook_outbox::store::workers;
 use utoipa::ToSchema;
@@ -175,15 +175,15 @@ pub(super) fn rate(requested: Option<i32>) -> Result<i32, AppError> {
     }
 }
 
-fn changed(job_id: Uuid, outcome: OnJob, rule: &str) -> Result<JobView, AppError> {
+fn changed(job_id: Uuid, outcome: JobOutcome, rule: &str) -> Result<JobView, AppError> {
     match outcome {
-        OnJob::Done(job) => Ok((*job).into()),
-        OnJob::AlreadySo(job) => {
+        JobOutcome::Done(job) => Ok((*job).into()),
+        JobOutcome::AlreadySo(job) => {
             Err(AppError::conflict(format!("The state of job {job_id} is {}.", job.state)).hint(rule))
         }
-        OnJob::Refused { why } => Err(AppError::conflict(format!("Job {job_id} cannot continue: {why}."))
+        JobOutcome::Refused { why } => Err(AppError::conflict(format!("Job {job_id} cannot continue: {why}."))
             .hint("To start a new one, see: surehook endpoint backfill --help")),
-        OnJob::Unknown => Err(not_found(job_id)),
+        JobOutcome::Unknown => Err(not_found(job_id)),
     }
 }
 

@@ -68,7 +68,7 @@ impl App {
 
     /// Notifies workers that something has become due. A failure only delays the work until their next poll.
     async fn wake_workers(&self) {
-        if let Err(error) = notifications::tell(&self.database).await {
+        if let Err(error) = notifications::notify(&self.database).await {
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot notify workers");
         }
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::store::jobs::{NewReplay, create_replay_of_cause};
 use surehook_outbox::store::operate::{
-    self, DeadLetterCount, DeadLetterReason, DeadLetterSelection, HowToReplay, Replayed,
+    self, DeadLetterCount, DeadLetterReason, DeadLetterSelection, ReplaySettings, Replayed,
 };
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -26,7 +26,7 @@ pub(crate) struct ReplayOptions {
     pub(crate) new_id: bool,
 }
 
-impl From<&ReplayOptions> for HowToReplay {
+impl From<&ReplayOptions> for ReplaySettings {
     fn from(options: &ReplayOptions) -> Self {
         Self { subject_of: (!options.force).then_some(subject_of), new_id: options.new_id }
     }
@@ -107,7 +107,7 @@ impl From<DeadLetterCount> for DeadLetterGroup {
 /// Queues a dead letter again.
 pub(crate) async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedReplay, AppError> {
     let change = async {
-        let outcome = operate::replay(&app.database, id, &HowToReplay::from(&options)).await?;
+        let outcome = operate::replay(&app.database, id, &ReplaySettings::from(&options)).await?;
 
         queued(id, outcome, "dlq replay", &options)?.ok_or_else(|| dead_letters::not_found(id))
     };
@@ -119,7 +119,7 @@ pub(crate) async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<Q
 /// Queues a published, skipped or failed delivery again.
 pub(crate) async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
     let change = async {
-        let outcome = operate::redeliver(&app.database, id, &HowToReplay::from(&options)).await?;
+        let outcome = operate::redeliver(&app.database, id, &ReplaySettings::from(&options)).await?;
 
         queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| deliveries::not_found(id))
     };
@@ -148,7 +148,7 @@ pub(crate) async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPrev
     let filter = DeadLetterSelection::new(&request.filter.resolve_bulk(app).await?, request.filter.cause.as_deref());
     let counts = operate::count_selected(&app.database.session().await?, &filter).await?;
     let preview =
-        operate::preview_replay(&app.database, &filter, HowToReplay::from(&request.options).subject_of).await?;
+        operate::preview_replay(&app.database, &filter, ReplaySettings::from(&request.options).subject_of).await?;
     Ok(ReplayPreview {
         dry_run: true,
         letters: counts.iter().map(|group| group.letters).sum(),

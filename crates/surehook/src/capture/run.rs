@@ -254,7 +254,7 @@ fn is_data_error(error: &CaptureError) -> bool {
     let of_the_server = |code: &str| ["25", "53", "57", "58", "XX"].iter().any(|class| code.starts_with(class));
     match error {
         CaptureError::Database(error) => {
-            !error.is_away()
+            !error.is_unavailable()
                 && !store::is_contention(error)
                 && error.sqlstate() != Some(FORMAT_NOT_RENDERED)
                 && !error.sqlstate().is_some_and(of_the_server)

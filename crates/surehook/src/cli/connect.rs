@@ -163,7 +163,7 @@ pub(super) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
         let name = if is_inline_secret(&name) { "(the setting must be a path, not the key)" } else { &*name };
         CliError::new(
             format!("Cannot read the master key file {name}: {error}."),
-            "Check master_key_file, SUREHOOK_MASTER_KEY_FILE or --master-key-file. See docs/encryption.md.",
+            "Check master_key_file, SUREHOOK_MASTER_KEY_FILE or --master-key-file. See docs/guides/encryption.md.",
         )
     })
 }

@@ -55,7 +55,7 @@ impl From<SettingsError> for CliError {
     fn from(error: SettingsError) -> Self {
         Self::new(
             format!("Invalid database connection settings: {error}."),
-            "Correct --database-url, SUREHOOK_DATABASE_URL, database.url or the PG* variables. See docs/databases.md.",
+            "Correct --database-url, SUREHOOK_DATABASE_URL, database.url or the PG* variables. See docs/guides/databases.md.",
         )
     }
 }

@@ -16,7 +16,7 @@ use crate::postgres::Role;
 #[command(after_help = "Examples:\n  \
     surehook migrate --database-url postgres://surehook@db/shop --schema surehook\n  \
     surehook migrate --print --schema surehook > surehook.sql\n\n\
-    Every other command also applies pending migrations. See docs/installation.md.")]
+    Every other command also applies pending migrations. See docs/guides/outbox.md#migrations.")]
 pub struct MigrateArgs {
     /// Print an SQL script and change nothing: the pending migrations with --database-url, otherwise all of them
     #[arg(long)]

@@ -152,7 +152,7 @@ pub(super) async fn demo(globals: Globals, args: DemoArgs) -> Result<ExitCode, C
 
 /// The watchdog's settings, if it is enabled.
 fn watchdog(connected: &Connected, config: &Config) -> Result<Option<WatchdogSettings>, CliError> {
-    let wrong = |message: String| CliError::new(format!("{message}."), "See docs/configuration.md#watchdog.");
+    let wrong = |message: String| CliError::new(format!("{message}."), "See docs/reference/configuration.md#watchdog.");
     let Some(to) = config.watchdog.direct().map_err(wrong)? else { return Ok(None) };
     Ok(Some(WatchdogSettings { to, database: connected.another(1)? }))
 }
@@ -255,7 +255,7 @@ impl From<ServeError> for CliError {
             ServeError::Database(error) => error.into(),
             ServeError::Storage(error) => error.into(),
             ServeError::Listen { ref source, .. } if source.kind() == std::io::ErrorKind::InvalidData => {
-                Self::new(format!("{error}."), "See docs/network.md#tls.")
+                Self::new(format!("{error}."), "See docs/guides/network.md#tls.")
             }
             ServeError::Listen { .. } => Self::new(
                 format!("{error}."),

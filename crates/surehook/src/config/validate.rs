@@ -65,7 +65,7 @@ fn check_minimums(config: &Config) -> Result<(), String> {
 
 fn check_alerts(config: &Config) -> Result<(), &'static str> {
     if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
-        return Err("alerts.mute contains an unknown alert kind; see docs/alerts.md#alert-kinds");
+        return Err("alerts.mute contains an unknown alert kind; see docs/guides/alerts.md#alert-kinds");
     }
     if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {
         return Err("alerts.runbook_url must be a URL");

@@ -133,7 +133,7 @@ async fn record(shared: &Shared, webhook_id: &str, push: &Push, body: &[u8]) -> 
             ([(X_WEBHOOK_DUPLICATE, "true")], respond(StatusCode::CONFLICT, body)).into_response()
         }
         // A read-only, full or locked database is temporary, so ask for a retry.
-        Ok(Err(error)) if !error.is_about_values() => {
+        Ok(Err(error)) if !error.is_data_error() => {
             tracing::warn!(
                 webhook_id,
                 error = &error as &dyn std::error::Error,

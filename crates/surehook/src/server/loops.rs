@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use surehook_outbox::admin::jobs::{self, JobSettings};
 use surehook_outbox::maintenance::{retention, sweep};
-use surehook_outbox::supervision::loops::{Loops, Pulse};
-use surehook_outbox::worker::notifications::{self, NewsObserver};
-use surehook_outbox::{Database, Pulse as Liveness, Wake};
+use surehook_outbox::supervision::loops::{LoopProgress, Loops};
+use surehook_outbox::worker::notifications::{self, ListenerObserver};
+use surehook_outbox::{Database, Liveness, Wake};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -38,7 +38,7 @@ impl Supervisor {
         &self,
         name: &'static str,
         stall_timeout: Option<Duration>,
-        start: impl Fn(Pulse, CancellationToken) -> Run + Send + Sync + 'static,
+        start: impl Fn(LoopProgress, CancellationToken) -> Run + Send + Sync + 'static,
     ) where
         Run: Future<Output = ()> + Send + 'static,
     {
@@ -62,7 +62,7 @@ impl Supervisor {
         self.supervise("sweep", Some(STALL_TIMEOUT), move |progress, stop| sweep::run(swept.clone(), progress, stop));
         let (removed, settings) = (database.clone(), config.retention());
         self.supervise("retention", Some(STALL_TIMEOUT), move |progress, stop| {
-            retention::run(removed.clone(), settings, stop, move || progress.works())
+            retention::run(removed.clone(), settings, stop, move || progress.mark_busy())
         });
         let counted = database.clone();
         self.supervise("statistics", Some(STALL_TIMEOUT), move |progress, stop| {
@@ -70,7 +70,7 @@ impl Supervisor {
         });
         if config.worker.notify {
             let (listened, woken, observed) = (database.clone(), wake.clone(), metrics.clone());
-            let observer: NewsObserver = Arc::new(move |seen| observed.observe_news(seen));
+            let observer: ListenerObserver = Arc::new(move |seen| observed.observe_news(seen));
             self.supervise("news", None, move |_, stop| {
                 notifications::run(listened.clone(), woken.clone(), Some(Arc::clone(&observer)), stop)
             });

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use axum::Router;
 use surehook_outbox::admin::jobs::JobSettings;
-use surehook_outbox::{Database, DatabaseError, KeptWorker, Loops, Pulse, Subscribers, Wake, WorkerSettings};
+use surehook_outbox::{Database, DatabaseError, Liveness, Loops, Subscribers, SupervisedWorker, Wake, WorkerSettings};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -106,18 +106,18 @@ pub struct Server {
 
 /// The parts that `serve` and `worker` share: workers, background loops and metrics.
 struct Engine {
-    workers: Vec<KeptWorker>,
+    workers: Vec<SupervisedWorker>,
     wake: Wake,
     metrics: Metrics,
     supervisor: Supervisor,
-    liveness: Pulse,
+    liveness: Liveness,
     ready: Arc<AtomicBool>,
     watchdog: Option<WatchdogThread>,
 }
 
 impl Engine {
     fn start(database: &Database, config: &Config, watchdog: Option<WatchdogSettings>) -> Result<Self, ServeError> {
-        let liveness = Pulse::default();
+        let liveness = Liveness::default();
         let metrics = Metrics::new(liveness.clone())?;
         let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
         let node = format!("{} (process {})", crate::config::node_name(), std::process::id());
@@ -138,7 +138,7 @@ impl Engine {
         };
         let counted = metrics.clone();
         let loops = Loops::new(Arc::new(move |name| counted.observe_restart(name)));
-        let start = |_| KeptWorker::start(database.clone(), settings.clone(), wake.clone(), loops.clone());
+        let start = |_| SupervisedWorker::start(database.clone(), settings.clone(), wake.clone(), loops.clone());
         let workers = (0..config.worker.count).map(start).collect();
         let supervisor = Supervisor { loops: loops.clone(), tasks: TaskTracker::new(), stop: CancellationToken::new() };
         let observed = metrics.clone();

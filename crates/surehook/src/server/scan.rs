@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use surehook_outbox::supervision::liveness::Beat;
+use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -23,7 +23,7 @@ pub(super) struct Scan {
     pub(super) storage: Storage,
     pub(super) database: Database,
     pub(super) drift: Drift,
-    pub(super) beat: Beat,
+    pub(super) beat: LoopLiveness,
 }
 
 type ScanResults = Vec<(Uuid, Result<Captured, CaptureError>)>;
@@ -53,7 +53,7 @@ impl Scan {
                 break;
             }
         }
-        self.beat.rest();
+        self.beat.mark_idle();
     }
 
     /// An unavailable storage raises one alert, not one per repository.

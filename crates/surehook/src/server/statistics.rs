@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use surehook_outbox::store::history::statistics::roll_up;
-use surehook_outbox::supervision::loops::Pulse;
+use surehook_outbox::supervision::loops::LoopProgress;
 use surehook_outbox::{Database, error_chain};
 use tokio_util::sync::CancellationToken;
 
 /// Also the interval between samples of the backlog.
 const EVERY: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(database: Database, progress: Pulse, stop: CancellationToken) {
+pub(super) async fn run(database: Database, progress: LoopProgress, stop: CancellationToken) {
     let mut is_failing = false;
     let repeat = async {
         loop {
-            progress.works();
+            progress.mark_busy();
             let result = roll_up(&database).await;
-            progress.rests();
+            progress.mark_idle();
             if let (Err(error), false) = (&result, is_failing) {
                 tracing::warn!(error = %error_chain(error), "cannot roll up statistics; retrying");
             }

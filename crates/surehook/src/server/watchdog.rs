@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use surehook_outbox::http::direct::Direct;
-use surehook_outbox::supervision::liveness::Beat;
-use surehook_outbox::{Database, Pulse};
+use surehook_outbox::supervision::liveness::LoopLiveness;
+use surehook_outbox::{Database, Liveness};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::alerting::watchdog::Watchdog;
@@ -31,7 +31,7 @@ impl WatchdogThread {
     pub(super) fn start(
         settings: WatchdogSettings,
         config: &Config,
-        liveness: &Pulse,
+        liveness: &Liveness,
         metrics: &Metrics,
         stop: &CancellationToken,
     ) -> std::io::Result<Self> {
@@ -64,10 +64,10 @@ impl WatchdogThread {
 }
 
 /// Shows that the runtime runs its tasks.
-pub(super) async fn runtime_heartbeat(beat: Beat, stop: CancellationToken) {
+pub(super) async fn runtime_heartbeat(beat: LoopLiveness, stop: CancellationToken) {
     while !stop.is_cancelled() {
         beat.beat();
         stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1))).await;
     }
-    beat.rest();
+    beat.mark_idle();
 }

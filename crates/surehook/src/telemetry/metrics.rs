@@ -8,11 +8,11 @@ use prometheus::{
     Encoder, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use surehook_outbox::Pulse;
+use surehook_outbox::Liveness;
 use surehook_outbox::store::jobs::JobKind;
-use surehook_outbox::store::upkeep::{Bloat, Gauges};
-use surehook_outbox::worker::AttemptSeen;
-use surehook_outbox::worker::notifications::NewsSeen;
+use surehook_outbox::store::maintenance::{Bloat, Gauges};
+use surehook_outbox::worker::ObservedAttempt;
+use surehook_outbox::worker::notifications::ListenerState;
 
 use super::remotes::{PollResult, poll_counter};
 use crate::model::maintenance::{Ended, Task};
@@ -75,7 +75,7 @@ pub struct Metrics {
     listening: IntGauge,
     reconnects: IntCounter,
     auth_failures: IntCounter,
-    liveness: Pulse,
+    liveness: Liveness,
     watchdog: Counts,
     job_items: IntCounterVec,
     polls: IntCounterVec,
@@ -83,7 +83,7 @@ pub struct Metrics {
 
 impl Metrics {
     /// Creates the counters at zero. Loop ages are read from `pulse`.
-    pub fn new(liveness: Pulse) -> Result<Self, prometheus::Error> {
+    pub fn new(liveness: Liveness) -> Result<Self, prometheus::Error> {
         let attempts = IntCounterVec::new(
             Opts::new("surehook_attempts_total", "Delivery attempts by this process, by outcome."),
             &["outcome"],
@@ -153,7 +153,7 @@ impl Metrics {
     }
 
     /// Counts an attempt.
-    pub fn observe(&self, seen: &AttemptSeen) {
+    pub fn observe(&self, seen: &ObservedAttempt) {
         self.attempts.with_label_values(&[seen.outcome.as_str()]).inc();
         self.durations.observe(seen.duration.as_secs_f64());
     }
@@ -173,9 +173,9 @@ impl Metrics {
     }
 
     /// Records the state of the LISTEN connection.
-    pub fn observe_news(&self, seen: NewsSeen) {
-        self.listening.set(i64::from(seen != NewsSeen::Deaf));
-        if seen == (NewsSeen::Listening { again: true }) {
+    pub fn observe_news(&self, seen: ListenerState) {
+        self.listening.set(i64::from(seen != ListenerState::Deaf));
+        if seen == (ListenerState::Listening { again: true }) {
             self.reconnects.inc();
         }
     }

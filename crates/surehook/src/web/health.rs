@@ -9,8 +9,8 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use surehook_outbox::store::{endpoint_gauges, retention, upkeep};
-use surehook_outbox::{Database, DatabaseError, Loops, Pulse};
+use surehook_outbox::store::{endpoint_gauges, maintenance, retention};
+use surehook_outbox::{Database, DatabaseError, Liveness, Loops};
 
 use crate::store::{alerts, remotes, watches};
 use crate::telemetry::endpoints;
@@ -28,7 +28,7 @@ pub(crate) struct Health {
     pub(crate) database: Database,
     pub(crate) metrics: Metrics,
     pub(crate) loops: Loops,
-    pub(crate) liveness: Pulse,
+    pub(crate) liveness: Liveness,
     /// The most endpoints that get their own metrics.
     pub(crate) endpoints_max: u16,
     /// False during shutdown.
@@ -57,7 +57,7 @@ async fn ready(State(health): State<Health>) -> Response {
     let failures = health.liveness.failures().into_iter();
     let failures: String =
         failures.map(|failure| format!("the {} loop keeps failing: {}\n", failure.name, failure.cause)).collect();
-    match with_timeout(async || upkeep::ping(&health.database.session().await?).await).await {
+    match with_timeout(async || maintenance::ping(&health.database.session().await?).await).await {
         Ok(()) if !failures.is_empty() => (StatusCode::SERVICE_UNAVAILABLE, failures).into_response(),
         Ok(()) => format!("ready\n{}", down.iter().map(named).collect::<String>()).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
@@ -67,9 +67,9 @@ async fn ready(State(health): State<Health>) -> Response {
 async fn metrics(State(health): State<Health>) -> Response {
     let read = async || {
         let session = health.database.session().await?;
-        let held = retention::held_weeks(&session).await?;
-        let lag_s = retention::standing(&session).await?.lag_s;
-        let (gauges, bloat) = (upkeep::gauges(&session).await?, upkeep::bloat(&session, &BUSY_TABLES).await?);
+        let held = retention::count_pinned(&session).await?;
+        let lag_s = retention::read_status(&session).await?.lag_s;
+        let (gauges, bloat) = (maintenance::gauges(&session).await?, maintenance::bloat(&session, &BUSY_TABLES).await?);
         let sources = (watches::gauges(&session).await?, remotes::polls::gauges(&session).await?);
         let per_endpoint = endpoint_gauges::read(&session, health.endpoints_max).await?;
         Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, sources, per_endpoint))

@@ -39,7 +39,7 @@ async fn compare_with_git(seed: u64, hash: &str) {
         for _ in 0..5 {
             history.commit().await;
         }
-        let (branch, after) = (*history.dice.pick(&["main", "a", "z"]), history.commits.last().unwrap());
+        let (branch, after) = (*history.rng.pick(&["main", "a", "z"]), history.commits.last().unwrap());
         work.ok(["push", &url, &format!("+{after}:refs/heads/{branch}")]).await;
         let event = latest(&world, branch).await;
         // Subtracted here because `git log A..B` can overshoot when dates are skewed.

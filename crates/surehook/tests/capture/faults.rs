@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use surehook::capture::announce::{AnnounceError, Announced, Announcer};
+use surehook::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook::payload::native::event_id;
 use surehook::store::repositories::RepositoryState;
 
@@ -25,8 +25,8 @@ async fn rolled_back_capture_is_repeated_with_the_same_event_id() {
              FOR EACH ROW EXECUTE FUNCTION refuse()",
         )
         .await;
-    let error = must_be_send(world.capturer.announce(repo.id)).await.unwrap_err();
-    assert!(matches!(error, AnnounceError::Database(_)), "{error}");
+    let error = must_be_send(world.capturer.capture(repo.id)).await.unwrap_err();
+    assert!(matches!(error, CaptureError::Database(_)), "{error}");
     assert_eq!(world.events(&repo).await.len(), 0);
     assert_eq!(world.row(&repo).await.last_sequence, 0);
     world.execute("DROP TRIGGER refuse ON repositories").await;
@@ -44,7 +44,7 @@ async fn cancelled_captures_lose_no_ref_update() {
     for round in 0..12_u64 {
         work.commit("file", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
-        let capture = world.capturer.announce(repo.id);
+        let capture = world.capturer.capture(repo.id);
         let _ = tokio::time::timeout(Duration::from_millis(round * 2), capture).await;
     }
     world.capture(&repo).await;
@@ -63,8 +63,8 @@ async fn concurrent_captures_record_each_ref_update_once() {
     for round in 0..15 {
         work.commit("file", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main", &format!("HEAD:refs/heads/b{round}")]).await;
-        let capture = async |capturer: &Announcer| capturer.announce(repo.id).await.unwrap();
-        let (a, b, c): (Announced, Announced, Announced) =
+        let capture = async |capturer: &Capturer| capturer.capture(repo.id).await.unwrap();
+        let (a, b, c): (Captured, Captured, Captured) =
             tokio::join!(capture(&world.capturer), capture(&other), capture(&other));
         // Calls that shared a run have the same outcome.
         recorded += a.events + b.events.max(c.events);
@@ -166,8 +166,8 @@ async fn a_mass_disappearance_is_held_until_it_is_confirmed() {
     work.ok(push("HEAD")).await;
     world.capture(&repo).await;
     work.ok(push("")).await;
-    let held = world.capturer.announce(repo.id).await.unwrap_err();
-    assert!(matches!(held, AnnounceError::Held(_)), "{held}");
+    let held = world.capturer.capture(repo.id).await.unwrap_err();
+    assert!(matches!(held, CaptureError::Held(_)), "{held}");
     let row = world.row(&repo).await;
     assert_eq!(
         (row.state, row.state_reason.as_deref()),
@@ -179,7 +179,7 @@ async fn a_mass_disappearance_is_held_until_it_is_confirmed() {
     world.capture(&repo).await;
     assert_eq!(world.row(&repo).await.state, RepositoryState::Active);
     work.ok(push("")).await;
-    world.capturer.announce(repo.id).await.unwrap_err();
+    world.capturer.capture(repo.id).await.unwrap_err();
     assert_eq!(world.capturer.confirm_held(repo.id).await.unwrap().events, 20);
     assert_eq!(world.row(&repo).await.state, RepositoryState::Active);
 }
@@ -197,7 +197,7 @@ async fn mass_deletion_by_a_recorded_push_needs_no_confirmation() {
     let updates: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), ZEROS)).collect();
     world.record_push(&repo, &updates, "note=cleanup").await;
     work.ok(push("")).await;
-    assert_eq!(world.another_capturer().announce(repo.id).await.unwrap().events, 20);
+    assert_eq!(world.another_capturer().capture(repo.id).await.unwrap().events, 20);
     for event in &world.events(&repo).await[21..] {
         assert_eq!((event.text("before"), event.text("after")), (commit.as_str(), ZEROS));
         assert_eq!(
@@ -217,8 +217,8 @@ async fn missing_or_replaced_directory_produces_no_events() {
     work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
     let moved = repo.path.with_extension("away");
     let assert_unavailable = async |what: &str| {
-        let error = world.capturer.announce(repo.id).await.unwrap_err();
-        assert!(matches!(error, AnnounceError::Unavailable(_)), "{what}: {error}");
+        let error = world.capturer.capture(repo.id).await.unwrap_err();
+        assert!(matches!(error, CaptureError::Unavailable(_)), "{what}: {error}");
         let row = world.row(&repo).await;
         assert_eq!(row.state, RepositoryState::Unavailable, "{what}");
         assert!(row.state_reason.is_some());
@@ -260,7 +260,7 @@ async fn capture_waits_for_a_locked_repository_row() {
     world.seeded(&repo).await;
     world.execute("BEGIN").await;
     world.client.execute("SELECT FROM repositories WHERE repository_id = $1 FOR UPDATE", &[&repo.id]).await.unwrap();
-    let capture = world.capturer.announce(repo.id);
+    let capture = world.capturer.capture(repo.id);
     tokio::pin!(capture);
     assert!(tokio::time::timeout(Duration::from_millis(300), capture.as_mut()).await.is_err());
     world.execute("COMMIT").await;
@@ -285,7 +285,7 @@ async fn pushes_during_continuous_captures_are_each_recorded_once() {
     loop {
         tokio::select! {
             () = &mut pushing => break,
-            outcome = world.capturer.announce(repo.id) => { outcome.unwrap(); }
+            outcome = world.capturer.capture(repo.id) => { outcome.unwrap(); }
         }
     }
     world.capture(&repo).await;

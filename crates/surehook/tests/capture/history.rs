@@ -1,7 +1,7 @@
 //! Generates seeded histories out of the oddities that git accepts: legacy modes, encodings, broken identities and dates.
 
-use surehook_testkit::dice::Dice;
 use surehook_testkit::git::Checkout;
+use surehook_testkit::rng::SeededRng;
 
 use super::support::feed;
 
@@ -41,7 +41,7 @@ const MODES: &[&str] = &["100644", "100664", "100600", "100755", "100775", "1200
 
 /// A history that grows in a repository.
 pub(super) struct History<'a> {
-    pub(super) dice: Dice,
+    pub(super) rng: SeededRng,
     pub(super) commits: Vec<String>,
     work: &'a Checkout<'a>,
     blobs: [String; 2],
@@ -51,58 +51,64 @@ pub(super) struct History<'a> {
 impl<'a> History<'a> {
     pub(super) async fn new(work: &'a Checkout<'a>, seed: u64) -> Self {
         let blobs = [write(work, "blob", b"x").await, write(work, "blob", b"y").await];
-        Self { dice: Dice::new(seed), commits: Vec::new(), work, blobs, trees: vec![write(work, "tree", b"").await] }
+        Self {
+            rng: SeededRng::new(seed),
+            commits: Vec::new(),
+            work,
+            blobs,
+            trees: vec![write(work, "tree", b"").await],
+        }
     }
 
     /// Adds a commit, usually on top of the previous one.
     pub(super) async fn commit(&mut self) {
         let mut raw = format!("tree {}\n", self.tree().await).into_bytes();
         if let Some(previous) = self.commits.last() {
-            for nth in 0..*self.dice.pick(&[0, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4]) {
-                let parent = if nth == 0 { previous } else { self.dice.pick(&self.commits) };
+            for nth in 0..*self.rng.pick(&[0, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4]) {
+                let parent = if nth == 0 { previous } else { self.rng.pick(&self.commits) };
                 raw.extend(format!("parent {parent}\n").bytes());
             }
         }
         let (encoding, text) = TEXTS[self.commits.len() % TEXTS.len()];
         for role in ["author ", "committer "] {
-            let name = *self.dice.pick(&[text, text, b"", b" Ada L. "]);
-            let date = if self.dice.one_in(3) {
-                (*self.dice.pick(DATES)).to_owned()
+            let name = *self.rng.pick(&[text, text, b"", b" Ada L. "]);
+            let date = if self.rng.one_in(3) {
+                (*self.rng.pick(DATES)).to_owned()
             } else {
-                format!("{} {}", 1_100_000_000 + self.dice.below(4) * 1_000_000_000, self.dice.pick(ZONES))
+                format!("{} {}", 1_100_000_000 + self.rng.below(4) * 1_000_000_000, self.rng.pick(ZONES))
             };
-            raw.extend([role.as_bytes(), name, format!("{} {date}\n", self.dice.pick(ADDRESSES)).as_bytes()].concat());
+            raw.extend([role.as_bytes(), name, format!("{} {date}\n", self.rng.pick(ADDRESSES)).as_bytes()].concat());
         }
         if !encoding.is_empty() {
             raw.extend(format!("encoding {encoding}\n").bytes());
         }
-        raw.extend(self.dice.pick(HEADERS).bytes());
-        if !self.commits.is_empty() && self.dice.one_in(6) {
+        raw.extend(self.rng.pick(HEADERS).bytes());
+        if !self.commits.is_empty() && self.rng.one_in(6) {
             // Not a parent in this position.
-            raw.extend(format!("parent {}\n", self.dice.pick(&self.commits)).bytes());
+            raw.extend(format!("parent {}\n", self.rng.pick(&self.commits)).bytes());
         }
-        raw.extend([self.dice.pick(&["\n", "\n\n"]).as_bytes(), text, self.dice.pick(ENDINGS).as_bytes()].concat());
+        raw.extend([self.rng.pick(&["\n", "\n\n"]).as_bytes(), text, self.rng.pick(ENDINGS).as_bytes()].concat());
         self.commits.push(write(self.work, "commit", &raw).await);
     }
 
     async fn tree(&mut self) -> String {
         let mut entries = Vec::new();
         for name in NAMES {
-            for _ in 0..*self.dice.pick(&[0, 0, 1, 1, 1, 1, 1, 1, 1, 2]) {
-                let mode = *self.dice.pick(MODES);
+            for _ in 0..*self.rng.pick(&[0, 0, 1, 1, 1, 1, 1, 1, 1, 2]) {
+                let mode = *self.rng.pick(MODES);
                 let (targets, slash) = if mode.ends_with("40000") {
                     (&self.trees[..self.trees.len().min(4)], "/")
                 } else {
                     (&self.blobs[..], "")
                 };
-                let id: gix::ObjectId = self.dice.pick(targets).parse().unwrap();
+                let id: gix::ObjectId = self.rng.pick(targets).parse().unwrap();
                 entries.push((
                     [name, slash.as_bytes()].concat(),
                     [mode.as_bytes(), b" ", name, b"\0", id.as_slice()].concat(),
                 ));
             }
         }
-        if !self.dice.one_in(8) {
+        if !self.rng.one_in(8) {
             entries.sort();
         }
         let raw: Vec<u8> = entries.into_iter().flat_map(|(_, entry)| entry).collect();

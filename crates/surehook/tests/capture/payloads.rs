@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use proptest::prelude::*;
-use surehook::capture::folder;
+use surehook::capture::directory;
 use surehook::payload::{facts, objects::Objects, range::range};
 
 use super::support::{Event, World, ZEROS, feed, update};
@@ -60,7 +60,7 @@ async fn new_branch_on_a_long_history_lists_only_its_new_commits() {
     assert_eq!(same.body["created"], true);
 
     // The walk visits only a small part of the history, unless all of it is new.
-    let repository = folder::open(&repo.path, repo.id).unwrap();
+    let repository = directory::open(&repo.path, repo.id).unwrap();
     let [tip, two] = [tip, two].map(|id| gix::ObjectId::from_hex(id.as_bytes()).unwrap());
     let read = |known: &BTreeSet<_>| {
         let update = facts::Step { name: b"refs/heads/topic", before: two.kind().null(), after: two, known };
@@ -337,7 +337,7 @@ async fn commit_ranges_match_git_on_random_histories() {
         arguments.extend(graph.hidden.iter().map(|at| format!("^{}", ids[*at])));
         let expected = bare.ok(&arguments).await;
         let expected: BTreeSet<&str> = expected.lines().collect();
-        let repository = folder::open(&repo.path, repo.id).unwrap();
+        let repository = directory::open(&repo.path, repo.id).unwrap();
         let mut objects = Objects::new(&repository);
         let id = |text: &str| gix::ObjectId::from_hex(text.as_bytes()).unwrap();
         let hidden: Vec<_> = graph.hidden.iter().map(|at| id(&ids[*at])).collect();

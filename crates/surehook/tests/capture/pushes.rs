@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use surehook::capture::announce::Baseline;
+use surehook::capture::capturer::Baseline;
 
 use super::support::{Event, World, ZEROS, feed, update, write_hook};
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use surehook::capture::announce::{Announced, Announcer};
+use surehook::capture::capturer::{Captured, Capturer};
 use surehook::capture::storage::read_or_create_id;
 use surehook::git::backend::NotedPush;
 use surehook::payload::facts::Limits;
@@ -18,7 +18,7 @@ use uuid::Uuid;
 pub(crate) struct World {
     pub(crate) database: Database,
     pub(crate) client: Client,
-    pub(crate) capturer: Arc<Announcer>,
+    pub(crate) capturer: Arc<Capturer>,
     pub(crate) wakes: Arc<AtomicUsize>,
     pub(crate) git: Sandbox,
     pub(crate) storage: tempfile::TempDir,
@@ -63,7 +63,7 @@ impl World {
             .unwrap();
         let wakes = Arc::new(AtomicUsize::new(0));
         let mut world = Self {
-            capturer: Arc::new(Announcer::new(database.clone(), storage.path(), Arc::new(|| ()), Limits::default())),
+            capturer: Arc::new(Capturer::new(database.clone(), storage.path(), Arc::new(|| ()), Limits::default())),
             client: test_database.client().await,
             database,
             wakes,
@@ -76,12 +76,12 @@ impl World {
         world
     }
 
-    pub(crate) fn another_capturer(&self) -> Announcer {
+    pub(crate) fn another_capturer(&self) -> Capturer {
         let wakes = Arc::clone(&self.wakes);
         let wake = Arc::new(move || {
             wakes.fetch_add(1, Ordering::SeqCst);
         });
-        Announcer::new(self.database.clone(), self.storage.path(), wake, Limits::default())
+        Capturer::new(self.database.clone(), self.storage.path(), wake, Limits::default())
     }
 
     pub(crate) async fn repository(&self, name: &str) -> Repo {
@@ -111,8 +111,8 @@ impl World {
         Repo { id, path }
     }
 
-    pub(crate) async fn capture(&self, repo: &Repo) -> Announced {
-        self.capturer.announce(repo.id).await.unwrap()
+    pub(crate) async fn capture(&self, repo: &Repo) -> Captured {
+        self.capturer.capture(repo.id).await.unwrap()
     }
 
     /// Notes a push by ada, as the server does before git has it.

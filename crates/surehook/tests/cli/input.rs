@@ -137,7 +137,8 @@ async fn services_take_host_names_and_files_saved_on_windows() {
     let world = crate::world::World::new().await;
     let (config, secret) = (world.data().join("config.toml"), world.data().join("secret"));
     std::fs::write(&secret, "\u{feff}s3cret \r\n").unwrap();
-    let pager = surehook_testkit::receiver::Receiver::start(|_| surehook_testkit::receiver::Answer::status(200)).await;
+    let pager =
+        surehook_testkit::receiver::Receiver::start(|_| surehook_testkit::receiver::MockResponse::status(200)).await;
     let settings =
         format!("[watchdog]\r\nformat = 'native'\r\nurl = ' {} '\r\nsecret_file = {secret:?}\r\n", pager.url("/"));
     std::fs::write(&config, utf_16(&settings)).unwrap();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::{Child, Output, Stdio};
 
 use surehook_testkit::git::Checkout;
-use surehook_testkit::ledger::{self, Tries};
+use surehook_testkit::ledger::{self, PushLog};
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::{eventually, try_eventually};
 
@@ -34,7 +34,7 @@ pub(crate) struct Deployment {
     pushes: u32,
     /// The refs that pushes have tried to delete.
     deletions: BTreeSet<(&'static str, String)>,
-    tries: BTreeMap<&'static str, Tries>,
+    tries: BTreeMap<&'static str, PushLog>,
     /// How often a command may have been started for a second time.
     pub(crate) repeats_allowed: usize,
 }
@@ -50,7 +50,7 @@ impl Deployment {
         let points = world.data().join("points");
         std::fs::create_dir(&points).unwrap();
         world.environment.push(("CRASH_POINTS", points.clone()));
-        let tries = BTreeMap::from([(APP, Tries::default()), (LATE, Tries::default())]);
+        let tries = BTreeMap::from([(APP, PushLog::default()), (LATE, PushLog::default())]);
         let (server, receiver, token) = (None, None, String::new());
         let deletions = BTreeSet::new();
         let mut deployment =
@@ -289,7 +289,7 @@ impl Deployment {
         for (repository, tries) in &self.tries {
             let bare = self.bare(repository);
             let refs = ledger::refs(&self.world.git.at(&bare)).await;
-            let recorded = ledger::told(&sql, repository).await;
+            let recorded = ledger::events(&sql, repository).await;
             if let Some(wrong) = ledger::disagreement(&bare, &refs, &recorded, tries) {
                 return Some(format!("{repository}: {wrong}"));
             }

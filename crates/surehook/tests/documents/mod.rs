@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use surehook::alerting::runbook;
 use surehook::config::file::{self, Config};
 use surehook::store::alerts::{KINDS, kind_names};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
 const ALERTS: &str = include_str!("../../../../docs/guides/alerts.md");
@@ -45,7 +45,7 @@ async fn the_shell_example_signs_a_valid_request() {
     }
     let directory = tempfile::tempdir().unwrap();
     for secret in SECRETS {
-        let receiver = Receiver::start(|_| Answer::status(202)).await;
+        let receiver = Receiver::start(|_| MockResponse::status(202)).await;
         assert_eq!(send_by_hand(directory.path(), &receiver.url("/"), secret, "some-id"), "202");
         let request = receiver.requests().pop().unwrap();
         assert_eq!(request.header("content-type"), Some("application/json"));
@@ -106,7 +106,7 @@ fn every_alert_kind_is_documented() {
     let (_, alerts) = RUNBOOK.split_once("\n## Alerts\n").unwrap();
     let alerts = alerts.split("\n## ").next().unwrap();
     let mut sections: Vec<&str> = alerts.lines().filter_map(|line| line.strip_prefix("### ")).collect();
-    let mut kinds: Vec<&str> = kind_names().chain([runbook::DATABASE_AWAY]).collect();
+    let mut kinds: Vec<&str> = kind_names().chain([runbook::DATABASE_UNAVAILABLE]).collect();
     sections.sort_unstable();
     kinds.sort_unstable();
     assert_eq!(sections, kinds);

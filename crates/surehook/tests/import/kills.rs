@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use surehook_testkit::dice::Dice;
-use surehook_testkit::ledger::{self, Tries};
-use surehook_testkit::pusher::{Habit, Host, Pusher, Target};
+use surehook_testkit::ledger::{self, PushLog};
+use surehook_testkit::pusher::{Host, PushAction, Pusher, Target};
+use surehook_testkit::rng::SeededRng;
 use surehook_testkit::sshd::{self, SshServer};
 use surehook_testkit::try_eventually;
 use tokio::sync::{RwLock, RwLockReadGuard};
@@ -44,14 +44,14 @@ struct Storm {
     ssh: Option<SshServer>,
     /// Shared by pushes, and exclusive during a cleanup.
     quiet: RwLock<()>,
-    tries: Mutex<Tries>,
+    tries: Mutex<PushLog>,
     over: AtomicBool,
     pushes: AtomicUsize,
     succeeded: AtomicUsize,
 }
 
 async fn storm(kills: usize) {
-    let mut dice = Dice::from_environment();
+    let mut rng = SeededRng::from_environment();
     let fixture = Fixture::new().await;
     fixture.import(&fixture.bare("storm.git").await, &[]);
     let ssh = sshd::is_installed().then(|| SshServer::start(&fixture.path("ssh")));
@@ -67,25 +67,25 @@ async fn storm(kills: usize) {
         succeeded: AtomicUsize::new(0),
     };
     let shared = &state;
-    let client = async |number: usize, dice: Dice| {
+    let client = async |number: usize, rng: SeededRng| {
         let git = &shared.fixture.world.git;
-        Pusher::new(git, shared, number, dice, &shared.tries).await.push_until_it_is_over().await;
+        Pusher::new(git, shared, number, rng, &shared.tries).await.push_until_stopped().await;
     };
-    let clients = (0..CLIENTS).map(|number| client(number, dice.split())).collect::<Vec<_>>();
+    let clients = (0..CLIENTS).map(|number| client(number, rng.split())).collect::<Vec<_>>();
     let killing = async {
         let mut killed = BTreeMap::<&str, usize>::new();
         for n in 1..=kills {
-            let victim = kill_random_process(&state, &mut server, &mut dice).await;
+            let victim = kill_random_process(&state, &mut server, &mut rng).await;
             *killed.entry(victim).or_default() += 1;
             if n % KILLS_BETWEEN_CLEANUPS == 0 {
-                clean_up(&state, &mut dice).await;
+                clean_up(&state, &mut rng).await;
             }
         }
         state.over.store(true, Ordering::SeqCst);
         killed
     };
     let (killed, _) = tokio::join!(killing, futures_util::future::join_all(clients));
-    clean_up(&state, &mut dice).await;
+    clean_up(&state, &mut rng).await;
     let begun = Instant::now();
     until_consistent(&state).await;
     let events = state.fixture.world.count("SELECT count(*) FROM outbox_events").await;
@@ -105,7 +105,7 @@ async fn until_consistent(state: &Storm) {
     let refs = ledger::refs(&bare).await;
     let mut reason = String::new();
     let consistent = try_eventually(DEADLINE, async || {
-        let updates = ledger::told(&state.fixture.world.sql, "storm").await;
+        let updates = ledger::events(&state.fixture.world.sql, "storm").await;
         match ledger::disagreement(&path, &refs, &updates, &state.tries.lock().unwrap()) {
             None => Some(()),
             Some(found) => {
@@ -119,12 +119,12 @@ async fn until_consistent(state: &Storm) {
 }
 
 /// At a random moment, kills the server or a process of a push.
-async fn kill_random_process(state: &Storm, server: &mut Running, dice: &mut Dice) -> &'static str {
-    let longest = Duration::from_millis(10 + dice.below(300));
-    let pushes = state.pushes.load(Ordering::SeqCst) + 1 + dice.below(6) as usize;
+async fn kill_random_process(state: &Storm, server: &mut Running, rng: &mut SeededRng) -> &'static str {
+    let longest = Duration::from_millis(10 + rng.below(300));
+    let pushes = state.pushes.load(Ordering::SeqCst) + 1 + rng.below(6) as usize;
     // Not met: then it is time alone that decides.
     let _ = try_eventually(longest, async || (state.pushes.load(Ordering::SeqCst) >= pushes).then_some(())).await;
-    if dice.one_in(3) {
+    if rng.one_in(3) {
         server.signal("KILL");
         server.ended().await;
         *server = state.fixture.world.serve();
@@ -140,7 +140,7 @@ async fn kill_random_process(state: &Storm, server: &mut Running, dice: &mut Dic
     if victims.is_empty() {
         return "nobody";
     }
-    let (process, is_client) = victims[dice.below(victims.len() as u64) as usize];
+    let (process, is_client) = victims[rng.below(victims.len() as u64) as usize];
     // It may have ended by itself.
     let _ = Pid::from_raw(process).map(|pid| kill_process(pid, Signal::KILL));
     if is_client { "client side" } else { "repository side" }
@@ -164,7 +164,7 @@ fn processes_of(state: &Storm) -> Vec<(i32, bool)> {
 }
 
 /// Pauses pushes, removes stale locks as an owner would, and runs random maintenance.
-async fn clean_up(state: &Storm, dice: &mut Dice) {
+async fn clean_up(state: &Storm, rng: &mut SeededRng) {
     let _alone = state.quiet.write().await;
     // Processes that outlive their client exit by themselves.
     let quiet = try_eventually(DEADLINE, async || processes_of(state).is_empty().then_some(())).await;
@@ -175,7 +175,7 @@ async fn clean_up(state: &Storm, dice: &mut Dice) {
     // A git that was killed while it packed leaves this one, too.
     sweep.arg(&path).args(["(", "-name", "*.lock", "-o", "-name", "packed-refs.new", ")", "-print", "-delete"]);
     assert!(sweep.output().unwrap().status.success());
-    match dice.below(4) {
+    match rng.below(4) {
         0 => drop(bare.ok(["pack-refs", "--all", "--prune"]).await),
         1 => drop(bare.ok(["gc", "--quiet"]).await),
         2 => drop(bare.ok(["reflog", "expire", "--all"]).await),
@@ -198,16 +198,16 @@ impl Host for Storm {
         }
     }
 
-    fn habits(&self) -> &[Habit] {
+    fn actions(&self) -> &[PushAction] {
         &[
-            Habit::StepForward,
-            Habit::StepForward,
-            Habit::StepForward,
-            Habit::Rewrite,
-            Habit::Delete,
-            Habit::Tag,
-            Habit::Many(12),
-            Habit::MoveShared,
+            PushAction::StepForward,
+            PushAction::StepForward,
+            PushAction::StepForward,
+            PushAction::Rewrite,
+            PushAction::Delete,
+            PushAction::Tag,
+            PushAction::Many(12),
+            PushAction::MoveShared,
         ]
     }
 

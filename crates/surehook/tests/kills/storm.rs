@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, Signal, kill_process};
-use surehook_testkit::dice::Dice;
-use surehook_testkit::ledger::{self, Told, Tries};
-use surehook_testkit::pusher::{HABITS_OF_PEOPLE, Habit, Host, Pusher, Target};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::ledger::{self, PushLog, RefEvent};
+use surehook_testkit::pusher::{Host, PushAction, Pusher, TYPICAL_ACTIONS, Target};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+use surehook_testkit::rng::SeededRng;
 use surehook_testkit::{eventually, try_eventually};
 use tokio::sync::RwLockReadGuard;
 
@@ -60,8 +60,8 @@ impl Host for Hosted<'_> {
         Target { url, settings: Vec::new() }
     }
 
-    fn habits(&self) -> &[Habit] {
-        &HABITS_OF_PEOPLE
+    fn actions(&self) -> &[PushAction] {
+        &TYPICAL_ACTIONS
     }
 
     async fn entered(&self) -> Option<RwLockReadGuard<'_, ()>> {
@@ -85,14 +85,14 @@ fn bare(world: &World, repository: &str) -> PathBuf {
 }
 
 async fn storm(kills: usize) {
-    let mut dice = Dice::from_environment();
+    let mut rng = SeededRng::from_environment();
     let world = World::new().await;
     let mut server = world.serve();
-    let mut response_dice = dice.split();
+    let mut response_dice = rng.split();
     let receiver = Receiver::start(move |_| match response_dice.below(20) {
-        0 | 1 => Answer::status(503),
-        2 => Answer::Reset,
-        _ => Answer::status(200),
+        0 | 1 => MockResponse::status(503),
+        2 => MockResponse::Reset,
+        _ => MockResponse::status(200),
     })
     .await;
     for repository in REPOSITORIES {
@@ -110,17 +110,17 @@ async fn storm(kills: usize) {
         pushes: AtomicUsize::new(0),
         succeeded: AtomicUsize::new(0),
     };
-    let tries: [Mutex<Tries>; 2] = Default::default();
+    let tries: [Mutex<PushLog>; 2] = Default::default();
     let hosts = REPOSITORIES.map(|repository| Hosted { state: &state, repository });
     let server = tokio::task::block_in_place(|| {
         std::thread::scope(|scope| {
             for at in 0..REPOSITORIES.len() {
                 for n in 0..CLIENTS_PER_REPOSITORY {
-                    let (dice, tries, host, git) = (dice.split(), &tries[at], &hosts[at], &world.git);
+                    let (rng, tries, host, git) = (rng.split(), &tries[at], &hosts[at], &world.git);
                     let number = at * CLIENTS_PER_REPOSITORY + n;
                     scope.spawn(move || {
                         block_on(async {
-                            Pusher::new(git, host, number, dice, tries).await.push_until_it_is_over().await;
+                            Pusher::new(git, host, number, rng, tries).await.push_until_stopped().await;
                         });
                     });
                 }
@@ -129,7 +129,7 @@ async fn storm(kills: usize) {
             let _ends = StopOnDrop(&state.over);
             block_on(async {
                 for _ in 0..kills {
-                    server = kill_and_restart(&world, server, &state, &receiver, &mut dice).await;
+                    server = kill_and_restart(&world, server, &state, &receiver, &mut rng).await;
                 }
                 // On a slow machine too few pushes may have succeeded, so the clients continue after the kills.
                 let through = || state.succeeded.load(Ordering::SeqCst);
@@ -164,23 +164,23 @@ async fn kill_and_restart(
     mut server: Running,
     state: &Storm,
     receiver: &Receiver,
-    dice: &mut Dice,
+    rng: &mut SeededRng,
 ) -> Running {
     // Wait for a number of pushes or requests, which scales with the machine's speed, or for a random time, which is
     // sometimes long enough for a takeover.
-    let counted = dice.below(4);
+    let counted = rng.below(4);
     let happened = || match counted {
         0 => state.pushes.load(Ordering::SeqCst),
         1 => state.succeeded.load(Ordering::SeqCst),
         2 => receiver.requests().len(),
         _ => 0,
     };
-    let enough = happened() + usize::try_from(1 + dice.below(8)).unwrap();
-    let time = Duration::from_millis(if dice.one_in(3) { dice.below(5000) } else { 20 + dice.below(600) });
+    let enough = happened() + usize::try_from(1 + rng.below(8)).unwrap();
+    let time = Duration::from_millis(if rng.one_in(3) { rng.below(5000) } else { 20 + rng.below(600) });
     // After a long time without anything to count it is time to kill all the same.
     let longest = if counted < 3 { Duration::from_secs(10) } else { time };
     let _ = try_eventually(longest, async || (happened() >= enough).then_some(())).await;
-    let tree = if dice.one_in(2) { descendants(server.id()) } else { Vec::new() };
+    let tree = if rng.one_in(2) { descendants(server.id()) } else { Vec::new() };
     server.signal("KILL");
     for process in tree {
         // It may have ended by itself.
@@ -193,7 +193,7 @@ async fn kill_and_restart(
 }
 
 /// When everything has come to rest: transitions are events, and events have arrived.
-async fn compare(world: &World, receiver: &Receiver, tries: &[Tries; 2]) {
+async fn compare(world: &World, receiver: &Receiver, tries: &[PushLog; 2]) {
     for repository in REPOSITORIES {
         let lock = std::fs::File::open(bare(world, repository).join("surehook.lock")).unwrap();
         eventually(DRAIN_DEADLINE, async || flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()).await;
@@ -236,27 +236,27 @@ async fn replay_the_suspects(world: &World) -> HashSet<String> {
 async fn discrepancy(
     world: &World,
     receiver: &Receiver,
-    tries: &[Tries; 2],
+    tries: &[PushLog; 2],
     suspects: &HashSet<String>,
 ) -> Option<String> {
-    let arrived: Vec<(String, Told)> = receiver
+    let arrived: Vec<(String, RefEvent)> = receiver
         .requests()
         .iter()
         .map(|request| {
             let payload: serde_json::Value = serde_json::from_slice(&request.body).unwrap();
-            (payload["repository"]["name"].as_str().unwrap().to_owned(), Told::parse(&request.body))
+            (payload["repository"]["name"].as_str().unwrap().to_owned(), RefEvent::parse(&request.body))
         })
         .collect();
     for (repository, tries) in REPOSITORIES.iter().zip(tries) {
         let bare = bare(world, repository);
         let refs = ledger::refs(&world.git.at(&bare)).await;
-        let recorded = ledger::told(&world.sql, repository).await;
+        let recorded = ledger::events(&world.sql, repository).await;
         if let Some(wrong) = ledger::disagreement(&bare, &refs, &recorded, tries) {
             return Some(format!("{repository}: {wrong}"));
         }
         let mut seen = HashSet::new();
         let first = arrived.iter().filter(|(name, event)| name == repository && seen.insert(event.event_id.as_str()));
-        let order = |event: &&Told| !suspects.contains(&event.event_id);
+        let order = |event: &&RefEvent| !suspects.contains(&event.event_id);
         let first: Vec<i64> = first.map(|(_, event)| event).filter(order).map(|event| event.sequence).collect();
         let expected: Vec<i64> = recorded.iter().filter(order).map(|event| event.sequence).collect();
         if first != expected {

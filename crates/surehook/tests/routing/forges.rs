@@ -1,7 +1,7 @@
 //! The GitHub, Gitea and GitLab formats.
 
 use serde_json::{Value, json};
-use surehook_testkit::receiver::Answer;
+use surehook_testkit::receiver::MockResponse;
 
 use super::{REPOSITORY, Site, push, push_file, push_too_many_files};
 
@@ -102,13 +102,13 @@ async fn a_shortened_payload_lists_no_files() {
 #[tokio::test]
 async fn a_replay_sends_the_stored_bytes_and_headers() {
     let site = Site::new().await;
-    site.receiver.answer_all(Answer::status(500));
+    site.receiver.respond_to_all(MockResponse::status(500));
     for format in FORMATS {
         site.add(format, &["--format", format, "--max-attempts", "1"]);
     }
     push_file(&site.checkout().await, "a").await;
     site.settled(1).await;
-    site.receiver.answer_all(Answer::status(200));
+    site.receiver.respond_to_all(MockResponse::status(200));
     site.world.run(&["repo", "set", REPOSITORY, "--forge-id", "42"]);
     site.world.run(&["dlq", "replay", "--all"]);
     site.settled(1).await;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::Answer;
+use surehook_testkit::receiver::MockResponse;
 
 use super::{Site, push, push_file, push_message};
 use crate::world::DEADLINE;
@@ -124,7 +124,7 @@ async fn a_pending_delivery_keeps_its_body_and_follows_a_new_url() {
 #[tokio::test]
 async fn pushes_and_alerts_reach_chat() {
     let site = Site::new().await;
-    site.receiver.set_script(|request| Answer::status(if request.path == "/broken" { 500 } else { 200 }));
+    site.receiver.set_script(|request| MockResponse::status(if request.path == "/broken" { 500 } else { 200 }));
     site.add("pushes", &["--format", "slack"]);
     site.add("alerts", &["--alerts", "--format", "slack"]);
     site.add("custom", &["--alerts", "--template", r#"{"content": "{{ state }} {{ kind }}"}"#]);

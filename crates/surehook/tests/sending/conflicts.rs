@@ -3,30 +3,30 @@
 use std::collections::HashSet;
 
 use surehook_testkit::postgres;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
 
 async fn responding_with(statuses: &[u16]) -> Receiver {
-    Receiver::with_answers(statuses.iter().copied().map(Answer::status), Answer::status(200)).await
+    Receiver::with_responses(statuses.iter().copied().map(MockResponse::status), MockResponse::status(200)).await
 }
 
 #[tokio::test]
 async fn a_409_is_retried_unless_the_delivery_may_have_arrived() {
     let world = World::new().await;
     let _server = world.serve();
-    let status = Answer::status;
+    let status = MockResponse::status;
     let body = br#"{"build":1,"same_body":true,"status":"seen"}"#.to_vec();
     for (name, responses, expected) in [
         ("busy", vec![status(409), status(409)], &["strike", "strike", "success"][..]),
         ("throttled", vec![status(429), status(409)], &["busy", "strike", "success"]),
-        ("lost-response", vec![Answer::Close, status(409)], &["unanswered", "conflict"]),
+        ("lost-response", vec![MockResponse::Close, status(409)], &["unanswered", "conflict"]),
         ("failed-late", vec![status(500), status(409)], &["strike", "conflict"]),
-        ("marked", vec![Answer::with_header(409, "X-Webhook-Duplicate", "true")], &["conflict"]),
-        ("old-receiver", vec![Answer::Status { code: 409, headers: Vec::new(), body }], &["conflict"]),
+        ("marked", vec![MockResponse::with_header(409, "X-Webhook-Duplicate", "true")], &["conflict"]),
+        ("old-receiver", vec![MockResponse::Status { code: 409, headers: Vec::new(), body }], &["conflict"]),
     ] {
-        let receiver = Receiver::with_answers(responses, status(200)).await;
+        let receiver = Receiver::with_responses(responses, status(200)).await;
         add(&world, name, &receiver.url("/"), FAST_RETRIES);
         enqueue(&world, name, "{}").await;
         assert_eq!(outcomes(&world, name).await, expected, "{name}");
@@ -68,7 +68,7 @@ async fn restore_makes_409_count_as_delivered() {
     let url = world.repository(&server, "app");
     let mut seen = HashSet::new();
     let receiver = Receiver::start(move |request| {
-        Answer::status(if seen.insert(request.header("x-webhook-id").unwrap().to_owned()) { 202 } else { 409 })
+        MockResponse::status(if seen.insert(request.header("x-webhook-id").unwrap().to_owned()) { 202 } else { 409 })
     })
     .await;
     world.endpoint("recaptured", "app", &receiver.url("/"), FAST_RETRIES);
@@ -97,7 +97,7 @@ async fn restore_makes_409_count_as_delivered() {
     assert_eq!(outcomes(&world, "pending").await, ["conflict"; 2]);
 
     // A later event may be new, so it gets every retry before its 409 counts as delivered.
-    receiver.answer_all(Answer::status(409));
+    receiver.respond_to_all(MockResponse::status(409));
     enqueue(&world, "pending", "3").await;
     assert_eq!(outcomes(&world, "pending").await[2..], ["strike", "strike", "strike", "strike", "conflict"]);
     assert_eq!(world.count("SELECT count(*) FROM outbox_dlq").await, 0);

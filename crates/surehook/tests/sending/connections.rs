@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use surehook_testkit::receiver::{Answer, Receiver, read_request};
+use surehook_testkit::receiver::{MockResponse, Receiver, read_request};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -15,15 +15,15 @@ use crate::world::{DEADLINE, World, block_on};
 async fn a_reused_connection_that_closes_without_a_response_is_replaced_within_the_attempt() {
     let world = World::new().await;
     let _server = world.serve();
-    let status = Answer::status;
+    let status = MockResponse::status;
     for (name, responses, expected) in [
-        ("closed", vec![Answer::Close], &["success"][..]),
-        ("reset", vec![Answer::Reset], &["success"]),
-        ("processed", vec![Answer::Close, status(409)], &["conflict"]),
-        ("twice", vec![Answer::Close, Answer::Close], &["unanswered", "success"]),
-        ("begun", vec![Answer::HalfHead], &["unanswered", "success"]),
+        ("closed", vec![MockResponse::Close], &["success"][..]),
+        ("reset", vec![MockResponse::Reset], &["success"]),
+        ("processed", vec![MockResponse::Close, status(409)], &["conflict"]),
+        ("twice", vec![MockResponse::Close, MockResponse::Close], &["unanswered", "success"]),
+        ("begun", vec![MockResponse::HalfHead], &["unanswered", "success"]),
     ] {
-        let receiver = Receiver::with_answers([status(200)].into_iter().chain(responses), status(200)).await;
+        let receiver = Receiver::with_responses([status(200)].into_iter().chain(responses), status(200)).await;
         add(&world, name, &receiver.url("/"), FAST_RETRIES);
         enqueue(&world, name, "1").await;
         enqueue(&world, name, "2").await;
@@ -86,7 +86,7 @@ async fn an_address_that_drops_packets_does_not_use_up_the_timeout() {
     let full = socket.listen(0).unwrap();
     let port = full.local_addr().unwrap().port();
     let _queued = TcpStream::connect(full.local_addr().unwrap()).await.unwrap();
-    let receiver = Receiver::start_at(([127, 0, 0, 2], port).into(), |_| Answer::status(200)).await;
+    let receiver = Receiver::start_at(([127, 0, 0, 2], port).into(), |_| MockResponse::status(200)).await;
     let hosts = world.data().join("hosts");
     std::fs::write(&hosts, "127.0.0.1 ci.test\n127.0.0.2 ci.test\n").unwrap();
     add(&world, "ci", &format!("http://ci.test:{port}/"), &["--timeout", "2s"]);
@@ -99,7 +99,7 @@ async fn an_address_that_drops_packets_does_not_use_up_the_timeout() {
 #[ignore = "long: keeps a connection busy for a minute"]
 async fn a_busy_connection_is_replaced_after_a_minute() {
     let world = World::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_secs(2))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_secs(2))).await;
     add(&world, "ci", &receiver.url("/"), &[]);
     let _server = world.serve();
     let started = Instant::now();

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{add, attempts, enqueue};
 use crate::world::{SECRET, World};
@@ -34,7 +34,8 @@ async fn dead_letter(world: &World, name: &str, url: &str) -> String {
 async fn a_new_url_is_not_suggested_if_it_would_drop_credentials() {
     let world = World::new().await;
     let _server = world.serve();
-    let receiver = Receiver::with_answers([Answer::with_header(301, "Location", "/new")], Answer::status(200)).await;
+    let receiver =
+        Receiver::with_responses([MockResponse::with_header(301, "Location", "/new")], MockResponse::status(200)).await;
     let moved = dead_letter(&world, "moved", &receiver.url("/old").replace("//", "//ci:hunter2@")).await;
     let text = world.run(&["delivery", "explain", &moved]);
     assert!(text.contains("/new") && !text.contains("Use the new URL"), "{text}");
@@ -45,9 +46,9 @@ async fn suggestions_fix_a_401_and_a_301() {
     let world = World::new().await;
     let _server = world.serve();
     let response = "signature mismatch, ".repeat(100) + "the end";
-    let rejection = Answer::Status { code: 401, headers: Vec::new(), body: response.clone().into_bytes() };
-    let redirect = Answer::with_header(301, "Location", "/new;(1)");
-    let receiver = Receiver::with_answers([rejection, redirect], Answer::status(200)).await;
+    let rejection = MockResponse::Status { code: 401, headers: Vec::new(), body: response.clone().into_bytes() };
+    let redirect = MockResponse::with_header(301, "Location", "/new;(1)");
+    let receiver = Receiver::with_responses([rejection, redirect], MockResponse::status(200)).await;
     let denied = dead_letter(&world, "denied", &receiver.url("/?token=hunter2")).await;
     let moved = dead_letter(&world, "moved", &receiver.url("/old")).await;
 
@@ -79,7 +80,7 @@ async fn suggestions_fix_a_401_and_a_301() {
 #[tokio::test]
 async fn a_queued_delivery_reports_the_failure_of_the_one_ahead() {
     let world = World::new().await;
-    let receiver = Receiver::start(|_| Answer::Close).await;
+    let receiver = Receiver::start(|_| MockResponse::Close).await;
     add(&world, "down", &receiver.url("/"), &[]);
     enqueue(&world, "down", "1").await;
     enqueue(&world, "down", "2").await;

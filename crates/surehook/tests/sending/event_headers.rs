@@ -1,6 +1,6 @@
 //! `X-Event-Type`, `X-Event-Id` and `X-Aggregate-Id`.
 
-use surehook_testkit::receiver::{Answer, Receiver, Request};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
 use super::{add, attempts, enqueue};
 use crate::world::World;
@@ -12,7 +12,7 @@ fn event_headers(request: &Request) -> [&str; 3] {
 #[tokio::test]
 async fn event_headers_are_encoded_identically_for_every_way_of_sending() {
     let world = World::new().await;
-    let receiver = Receiver::with_answers([400, 200, 400].map(Answer::status), Answer::status(200)).await;
+    let receiver = Receiver::with_responses([400, 200, 400].map(MockResponse::status), MockResponse::status(200)).await;
     world.endpoint("ci", "*", &receiver.url("/"), &["--max-attempts", "1"]);
     let sql = "SELECT outbox_enqueue($1, $2, '{}')::text";
     let row = world.sql.query_one(sql, &[&"order.paid/v1:a_b", &" café\r\n50%+1,\x7f"]).await.unwrap();

@@ -1,6 +1,6 @@
 //! PagerDuty's retry rule, and the order of `trigger` and `resolve`.
 
-use surehook_testkit::receiver::{Answer, Receiver, Request};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
 use super::{FAST_RETRIES, add, attempts, enqueue, failure, outcomes};
 use crate::world::{World, payloads};
@@ -9,10 +9,11 @@ const ROUTING_KEY: &str = "0123456789abcdef0123456789abcdef";
 
 /// Starts a pager with these first responses, and queues a delivery whose dead letter will raise an alert.
 async fn page(world: &World, statuses: &[u16]) -> (Receiver, Receiver) {
-    let pager = Receiver::with_answers(statuses.iter().copied().map(Answer::status), Answer::status(202)).await;
+    let pager =
+        Receiver::with_responses(statuses.iter().copied().map(MockResponse::status), MockResponse::status(202)).await;
     let arguments = ["endpoint", "add", "pager", "--alerts", "--format", "pagerduty", "--secret", ROUTING_KEY];
     world.run(&[&arguments[..], &["--url", &pager.url("/"), "--allow-private"], FAST_RETRIES].concat());
-    let ci = Receiver::start(|_| Answer::status(404)).await;
+    let ci = Receiver::start(|_| MockResponse::status(404)).await;
     add(world, "ci", &ci.url("/"), &["--max-attempts", "1"]);
     enqueue(world, "ci", "{}").await;
     (pager, ci)
@@ -54,7 +55,7 @@ async fn the_watchdog_retries_500_and_409_but_not_400() {
     let status = move |request: &Request| {
         statuses.iter().find(|(kind, _)| request.text().contains(kind)).map_or(202, |(_, status)| *status)
     };
-    let pager = Receiver::start(move |request| Answer::status(status(request))).await;
+    let pager = Receiver::start(move |request| MockResponse::status(status(request))).await;
     let config = world.data().join("watchdog.toml");
     let url = format!("http://user:secret@{}/", pager.address());
     let text = format!(

@@ -1,6 +1,6 @@
 //! Endpoint options that change the request or the meaning of its response.
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::Secret;
 use surehook_webhook::signature::x_signature;
 
@@ -10,7 +10,7 @@ use crate::world::{SECRET, World};
 #[tokio::test]
 async fn url_credentials_become_basic_auth_and_are_never_shown() {
     let world = World::new().await;
-    let receiver = Receiver::start(|_| Answer::status(401)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(401)).await;
     let address = receiver.address();
     let mut shown = add(&world, "ci", &format!(" http://user:p%40ssword@{address}/a@b "), &[]);
     shown += &world.run(&["endpoint", "set", "ci", "--max-attempts", "1"]);
@@ -42,7 +42,8 @@ async fn url_credentials_become_basic_auth_and_are_never_shown() {
 #[tokio::test]
 async fn accepted_statuses_count_as_delivered() {
     let world = World::new().await;
-    let receiver = Receiver::with_answers([301, 404, 410, 301].map(Answer::status), Answer::status(200)).await;
+    let receiver =
+        Receiver::with_responses([301, 404, 410, 301].map(MockResponse::status), MockResponse::status(200)).await;
     add(&world, "ci", &receiver.url("/"), &[&["--accept-status", "3xx,410"], FAST_RETRIES].concat());
     enqueue(&world, "ci", "1").await;
     enqueue(&world, "ci", "2").await;

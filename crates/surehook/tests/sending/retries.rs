@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
@@ -10,8 +10,8 @@ use crate::world::World;
 #[tokio::test]
 async fn request_timeouts_and_cdn_errors_are_transient() {
     let world = World::new().await;
-    let responses = [408, 520, 521, 522, 523, 524, 530].map(Answer::status);
-    let receiver = Receiver::with_answers(responses, Answer::status(200)).await;
+    let responses = [408, 520, 521, 522, 523, 524, 530].map(MockResponse::status);
+    let receiver = Receiver::with_responses(responses, MockResponse::status(200)).await;
     add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
     enqueue(&world, "ci", "{}").await;
     let _server = world.serve();
@@ -24,12 +24,12 @@ async fn only_the_first_retries_after_a_success_are_quick() {
     let _server = world.serve();
     let mut receivers = Vec::new();
     for (name, successes, then, expected) in [
-        ("healthy", 1, Answer::HalfHead, &[true, true, true, false][..]),
-        ("down", 0, Answer::HalfHead, &[false]),
-        ("throttled", 1, Answer::status(429), &[false]),
-        ("rejecting", 1, Answer::status(500), &[false]),
+        ("healthy", 1, MockResponse::HalfHead, &[true, true, true, false][..]),
+        ("down", 0, MockResponse::HalfHead, &[false]),
+        ("throttled", 1, MockResponse::status(429), &[false]),
+        ("rejecting", 1, MockResponse::status(500), &[false]),
     ] {
-        let receiver = Receiver::with_answers(vec![Answer::status(200); successes], then).await;
+        let receiver = Receiver::with_responses(vec![MockResponse::status(200); successes], then).await;
         add(&world, name, &receiver.url("/"), &[]);
         receivers.push(receiver);
         enqueue(&world, name, "1").await;
@@ -47,7 +47,7 @@ async fn only_the_first_retries_after_a_success_are_quick() {
 #[tokio::test]
 async fn the_timeout_doubles_unless_it_was_set() {
     let world = World::new().await;
-    let receiver = Receiver::start(|_| Answer::Hang).await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
     add(&world, "adaptive", &receiver.url("/"), FAST_RETRIES);
     add(&world, "fixed", &receiver.url("/"), &["--timeout", "500ms", "--retry-max-delay", "50ms"]);
     // Start lower than 10 s to keep the test short.
@@ -72,7 +72,7 @@ async fn a_prompt_retry_resets_the_timeout_unless_the_receiver_was_slow_recently
     let world = World::new().await;
     let _server = world.serve();
     for (name, hours_since_slow, expected_ms) in [("recovered", 25, 10_000), ("slow", 1, 40_000)] {
-        let receiver = Receiver::with_answers([Answer::Close], Answer::status(200)).await;
+        let receiver = Receiver::with_responses([MockResponse::Close], MockResponse::status(200)).await;
         add(&world, name, &receiver.url("/"), FAST_RETRIES);
         let sql =
             "UPDATE endpoints SET adaptive_timeout_ms = 40000, slow_response_at = now() - make_interval(hours => $1)";
@@ -87,7 +87,7 @@ async fn a_prompt_retry_resets_the_timeout_unless_the_receiver_was_slow_recently
 #[ignore = "long: waits for a receiver that takes 12 s"]
 async fn a_receiver_slower_than_the_default_timeout_sees_one_duplicate() {
     let world = World::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_secs(12))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_secs(12))).await;
     add(&world, "ci", &receiver.url("/"), &[]);
     enqueue(&world, "ci", "1").await;
     enqueue(&world, "ci", "2").await;

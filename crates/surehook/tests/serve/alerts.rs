@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver, Request};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
 use super::pager::{ROUTING_KEY, violations};
 use crate::world::{DEADLINE, World, payloads};
@@ -38,10 +38,10 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    let ci = Receiver::start(|_| Answer::status(400)).await;
+    let ci = Receiver::start(|_| MockResponse::status(400)).await;
     // PagerDuty is busy at first: an alert is retried like everything else.
-    let busy = Answer::with_header(429, "retry-after", "1");
-    let pagerduty = Receiver::with_answers([busy], Answer::status(202)).await;
+    let busy = MockResponse::with_header(429, "retry-after", "1");
+    let pagerduty = Receiver::with_responses([busy], MockResponse::status(202)).await;
     let chat = Receiver::accepting().await;
     world.endpoint("ci", "app", &ci.url("/"), &["--max-attempts", "1"]);
     world.endpoint("everything", "*", &chat.url("/all"), &[]);
@@ -66,7 +66,7 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
         0
     );
 
-    ci.answer_all(Answer::status(200));
+    ci.respond_to_all(MockResponse::status(200));
     let dead = world.json(&["dlq", "list"]);
     world.run(&["dlq", "replay", dead[0]["delivery_id"].as_str().unwrap()]);
     let paged = bodies(&pagerduty.wait_for(3).await);
@@ -94,8 +94,8 @@ async fn undeliverable_alert_raises_no_further_alert() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    let ci = Receiver::start(|_| Answer::status(410)).await;
-    let pagerduty = Receiver::start(|_| Answer::status(400)).await;
+    let ci = Receiver::start(|_| MockResponse::status(410)).await;
+    let pagerduty = Receiver::start(|_| MockResponse::status(400)).await;
     world.endpoint("ci", "app", &ci.url("/"), &[]);
     pager(&world, &pagerduty);
     world.run(&["endpoint", "set", "pager", "--max-attempts", "1"]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{SECRET, World};
 
@@ -23,7 +23,7 @@ async fn pushes(world: &World, from: i64, to: i64) {
 async fn backfill_keeps_order_across_worker_kills() {
     let world = World::new().await;
     pushes(&world, 0, 80).await;
-    let receiver = Receiver::with_answers([], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
     let url = receiver.url("/");
     let add = ["endpoint", "add", "ci", "--repo", "*", "--url", &url, "--secret", SECRET, "--allow-private"];
     let added = world.json(&[&add[..], &["--backfill", "1h"]].concat());
@@ -78,7 +78,7 @@ async fn backfilled_pushes_arrive_before_new_pushes() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    let receiver = Receiver::with_answers([], Answer::status(200)).await;
+    let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
     let work = world.checkout(&url).await;
     let mut heads = Vec::new();
     for n in 0..3 {

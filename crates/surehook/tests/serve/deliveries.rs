@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver, reserve_port};
+use surehook_testkit::receiver::{MockResponse, Receiver, reserve_port};
 use surehook_webhook::signature::x_signature;
 use surehook_webhook::{Secret, Secrets, envelope};
 use tokio::io::AsyncWriteExt as _;
@@ -89,13 +89,13 @@ async fn a_dead_letter_is_replayed_with_its_id_and_bytes() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| Answer::status(500)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(500)).await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "50ms"]);
     let work = world.checkout(&url).await;
     work.commit("caf\u{e9} \u{1f680}/1.0", "text").await;
     work.ok(["push", "-q", "origin", "HEAD:main"]).await;
     world.until("the dead letter", "SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await;
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     world.run(&["dlq", "replay", "--all"]);
     world.until("the delivered letter", "SELECT count(*) FROM outbox_dlq WHERE state = 'delivered'").await;
     let requests = receiver.requests();
@@ -116,7 +116,7 @@ async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() 
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| Answer::status(500)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(500)).await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "50ms"]);
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
@@ -129,7 +129,7 @@ async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() 
     assert_eq!(world.json(&["delivery", "list", "--state", "failed"]).as_array().unwrap().len(), 1);
 
     // A newer push of the same ref gets through: the older one must not build over it by itself.
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     work.commit("file", "2").await;
     work.ok(["push", "-q", "origin", "HEAD:main"]).await;
     world.drained().await;
@@ -185,7 +185,7 @@ async fn deliver_after_outage(least: Duration, endpoint: &[&str]) {
     assert_eq!(world.pending().await, 50, "no delivery finishes during the outage:\n{}", world.log());
     eventually(least + DEADLINE, async || (begun.elapsed() >= least).then_some(())).await;
     world.until("a failed attempt", "SELECT (count(*) > 0)::integer::bigint FROM outbox_attempts").await;
-    let receiver = Receiver::start_at(address, |_| Answer::status(200)).await;
+    let receiver = Receiver::start_at(address, |_| MockResponse::status(200)).await;
     world.drained().await;
     let requests = receiver.requests();
     let sequences: Vec<i64> = payloads(&requests).iter().map(|p| p["sequence"].as_i64().unwrap()).collect();
@@ -248,7 +248,7 @@ async fn the_commit_can_be_fetched_when_its_webhook_arrives() {
         let shown = git(&directory, &["ls-remote", &from, name]) == format!("{after}\t{name}\n");
         git(&directory, &["fetch", "--quiet", &from, name]);
         let is_commit = git(&directory, &["cat-file", "-t", after]) == "commit\n";
-        Answer::status(if shown && is_commit { 200 } else { 500 })
+        MockResponse::status(if shown && is_commit { 200 } else { 500 })
     })
     .await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "60s"]);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{DEADLINE, World};
 
@@ -23,7 +23,7 @@ async fn wait_for_status(world: &World, expected: Value) -> Value {
 #[tokio::test]
 async fn a_dead_letter_alerts_until_its_replay_reaches_the_corrected_url() {
     let (world, fixed) = (World::new().await, Receiver::accepting().await);
-    let broken = Receiver::start(|_| Answer::status(401)).await;
+    let broken = Receiver::start(|_| MockResponse::status(401)).await;
     let _server = world.serve();
     world.endpoint("ci", "*", &broken.url("/"), &["--max-attempts=1"]);
     wait_for_status(&world, json!(["new", 0, 0])).await;
@@ -32,7 +32,7 @@ async fn a_dead_letter_alerts_until_its_replay_reaches_the_corrected_url() {
     assert!(world.run(&["endpoint", "list"]).contains(" 401"));
     world.until("the alert", "SELECT count(*) FROM alerts").await;
 
-    broken.answer_all(Answer::with_header(429, "retry-after", "600"));
+    broken.respond_to_all(MockResponse::with_header(429, "retry-after", "600"));
     world.run(&["dlq", "replay", "--endpoint", "ci"]);
     wait_for_status(&world, json!(["failing", 1, 0])).await;
     let still_open = "SELECT count(*) FROM alerts WHERE resolved_at IS NULL AND details LIKE '%not delivered yet'";
@@ -56,7 +56,7 @@ async fn text_output_hides_credentials_unless_revealed() {
         assert_eq!([shown(&[]), shown(&["--reveal"]), shown(&["--json"])], [0, credentials, 2], "{command:?}");
     }
     for location in [receiver.url("/new?key=hush1"), "/new?key=hush1".into()] {
-        receiver.answer_all(Answer::with_header(301, "location", &location));
+        receiver.respond_to_all(MockResponse::with_header(301, "location", &location));
         let output = world.command(&world.database_url, &["endpoint", "test", "ci"]).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(text.contains("/new?key=***") && !text.contains("hush"), "{text}");
@@ -65,13 +65,13 @@ async fn text_output_hides_credentials_unless_revealed() {
 
 #[tokio::test]
 async fn a_new_url_closes_the_circuit() {
-    let (world, broken) = (World::new().await, Receiver::start(|_| Answer::Reset).await);
+    let (world, broken) = (World::new().await, Receiver::start(|_| MockResponse::Reset).await);
     let _server = world.serve();
     world.endpoint("ci", "*", &broken.url("/"), &["--retry-max-delay=10ms"]);
     publish(&world).await;
     world.until("an open circuit", "SELECT count(*) FROM outbox_windows WHERE circuit = 'open'").await;
     // It never responds, so no probe can close the circuit.
-    let silent = Receiver::start(|_| Answer::Hang).await;
+    let silent = Receiver::start(|_| MockResponse::Hang).await;
     world.run(&["endpoint", "set", "ci", "--url", &silent.url("/")]);
     world.until("a closed circuit", "SELECT count(*) FROM outbox_windows WHERE circuit = 'closed'").await;
     silent.wait_for(1).await;

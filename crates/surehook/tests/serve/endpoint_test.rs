@@ -1,7 +1,7 @@
 //! `endpoint test` sends a real request, shows both sides and records nothing.
 
 use serde_json::json;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{SECRET, World, payloads};
 
@@ -17,7 +17,11 @@ fn failure(world: &World, arguments: &[&str]) -> String {
 async fn prints_the_request_as_sent_and_the_response() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     let headers = vec![("X-Jobs".into(), "0".into())];
-    receiver.answer_all(Answer::Status { code: 200, headers, body: b"No job\r\nmatches\x1b[2J\xff".to_vec() });
+    receiver.respond_to_all(MockResponse::Status {
+        code: 200,
+        headers,
+        body: b"No job\r\nmatches\x1b[2J\xff".to_vec(),
+    });
     for format in ["native", "github", "gitea", "gitlab", "slack"] {
         world.endpoint(format, "*", &receiver.url("/hook?job=1"), &["--format", format]);
         let text = world.run(&["endpoint", "test", format]);
@@ -38,18 +42,18 @@ async fn the_exit_status_follows_the_endpoints_rules() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     world.endpoint("ci", "*", &receiver.url("/"), &["--accept-status", "301"]);
     for status in [302, 401, 409, 410, 503] {
-        receiver.answer_all(Answer::status(status));
+        receiver.respond_to_all(MockResponse::status(status));
         assert!(failure(&world, &["ci"]).contains(&format!("< HTTP {status}")));
     }
-    receiver.answer_all(Answer::Close);
+    receiver.respond_to_all(MockResponse::Close);
     assert!(failure(&world, &["ci"]).contains("Check the receiver"));
     assert_eq!(receiver.requests().len(), 6, "nothing is retried");
     assert_eq!(world.json(&["endpoint", "show", "ci"])["state"], "active");
 
     world.run(&["endpoint", "pause", "ci"]);
-    receiver.answer_all(Answer::status(301));
+    receiver.respond_to_all(MockResponse::status(301));
     assert_eq!(world.json(&["endpoint", "test", "ci"])["accepted"], true);
-    receiver.answer_all(Answer::Endless);
+    receiver.respond_to_all(MockResponse::Endless);
     assert_eq!(world.json(&["endpoint", "test", "ci"])["attempts"][0]["response"]["truncated"], true);
 
     world.sql.batch_execute("UPDATE endpoints SET allow_private = false").await.unwrap();

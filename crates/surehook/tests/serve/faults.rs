@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Cluster, Settings};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{DEADLINE, World, payloads};
 
@@ -15,7 +15,7 @@ async fn shutdown_records_no_attempt_for_requests_in_flight_and_restart_resends_
     let world = World::new().await;
     let mut server = world.serve();
     let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| Answer::Hang).await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "60s", "--unordered"]);
     let work = world.checkout(&url).await;
     for n in 0..5 {
@@ -33,7 +33,7 @@ async fn shutdown_records_no_attempt_for_requests_in_flight_and_restart_resends_
             .await,
         5
     );
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     let _server = world.serve();
     world.drained().await;
     let recorded_events: HashSet<i64> =
@@ -50,7 +50,7 @@ async fn second_signal_skips_the_grace_period() {
     let mut server = world
         .start_with(world.database.url(), &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()]);
     let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| Answer::Hang).await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s"]);
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
@@ -96,7 +96,7 @@ async fn stopped_under_load(rounds: usize) {
         let mut responds = false;
         receiver.set_script(move |_| {
             responds = !responds;
-            if responds { Answer::status(200).after(Duration::from_secs(1)) } else { Answer::Hang }
+            if responds { MockResponse::status(200).after(Duration::from_secs(1)) } else { MockResponse::Hang }
         });
         work.commit("file", &round.to_string()).await;
         let url = url.replace(&first_address, &server.address);
@@ -115,7 +115,7 @@ async fn stopped_under_load(rounds: usize) {
                     WHERE owner IS NULL AND ready_at <= now() AND attempts = 0 AND crashes = 0";
         assert_eq!(count(due).await, HALF, "the other lanes are due");
 
-        receiver.answer_all(Answer::status(200));
+        receiver.respond_to_all(MockResponse::status(200));
         server = world.start_with(world.database.url(), &arguments);
         world.drained().await;
         assert_eq!(receiver.requests().len(), already + 3 * HALF, "only the hanging requests are repeated");
@@ -206,13 +206,13 @@ async fn database_outage_rejects_pushes_and_delivery_resumes_afterwards() {
     receiver.wait_for(1).await;
 
     // A delivery is pending when the database is killed.
-    receiver.answer_all(Answer::status(503));
+    receiver.respond_to_all(MockResponse::status(503));
     work.commit("file", "2").await;
     work.ok(["push", "-q", "origin", "HEAD:main"]).await;
     receiver.wait_for(2).await;
 
     cluster.kill().await;
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     let pushed = work.ok(["rev-parse", "HEAD"]).await;
     work.commit("file", "3").await;
     let output = work.run(["push", "origin", "HEAD:main"]).await;

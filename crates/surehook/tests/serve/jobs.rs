@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_testkit::try_eventually;
 
 use crate::world::{DEADLINE, SECRET, World};
@@ -12,7 +12,7 @@ const LETTERS: i64 = 120;
 #[tokio::test]
 async fn replay_job_replays_each_dead_letter_once_across_kills() {
     let world = World::new().await;
-    let receiver = Receiver::start(|_| Answer::status(500)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(500)).await;
     let url = receiver.url("/");
     let add = ["endpoint", "add", "ci", "--repo", "*", "--url", &url, "--secret", SECRET, "--allow-private"];
     world.run(&[&add[..], &["--max-attempts", "1"]].concat());
@@ -25,7 +25,7 @@ async fn replay_job_replays_each_dead_letter_once_across_kills() {
     world.until("the dead", &format!("SELECT (count(*) = {LETTERS})::integer::bigint FROM outbox_dlq")).await;
     first.signal("KILL");
     first.ended().await;
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     let counted = world.json(&["dlq", "replay", "--all", "--dry-run"]);
     assert_eq!((&counted["letters"], &counted["counts"][0]["endpoint_name"]), (&LETTERS.into(), &"ci".into()));
 
@@ -104,7 +104,7 @@ async fn pending_deliveries_survive_repository_deletion() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| Answer::status(503)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(503)).await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "100ms"]);
     let work = world.checkout(&url).await;
     for n in 0..3 {
@@ -113,7 +113,7 @@ async fn pending_deliveries_survive_repository_deletion() {
     }
     receiver.wait_for(1).await;
     world.run(&["repo", "delete", "app"]);
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     world.drained().await;
     assert_eq!(world.count("SELECT count(*) FROM outbox_status WHERE status = 'published'").await, 3);
     assert_eq!(world.json(&["event", "list", "--repo", "app"]).as_array().unwrap().len(), 3);

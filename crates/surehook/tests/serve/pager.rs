@@ -2,7 +2,7 @@
 //! by key.
 
 use serde_json::Value;
-use surehook_testkit::receiver::{Answer, Receiver, Request};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use surehook_testkit::try_eventually;
 
 use crate::world::{DEADLINE, World};
@@ -22,7 +22,7 @@ pub(crate) struct Incident {
 
 impl Pager {
     pub(crate) async fn start() -> Self {
-        let respond = |request: &Request| Answer::status(if violations(request).is_empty() { 202 } else { 400 });
+        let respond = |request: &Request| MockResponse::status(if violations(request).is_empty() { 202 } else { 400 });
         Self { receiver: Receiver::start(respond).await }
     }
 

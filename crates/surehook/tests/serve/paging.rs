@@ -7,7 +7,7 @@ use surehook::alerting::monitor::{RenderedAlert, WatchSettings, watch};
 use surehook::store::alerts::Alert;
 use surehook_outbox::Database;
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::pager::Pager;
 use crate::world::{DEADLINE, Running, World};
@@ -41,7 +41,7 @@ async fn open_circuit_pages_once_and_resolves_on_recovery() {
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
     pager.register(&world);
-    let ci = Receiver::start(|_| Answer::Reset).await;
+    let ci = Receiver::start(|_| MockResponse::Reset).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &["--retry-max-delay", "20ms"]);
     // As if it had been so for long, each time that the worker writes of it.
@@ -60,7 +60,7 @@ async fn open_circuit_pages_once_and_resolves_on_recovery() {
     assert!(failures.is_some_and(|failures| failures >= 5), "fewer open no circuit: {circuit}");
     let page = pager.until(&world, "surehook:circuit_open:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
-    ci.answer_all(Answer::status(200));
+    ci.respond_to_all(MockResponse::status(200));
     pager.until(&world, "surehook:circuit_open:", 1, 1).await;
     world
         .until(
@@ -77,7 +77,7 @@ async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
     pager.register(&world);
-    let ci = Receiver::start(|_| Answer::status(503)).await;
+    let ci = Receiver::start(|_| MockResponse::status(503)).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &["--retry-max-delay", "100ms"]);
     let work = world.checkout(&url).await;
@@ -89,7 +89,7 @@ async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
     assert!(details["what to do"].as_str().unwrap().contains("surehook endpoint show ci"), "{details}");
     assert_eq!(page["links"][0]["href"], "https://wiki.example.com/surehook#oldest_pending");
     until_more_alert_checks(&world).await;
-    ci.answer_all(Answer::status(200));
+    ci.respond_to_all(MockResponse::status(200));
     pager.until(&world, "surehook:oldest_pending:", 1, 1).await;
     pager.until(&world, "surehook:", 1, 1).await;
 }
@@ -100,7 +100,7 @@ async fn gone_endpoint_pages_until_it_is_resumed() {
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
     pager.register(&world);
-    let ci = Receiver::start(|_| Answer::status(410)).await;
+    let ci = Receiver::start(|_| MockResponse::status(410)).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &[]);
     let work = world.checkout(&url).await;
@@ -108,7 +108,7 @@ async fn gone_endpoint_pages_until_it_is_resumed() {
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     let page = pager.until(&world, "surehook:endpoint_gone:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "error");
-    ci.answer_all(Answer::status(200));
+    ci.respond_to_all(MockResponse::status(200));
     world.run(&["endpoint", "resume", "ci"]);
     pager.until(&world, "surehook:endpoint_gone:", 1, 1).await;
 }
@@ -312,7 +312,7 @@ async fn muted_alerts_are_listed_but_not_sent() {
     let server = start(&world, "serve", &config(&world, "mute = [\"endpoint_gone\"]\n"), &[]);
     let pager = Pager::start().await;
     pager.register(&world);
-    let ci = Receiver::start(|_| Answer::status(410)).await;
+    let ci = Receiver::start(|_| MockResponse::status(410)).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &[]);
     let work = world.checkout(&url).await;

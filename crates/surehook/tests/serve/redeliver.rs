@@ -1,6 +1,6 @@
 //! `delivery redeliver`, for each state that a delivery can be in.
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{Running, World};
 
@@ -67,9 +67,9 @@ async fn a_published_delivery_is_sent_again_with_the_same_body() {
 async fn a_rejected_redelivery_becomes_a_dead_letter_that_can_be_redelivered() {
     let fixture = Fixture::new(&[]).await;
     let id = fixture.deliver("main").await;
-    fixture.receiver.answer_all(Answer::status(400));
+    fixture.receiver.respond_to_all(MockResponse::status(400));
     assert_eq!(fixture.redeliver(&[&id]).await, "failed");
-    fixture.receiver.answer_all(Answer::status(200));
+    fixture.receiver.respond_to_all(MockResponse::status(200));
     for _ in 0..2 {
         assert_eq!(fixture.redeliver(&[&id]).await, "published");
         assert_eq!(fixture.world.count("SELECT count(*) FROM outbox_dlq WHERE state = 'delivered'").await, 1);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::Value;
-use surehook::capture::folder;
+use surehook::capture::directory;
 use surehook_testkit::git::Checkout;
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::receiver::Receiver;
@@ -161,7 +161,8 @@ async fn backup_during_pushes_is_consistent_and_the_restored_server_resumes() {
     let known = recorded(&restored.sql).await;
     let bare = world.git.at(restored.data.join("repositories/app.git"));
     bare.ok(["fsck", "--strict", "--connectivity-only"]).await;
-    let given_out = folder::read_high_water(bare.path()).expect("five pushes per client were captured before").sequence;
+    let given_out =
+        directory::read_high_water(bare.path()).expect("five pushes per client were captured before").sequence;
     let numbers_lost = given_out > known.iter().map(|recorded| recorded.sequence).max().unwrap();
     let before = receiver.requests();
     let server = world.serve_from(restored.database.url(), &restored.data);

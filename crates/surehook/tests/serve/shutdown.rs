@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{DEADLINE, World, payloads, script};
 
@@ -74,7 +74,7 @@ async fn shutdown_during_pushes_and_deliveries_loses_and_repeats_nothing() {
     let world = World::new().await;
     let mut server = world.serve();
     let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| Answer::Hang).await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
     // The request outlasts every wait of this test, so only the end of the grace period lets the server exit.
     world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s"]);
     // Each client has a branch of its own and pushes until it is refused.
@@ -103,7 +103,7 @@ async fn shutdown_during_pushes_and_deliveries_loses_and_repeats_nothing() {
     let events: HashSet<String> = recorded(&world.sql).await.into_iter().collect();
     assert!(accepted.is_subset(&events), "what git called accepted has its event when the program ends");
 
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     let already = receiver.requests().len();
     let _server = world.serve();
     let disk = on_disk(&world, "app");
@@ -157,7 +157,7 @@ async fn push_that_outlasts_the_grace_period_is_terminated_and_updates_no_refs()
 async fn lanes_of_a_killed_server_are_taken_over_before_their_leases_expire() {
     let world = World::new().await;
     let mut server = world.serve();
-    let receiver = Receiver::start(|_| Answer::Hang).await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
     world.run(&["repo", "create", "first"]);
     let token = world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned();
     for n in 0..6 {
@@ -176,7 +176,7 @@ async fn lanes_of_a_killed_server_are_taken_over_before_their_leases_expire() {
     receiver.wait_for(6).await;
     server.signal("KILL");
     server.ended().await;
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     let already = receiver.requests().len();
     let _server = world.serve();
     world.drained().await;

@@ -1,6 +1,6 @@
 //! Many hanging receivers with a small connection pool.
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::World;
 
@@ -18,7 +18,7 @@ async fn fifty_hanging_receivers_hold_no_connections_or_transactions() {
     let listen = ["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     let server = world.start_with(&world.database_url, &listen);
     let url = world.repository(&server, "app");
-    let hanging = Receiver::start(|_| Answer::Hang).await;
+    let hanging = Receiver::start(|_| MockResponse::Hang).await;
     let quick = Receiver::accepting().await;
     world.endpoint("quick", "app", &quick.url("/"), &[]);
     world.endpoint("slow", "app", &hanging.url("/"), &["--timeout", "100s"]);

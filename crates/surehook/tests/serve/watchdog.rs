@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use surehook_testkit::postgres::{self, Cluster, Settings};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
 use super::pager::{Pager, ROUTING_KEY, violations};
@@ -65,13 +65,13 @@ async fn database_outage_pages_and_resolves_on_recovery() {
     pager.receiver.set_script(move |request| {
         if refusals > 0 && violations(request).is_empty() {
             refusals -= 1;
-            return Answer::status(503);
+            return MockResponse::status(503);
         }
-        Answer::status(202)
+        MockResponse::status(202)
     });
     cluster.pause();
     pager.until(&world, key, 4, 2).await;
-    cluster.go_on().await;
+    cluster.unpause().await;
     pager.until(&world, key, 4, 3).await;
     pager.until(&world, KEY, 4, 6).await;
     // The refused ones and the accepted one are one message.
@@ -140,14 +140,14 @@ async fn overdue_delivery_is_reported_by_a_signed_webhook() {
         secret_file.display()
     );
     let server = serve_with(&world, &watchdog, &[]);
-    let ci = Receiver::start(|_| Answer::status(503)).await;
+    let ci = Receiver::start(|_| MockResponse::status(503)).await;
     world.endpoint("ci", "*", &ci.url("/"), &["--retry-max-delay", "100ms"]);
     let url = world.repository(&server, "app");
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     chat.wait_for(1).await;
-    ci.answer_all(Answer::status(200));
+    ci.respond_to_all(MockResponse::status(200));
     let sent = chat.wait_for(2).await;
     let bodies = payloads(&sent);
     for (body, state) in bodies.iter().zip(["open", "resolved"]) {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::Fleet;
 
@@ -72,7 +72,7 @@ async fn clock_skew_of_ten_minutes_affects_no_retry_timestamp_or_takeover() {
     let receiver = Receiver::start(move |request| {
         let tries = tries.entry(request.text().to_owned()).or_default();
         *tries += 1;
-        if *tries <= 2 { Answer::status(503) } else { Answer::status(200) }
+        if *tries <= 2 { MockResponse::status(503) } else { MockResponse::status(200) }
     })
     .await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
@@ -97,7 +97,7 @@ async fn clock_skew_of_ten_minutes_affects_no_retry_timestamp_or_takeover() {
     assert_eq!(fleet.count(strange).await, 0, "attempts bear the database's time");
 
     // A takeover depends on the heartbeat counter and elapsed time, not on the wall clock.
-    receiver.answer_all(Answer::Hang);
+    receiver.respond_to_all(MockResponse::Hang);
     workers[2].signal("STOP");
     fleet.until("SELECT count(*) FROM outbox_workers", 2).await;
     workers[2].signal("CONT");

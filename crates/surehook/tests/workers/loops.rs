@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals};
 use crate::world::{DEADLINE, Running};
@@ -35,7 +35,7 @@ async fn panics_at(points: &std::path::Path, point: &str) {
 #[tokio::test]
 async fn panicked_claim_loop_is_restarted_and_logged() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     let (mut worker, points) = worker(&fleet);
     fleet.alive(1).await;
@@ -58,7 +58,7 @@ async fn panicked_claim_loop_is_restarted_and_logged() {
 #[tokio::test]
 async fn results_lost_in_a_recorder_panic_are_redelivered() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
     let (worker, points) = worker(&fleet);
     fleet.alive(1).await;
@@ -76,7 +76,7 @@ async fn results_lost_in_a_recorder_panic_are_redelivered() {
 #[tokio::test]
 async fn delivery_that_always_panics_the_recorder_is_dead_lettered() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
     let (worker, points) = worker(&fleet);
     fleet.alive(1).await;
@@ -95,7 +95,7 @@ async fn delivery_that_always_panics_the_recorder_is_dead_lettered() {
 #[tokio::test]
 async fn delivery_that_always_panics_is_dead_lettered_before_its_leases_expire() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
     let (worker, points) = worker(&fleet);
     fleet.alive(1).await;
@@ -113,7 +113,7 @@ async fn delivery_that_always_panics_is_dead_lettered_before_its_leases_expire()
 #[tokio::test]
 async fn stalled_loop_is_replaced_and_sends_nothing_when_it_resumes() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200)).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     let (mut worker, points) = worker(&fleet);
     fleet.alive(1).await;

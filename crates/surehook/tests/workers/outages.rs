@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use surehook_testkit::postgres::{self, Cluster};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order, hold_fault};
 
@@ -13,7 +13,7 @@ const EACH: i32 = 40;
 /// Three workers amid a backlog, the fault, and everything is done afterwards.
 async fn survive(fault: impl AsyncFnOnce(&Cluster)) {
     let (mut fleet, cluster) = Fleet::with_cluster().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(30))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(30))).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     let _workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;
@@ -57,7 +57,7 @@ async fn ten_second_database_stall_causes_no_takeover() {
     survive(async |cluster| {
         cluster.pause();
         hold_fault(Duration::from_secs(10)).await;
-        cluster.go_on().await;
+        cluster.unpause().await;
     })
     .await;
 }

@@ -3,7 +3,7 @@
 
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, Pgbouncer};
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order};
 use crate::world::{DEADLINE, World, payloads};
@@ -36,14 +36,14 @@ async fn delivery_and_commands_work_through_a_transaction_pooler() {
     let numbers: Vec<i64> =
         payloads(&receiver.requests()).iter().map(|payload| payload["sequence"].as_i64().unwrap()).collect();
     assert_eq!(numbers, [1, 2, 3, 4, 5]);
-    receiver.answer_all(Answer::status(500));
+    receiver.respond_to_all(MockResponse::status(500));
     checkout.commit("file", "refused").await;
     checkout.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
     receiver.wait_for(6).await;
     // Postpone the retry until `delivery retry`, however long the commands take.
     let put_off = "UPDATE outbox_lanes SET ready_at = now() + interval '1 hour' WHERE attempts = 1 AND owner IS NULL";
     eventually(DEADLINE, async || (world.sql.execute(put_off, &[]).await.unwrap() == 1).then_some(())).await;
-    receiver.answer_all(Answer::status(200));
+    receiver.respond_to_all(MockResponse::status(200));
     let pending = world.json(&["delivery", "list", "--state", "pending"]);
     let delivery = pending[0]["delivery_id"].as_str().unwrap().to_owned();
     for command in [
@@ -102,7 +102,7 @@ async fn workers_behind_a_pooler_outlive_a_restart_of_the_database() {
     let Some(pgbouncer) = Pgbouncer::start(&cluster, SERVER_SESSIONS).await else { return };
     let direct = std::mem::replace(&mut fleet.url, pgbouncer.url("surehook"));
     fleet.world.environment.push(("SUREHOOK_POOLER", "transaction".into()));
-    let receiver = Receiver::start(|_| Answer::status(200).after(std::time::Duration::from_millis(30))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(std::time::Duration::from_millis(30))).await;
     fleet.endpoint(&receiver.url("/"), std::time::Duration::from_secs(30)).await;
     let _workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;

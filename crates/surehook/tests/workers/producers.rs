@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_testkit::{eventually, postgres};
 
 use super::fleet::Fleet;
@@ -65,7 +65,7 @@ async fn overlapping_publishes_do_not_starve_delivery() {
 #[tokio::test]
 async fn contended_lane_is_served_despite_a_backlog_within_the_concurrency_limit() {
     let (fleet, receiver) = yard_with_receiver().await;
-    receiver.answer_all(Answer::status(200).after(Duration::from_millis(50)));
+    receiver.respond_to_all(MockResponse::status(200).after(Duration::from_millis(50)));
     fleet.sql.batch_execute("UPDATE endpoints SET in_flight_max = 1").await.unwrap();
     while_producing(&fleet, "outbox_enqueue", async {
         fleet.until("SELECT count(*) FROM outbox_lanes", 1).await;
@@ -80,13 +80,13 @@ async fn contended_lane_is_served_despite_a_backlog_within_the_concurrency_limit
 #[tokio::test]
 async fn a_contended_lane_is_taken_from_a_dead_worker_and_receives_published_events() {
     let (fleet, receiver) = yard_with_receiver().await;
-    receiver.answer_all(Answer::status(200).after(DEADLINE));
+    receiver.respond_to_all(MockResponse::status(200).after(DEADLINE));
     let mut first = fleet.worker();
     while_producing(&fleet, "outbox_enqueue", async {
         receiver.wait_for(1).await;
         first.signal("KILL");
         first.ended().await;
-        receiver.answer_all(Answer::status(200));
+        receiver.respond_to_all(MockResponse::status(200));
         fleet.sql.batch_execute("SELECT outbox_publish('Staged', 'hot', '1')").await.unwrap();
         let _second = fleet.worker();
         fleet.until(&format!("SELECT count(*) {PUBLISHED} AND event_type = 'Staged'"), 1).await;

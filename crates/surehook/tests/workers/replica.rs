@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use surehook_testkit::postgres;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order};
 use crate::world::DEADLINE;
@@ -15,7 +15,7 @@ const EACH: i32 = 10;
 async fn failover_to_a_replica_loses_no_committed_event() {
     let (mut fleet, primary) = Fleet::with_cluster().await;
     let replica = primary.replica().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(30))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(30))).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     // Whichever of the two takes changes.
     let directory = |url: &str| url.split_once(' ').unwrap().0.trim_start_matches("host=").to_owned();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order};
 use crate::world::DEADLINE;
@@ -14,7 +14,7 @@ const ROUNDS: i32 = 6;
 #[tokio::test]
 async fn rolling_restart_loses_and_repeats_nothing() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(30))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(30))).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     let mut workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;

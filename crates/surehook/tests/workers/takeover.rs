@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use surehook_testkit::eventually;
-use surehook_testkit::receiver::{Answer, Receiver};
+use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order};
 use crate::world::DEADLINE;
@@ -15,7 +15,7 @@ const HELD: &str = "SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL";
 #[tokio::test]
 async fn lanes_of_a_killed_worker_are_taken_over_before_their_leases_expire() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::Hang).await;
+    let receiver = Receiver::start(|_| MockResponse::Hang).await;
     // The leases outlast every wait of this test, so only a takeover frees the lanes.
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.backlog(256, 1).await;
@@ -25,7 +25,7 @@ async fn lanes_of_a_killed_worker_are_taken_over_before_their_leases_expire() {
     fleet.alive(3).await;
     assert_eq!(fleet.count(HELD).await, 256);
 
-    receiver.answer_all(Answer::status(200).after(Duration::from_millis(500)));
+    receiver.respond_to_all(MockResponse::status(200).after(Duration::from_millis(500)));
     victim.signal("KILL");
     victim.ended().await;
     fleet.until("SELECT count(*) FROM outbox_workers", 2).await;
@@ -45,9 +45,9 @@ async fn resumed_worker_discards_its_results_and_sends_nothing_from_lost_lanes()
     let receiver = Receiver::start(move |request| {
         let first = seen.lock().unwrap().insert(request.text().to_owned());
         if first && request.text().ends_with("/1") {
-            Answer::status(200).after(Duration::from_secs(2))
+            MockResponse::status(200).after(Duration::from_secs(2))
         } else {
-            Answer::status(200)
+            MockResponse::status(200)
         }
     })
     .await;
@@ -86,7 +86,7 @@ async fn kills_and_pauses_of_three_workers_record_each_delivery_once() {
     const EACH: i32 = 30;
     let fleet = Fleet::new().await;
     // So slow that there is work until the last kill.
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(700))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(700))).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     fleet.backlog(LANES, EACH).await;
     let mut workers = [fleet.worker(), fleet.worker(), fleet.worker()];
@@ -119,9 +119,9 @@ async fn delivery_that_kills_workers_is_dead_lettered_without_affecting_others()
     let receiver = Receiver::start(move |request| {
         if request.text() == "7/1" {
             arrived.send(()).unwrap();
-            return Answer::Hang;
+            return MockResponse::Hang;
         }
-        Answer::status(200).after(Duration::from_millis(300))
+        MockResponse::status(200).after(Duration::from_millis(300))
     })
     .await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
@@ -145,7 +145,7 @@ async fn delivery_that_kills_workers_is_dead_lettered_without_affecting_others()
 #[tokio::test]
 async fn graceful_restarts_cause_no_takeover_and_lose_nothing() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| Answer::status(200).after(Duration::from_millis(30))).await;
+    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(30))).await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     fleet.backlog(40, 20).await;
     for round in 0..8 {

@@ -13,9 +13,9 @@ use serde_json::json;
 use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::clock::DatabaseClock;
-use surehook_outbox::model::retry::Answer;
+use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::{Database, Pulse};
+use surehook_outbox::{Database, Liveness};
 use tokio_util::sync::CancellationToken;
 
 use self::incident::{Due, Incident, Message, Reading, SendOutcome};
@@ -36,7 +36,7 @@ pub(crate) struct Watchdog {
     pub(crate) to: Direct,
     /// A pool that only the watchdog uses.
     pub(crate) database: Database,
-    pub(crate) liveness: Pulse,
+    pub(crate) liveness: Liveness,
     pub(crate) runbook_url: String,
     pub(crate) counts: Counts,
 }
@@ -199,13 +199,13 @@ impl Watchdog {
         let body = self.render(condition, &due, clock);
         let sent = sender.send_direct(&self.to, due.message_id, body, clock.now()).await;
         let outcome = match sent.answer {
-            Answer::Status(200..=299, _) => SendOutcome::Accepted,
-            Answer::Status(409, _) if due.may_have_arrived => SendOutcome::Accepted,
-            Answer::Status(400, _) if self.to.format == PAGERDUTY => SendOutcome::Rejected,
-            Answer::Status(409 | 429, wait) => SendOutcome::Failed { uncertain: false, wait },
-            Answer::Status(_, wait) => SendOutcome::Failed { uncertain: true, wait },
-            Answer::Silence { sent } => SendOutcome::Failed { uncertain: sent, wait: None },
-            Answer::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
+            AttemptResponse::Status(200..=299, _) => SendOutcome::Accepted,
+            AttemptResponse::Status(409, _) if due.may_have_arrived => SendOutcome::Accepted,
+            AttemptResponse::Status(400, _) if self.to.format == PAGERDUTY => SendOutcome::Rejected,
+            AttemptResponse::Status(409 | 429, wait) => SendOutcome::Failed { uncertain: false, wait },
+            AttemptResponse::Status(_, wait) => SendOutcome::Failed { uncertain: true, wait },
+            AttemptResponse::Silence { sent } => SendOutcome::Failed { uncertain: sent, wait: None },
+            AttemptResponse::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
         incident.record(&due.message, outcome, Instant::now());
         let kind = condition.as_str();

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStanding};
+use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -58,15 +58,15 @@ pub(crate) enum LaneState {
     Blocked,
 }
 
-impl From<LaneStanding> for LaneState {
-    fn from(lane: LaneStanding) -> Self {
+impl From<LaneStatus> for LaneState {
+    fn from(lane: LaneStatus) -> Self {
         match lane {
-            LaneStanding::Idle => Self::Idle,
-            LaneStanding::Leased { owner, node, until } => Self::Leased { owner, node, until },
-            LaneStanding::LeaseExpired { owner, since } => Self::LeaseExpired { owner, since },
-            LaneStanding::Due { since } => Self::Due { since },
-            LaneStanding::BackingOff { until } => Self::BackingOff { until },
-            LaneStanding::Blocked => Self::Blocked,
+            LaneStatus::Idle => Self::Idle,
+            LaneStatus::Leased { owner, node, until } => Self::Leased { owner, node, until },
+            LaneStatus::LeaseExpired { owner, since } => Self::LeaseExpired { owner, since },
+            LaneStatus::Due { since } => Self::Due { since },
+            LaneStatus::BackingOff { until } => Self::BackingOff { until },
+            LaneStatus::Blocked => Self::Blocked,
         }
     }
 }

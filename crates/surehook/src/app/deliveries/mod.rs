@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::store::history::{self, DeliverySelection, EventSelection};
 pub(crate) use surehook_outbox::store::operate::DeliveryStatus;
-use surehook_outbox::store::operate::{self, Delivery, OnHead};
+use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -105,11 +105,11 @@ async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
     Ok(DeliveryView::new(pushes.summary(delivery.event_id), delivery))
 }
 
-fn require_done(id: Uuid, outcome: OnHead, if_in_flight: String) -> Result<(), AppError> {
+fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {
     let (state, hint) = match outcome {
-        OnHead::Done => return Ok(()),
-        OnHead::Unknown => return Err(not_found(id)),
-        OnHead::Behind { head, ahead } => {
+        HeadOutcome::Done => return Ok(()),
+        HeadOutcome::Unknown => return Err(not_found(id)),
+        HeadOutcome::Behind { head, ahead } => {
             let first = head.map(|head| format!(", starting with {head}")).unwrap_or_default();
             (
                 format!("is queued behind {}{first}", count(ahead, "earlier delivery", "earlier deliveries")),
@@ -119,12 +119,12 @@ fn require_done(id: Uuid, outcome: OnHead, if_in_flight: String) -> Result<(), A
                 ),
             )
         }
-        OnHead::Leased { .. } => ("is being sent right now".into(), if_in_flight),
-        OnHead::Ended(DeliveryStatus::Failed) => {
+        HeadOutcome::Leased { .. } => ("is being sent right now".into(), if_in_flight),
+        HeadOutcome::Ended(DeliveryStatus::Failed) => {
             ("is a dead letter".into(), format!("See how to replay it: surehook dlq show {id}"))
         }
-        OnHead::Ended(DeliveryStatus::Cancelled) => ("was cancelled".into(), "Its endpoint was removed.".into()),
-        OnHead::Ended(status) => {
+        HeadOutcome::Ended(DeliveryStatus::Cancelled) => ("was cancelled".into(), "Its endpoint was removed.".into()),
+        HeadOutcome::Ended(status) => {
             (format!("was already {status}"), format!("Send it again with: surehook delivery redeliver {id}"))
         }
     };

@@ -7,7 +7,7 @@ pub(crate) mod waiting;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{
-    self, Attempt, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStanding,
+    self, Attempt, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus,
     Replayed,
 };
 use surehook_outbox::store::workers;
@@ -164,7 +164,7 @@ pub(super) async fn of_dead_letter(
         }
         Some(_) => diagnosis.notes.push("It cannot be replayed: its body is no longer stored.".into()),
     }
-    if facts.is_some_and(|facts| facts.lane == LaneStanding::Blocked && facts.delivery.is_head) {
+    if facts.is_some_and(|facts| facts.lane == LaneStatus::Blocked && facts.delivery.is_head) {
         diagnosis.notes.push("It blocks later deliveries until it is replayed or skipped.".into());
         diagnosis.actions.push(Action::Skip { delivery_id });
     } else if letter.state == DeadLetterState::Dead {

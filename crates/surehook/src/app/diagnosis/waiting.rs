@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{Blocker, Explanation, LaneStanding};
+use surehook_outbox::store::operate::{Blocker, Explanation, LaneStatus};
 use utoipa::ToSchema;
 
 use super::Action;
@@ -43,28 +43,28 @@ impl Waiting {
             (EndpointState::Removed, ..) => {
                 (WaitKind::EndpointRemoved, "The endpoint was removed, so the delivery will be cancelled.".into())
             }
-            (_, LaneStanding::Idle, _) => return None,
+            (_, LaneStatus::Idle, _) => return None,
             (.., Some(blocker)) => (WaitKind::OpenTransaction, describe_blocker(blocker, facts.as_of)),
-            (_, LaneStanding::Blocked, _) => (
+            (_, LaneStatus::Blocked, _) => (
                 WaitKind::BlockedByDeadLetter,
                 "The first is a dead letter, and the endpoint is set to block on those.".into(),
             ),
-            (_, LaneStanding::Leased { owner, node, until }, _) => {
+            (_, LaneStatus::Leased { owner, node, until }, _) => {
                 let worker = node.clone().unwrap_or_else(|| owner.to_string());
                 (WaitKind::InFlight, format!("Worker {worker} is sending now. Its lease expires {}.", at(until)))
             }
             _ if workers == 0 => {
                 (WaitKind::NoWorker, "No worker is running. Nothing is sent until a server or worker starts.".into())
             }
-            (_, LaneStanding::LeaseExpired { owner, since }, _) => (
+            (_, LaneStatus::LeaseExpired { owner, since }, _) => (
                 WaitKind::LeaseExpired,
                 format!("The lease of worker {owner} expired {}. Another worker will take over.", at(since)),
             ),
-            (_, LaneStanding::Due { since }, _) => (
+            (_, LaneStatus::Due { since }, _) => (
                 WaitKind::Due,
                 format!("The next attempt became due {} and starts when the endpoint has capacity.", at(since)),
             ),
-            (_, LaneStanding::BackingOff { until }, _) => {
+            (_, LaneStatus::BackingOff { until }, _) => {
                 (WaitKind::BackingOff, format!("The next automatic retry is due {}.", at(until)))
             }
         };

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use surehook_outbox::Database;
-use surehook_outbox::store::retention::pins::{Pin, Why};
-use surehook_outbox::store::retention::{self, Standing};
+use surehook_outbox::store::retention::pins::{Pin, PinReason};
+use surehook_outbox::store::retention::{self, RetentionStatus};
 
 use super::Finding;
 use crate::app::AppError;
@@ -16,13 +16,13 @@ const LAG_MAX_S: f64 = 172_800.0;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let session = database.session().await?;
-    let mut findings = vec![evaluate(&retention::standing(&session).await?)];
+    let mut findings = vec![evaluate(&retention::read_status(&session).await?)];
     let pins = retention::pinned(&session, PINS_LISTED_MAX).await?;
     findings.extend(pins.iter().map(|(pin, endpoint)| explain_pin(pin, endpoint)));
     Ok(findings)
 }
 
-fn evaluate(status: &Standing) -> Finding {
+fn evaluate(status: &RetentionStatus) -> Finding {
     if let Some(error) = &status.error {
         let advice = "A running server or worker retries it. If the error persists, see its log.";
         return Finding::warn("retention", format!("the last run failed: {error}"), advice);
@@ -40,29 +40,29 @@ fn evaluate(status: &Standing) -> Finding {
 
 fn explain_pin(pin: &Pin, endpoint: &str) -> Finding {
     let (reason, advice) = match pin.why {
-        Why::Undelivered => (
+        PinReason::Undelivered => (
             format!("{endpoint} has pending deliveries in {}", count(pin.found, "lane", "lanes")),
             format!(
                 "List them: surehook delivery list --state pending\n\
                  If the endpoint is obsolete: surehook endpoint remove {endpoint}"
             ),
         ),
-        Why::DeadLetter => (
+        PinReason::DeadLetter => (
             format!("{endpoint} has {}", count(pin.found, "dead letter", "dead letters")),
             format!(
                 "List them: surehook dlq list --endpoint {endpoint}\n\
                  Send them again: surehook dlq replay --endpoint {endpoint}"
             ),
         ),
-        Why::EndedLately => (
+        PinReason::EndedLately => (
             format!("a delivery to {endpoint} finished recently"),
             "No action is needed. It is dropped when that delivery expires.".into(),
         ),
-        Why::OlderWeek => (
+        PinReason::OlderWeek => (
             format!("it holds the attempts of older deliveries to {endpoint}"),
             "It is dropped together with the older partition.".into(),
         ),
-        Why::Backfill => (
+        PinReason::Backfill => (
             format!("a backfill to {endpoint} is reading it"),
             "It is dropped after the backfill. See its progress: surehook job list --state running".into(),
         ),

@@ -106,7 +106,7 @@ impl From<ConfigureError> for AppError {
             ConfigureError::TemplateInOtherFormat(_) => "Add an endpoint with --format template.",
             ConfigureError::TemplateMissing => "Give --template or --template-file, or use {{ variables }} in --url.",
             ConfigureError::InvalidTemplate(_) => {
-                "See docs/templates.md for the variables. A body that is not JSON needs --content-type."
+                "See docs/guides/templates.md for the variables. A body that is not JSON needs --content-type."
             }
         };
         Self::invalid(problem).hint(advice)

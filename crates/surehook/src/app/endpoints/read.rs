@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
-use surehook_outbox::store::{endpoints, options, windows};
+use surehook_outbox::store::{concurrency, endpoints, options};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -113,7 +113,7 @@ pub(super) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
     let session = &reader.session;
     let backlog = endpoint_backlog(session, id).await?;
     let routing = Routing::load(session, id).await?;
-    let windows = windows::of_endpoint(session, id).await?;
+    let windows = concurrency::of_endpoint(session, id).await?;
     let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
     let endpoint = reader.view(endpoint, routing, options::get(session, id).await?.into(), &backlog).await?;

@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::store::concurrency::StoredConcurrency;
 use surehook_outbox::store::monitor::Backlog;
-use surehook_outbox::store::windows::WindowShown;
 use utoipa::ToSchema;
 
 use crate::app::alerts::AlertView;
@@ -105,8 +105,8 @@ pub(crate) struct ConcurrencyView {
     pub(crate) updated_at: Timestamp,
 }
 
-impl From<WindowShown> for ConcurrencyView {
-    fn from(window: WindowShown) -> Self {
+impl From<StoredConcurrency> for ConcurrencyView {
+    fn from(window: StoredConcurrency) -> Self {
         Self {
             node: window.node,
             in_flight: window.in_flight,

@@ -159,7 +159,7 @@ fn fetch_error(url: &RemoteUrl, error: &PollError) -> AppError {
             AppError::unavailable(message).hint("Check the URL and the network, and try again.")
         }
         RemoteProblem::Rejected => {
-            AppError::invalid(message).hint("Correct the URL or the credentials. See docs/follow.md.")
+            AppError::invalid(message).hint("Correct the URL or the credentials. See docs/guides/follow.md.")
         }
         RemoteProblem::RefsMissing => AppError::conflict(format!("Fetched {}, but {error}.", url.as_str()))
             .hint("If they were deleted on purpose, fetch again with --prune."),

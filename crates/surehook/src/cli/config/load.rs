@@ -174,5 +174,5 @@ fn require_same_database(globals: &Globals, file: &Config) -> Result<(), CliErro
 }
 
 fn invalid(reason: String) -> CliError {
-    CliError::new(format!("Invalid {reason}."), "See docs/configuration.md.")
+    CliError::new(format!("Invalid {reason}."), "See docs/reference/configuration.md.")
 }

@@ -142,7 +142,7 @@ impl From<ConfigError> for CliError {
     fn from(error: ConfigError) -> Self {
         let advice = match error {
             ConfigError::Read { .. } => "Check the file, and --config or SUREHOOK_CONFIG.",
-            ConfigError::Wrong { .. } => "See docs/configuration.md for all settings.",
+            ConfigError::Wrong { .. } => "See docs/reference/configuration.md for all settings.",
         };
         Self::new(format!("{error}."), advice)
     }

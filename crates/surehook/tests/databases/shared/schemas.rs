@@ -38,7 +38,7 @@ async fn installations_are_independent(pooler: Option<&Pgbouncer>) {
     assert_eq!(payloads(&named_receiver.wait_for(2).await[1..]), [2]);
     assert_eq!(plain.json(&["repo", "list"]), serde_json::json!([]));
 
-    named_receiver.answer_all(surehook_testkit::receiver::Answer::status(400));
+    named_receiver.respond_to_all(surehook_testkit::receiver::MockResponse::status(400));
     named.run(&["endpoint", "set", "all", "--max-attempts", "1", "--retry-max-delay", "50ms"]);
     execute(&plain, r#"SELECT "Team-B".outbox_enqueue('T', 'b', '3')"#).await;
     plain.until("the alert", r#"SELECT count(*) FROM "Team-B".alerts WHERE kind = 'dead_letters'"#).await;
