@@ -3,3 +3,9 @@
 pub use crate::http::connect::resolve_public;
 pub use crate::model::random::{generate_secret, random_key};
 pub use crate::supervision::log_throttle::LogThrottle;
+
+/// Endpoints with all their settings.
+pub mod endpoints {
+    pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
+    pub use crate::store::endpoint_rows::{EndpointError, add, find, list, remove, set_paused, update};
+}

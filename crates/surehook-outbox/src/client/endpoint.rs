@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use super::Error;
 use crate::model::clock::milliseconds;
-use crate::model::endpoint::{Endpoint, EndpointChange, Scope, subscriber_name};
+use crate::model::endpoint::{Endpoint, Scope, subscriber_name};
+use crate::model::settings::{SettingsChange, StoredEndpoint};
+use crate::model::target::NATIVE;
 use crate::store::Database;
-use crate::store::endpoints::{self, EndpointError, NewEndpoint};
+use crate::store::endpoint_rows::{self, EndpointError};
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
 /// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.
@@ -17,12 +19,12 @@ pub struct EndpointBuilder {
     database: Database,
     name: String,
     url: String,
-    settings: EndpointChange,
+    settings: SettingsChange,
 }
 
 impl EndpointBuilder {
     pub(super) fn new(database: Database, name: String, url: String) -> Self {
-        Self { database, name, url, settings: EndpointChange::default() }
+        Self { database, name, url, settings: SettingsChange::default() }
     }
 
     /// The signing secret. Default: a random one, available from [`Endpoint::expose_secret`].
@@ -74,25 +76,27 @@ impl EndpointBuilder {
     pub async fn save(self) -> Result<Endpoint, Error> {
         match self.create_or_update().await {
             // Another process created it first.
-            Err(EndpointError::NameTaken(_)) => Ok(self.create_or_update().await?),
-            result => Ok(result?),
+            Err(EndpointError::NameTaken(_)) => Ok(self.create_or_update().await?.into()),
+            result => Ok(result?.into()),
         }
     }
 
-    async fn create_or_update(&self) -> Result<Endpoint, EndpointError> {
-        let Self { database, name, url, settings } = self.clone();
-        match endpoints::find(&database, &name).await {
+    async fn create_or_update(&self) -> Result<StoredEndpoint, EndpointError> {
+        let Self { database, name, url, settings } = self;
+        let change = SettingsChange { url: Some(url.clone()), ..settings.clone() };
+        let mut session = database.session().await?;
+        let transaction = session.transaction().await?;
+        let endpoint = match endpoint_rows::find(&transaction, name).await {
             // `find` also matches ids, hence the comparison of names.
-            Ok(stored) if stored.name == name && subscriber_name(&stored.url) == subscriber_name(&url) => {
-                endpoints::set(&database, &name, EndpointChange { url: Some(url), ..settings }).await
+            Ok(stored) if stored.name == *name && subscriber_name(&stored.settings.url) == subscriber_name(url) => {
+                endpoint_rows::update(&transaction, name, change).await
             }
-            Ok(_) => Err(EndpointError::NameTaken(name)),
-            Err(EndpointError::NotFound(_)) => {
-                let (scope, secret) = (settings.scope.clone().unwrap_or(Scope::All), settings.secret.clone());
-                endpoints::add(&database, NewEndpoint { secret, settings, ..NewEndpoint::new(name, url, scope) }).await
-            }
+            Ok(_) => Err(EndpointError::NameTaken(name.clone())),
+            Err(EndpointError::NotFound(_)) => endpoint_rows::add(&transaction, name, NATIVE, change).await,
             Err(error) => Err(error),
-        }
+        }?;
+        transaction.commit().await?;
+        Ok(endpoint)
     }
 }
 

@@ -1,4 +1,6 @@
-//! Endpoint settings and their validation. `store::endpoints` stores them.
+//! The public view of an endpoint, and the validation of its name and URL.
+//!
+//! [`Endpoint`] and [`EndpointChange`] cannot gain fields. They convert from and to the types in `model::settings`.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +8,12 @@ use jiff::Timestamp;
 use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr, VariantNames};
-use surehook_webhook::envelope::check_custom_header_for;
-use surehook_webhook::secret::Secret;
 use url::{Host, Url};
 use uuid::Uuid;
 
-use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
+use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, set};
 use crate::model::sql_enum::impl_sql_enum;
-use crate::model::target::NATIVE;
 use crate::model::{credentials, mask};
 
 /// The URL prefix of an in-process subscriber's endpoint. Its name follows.
@@ -77,6 +76,17 @@ pub enum Scope {
     All,
 }
 
+impl Scope {
+    /// The values of `aggregate_id` and `aggregate_group`.
+    pub(crate) fn into_columns(self) -> (Option<String>, Option<String>) {
+        match self {
+            Self::Aggregate(id) => (Some(id), None),
+            Self::Group(group) => (None, Some(group)),
+            Self::All => (None, None),
+        }
+    }
+}
+
 /// One endpoint as it is stored. Serialised with the names of the columns, without its secrets.
 #[derive(Clone, Debug, Serialize)]
 #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
@@ -119,6 +129,54 @@ impl Endpoint {
     }
 }
 
+#[doc(hidden)]
+impl From<StoredEndpoint> for Endpoint {
+    fn from(
+        StoredEndpoint {
+            endpoint_id,
+            name,
+            format,
+            settings,
+            state,
+            state_reason,
+            last_success_at,
+            created_at,
+            updated_at,
+            ..
+        }: StoredEndpoint,
+    ) -> Self {
+        Self {
+            endpoint_id,
+            name,
+            format,
+            state,
+            state_reason,
+            last_success_at,
+            created_at,
+            updated_at,
+            on_dead: OnDead::from_word(&settings.on_dead).unwrap_or(OnDead::Skip),
+            conflict: Conflict::from_word(&settings.conflict).unwrap_or(Conflict::Auto),
+            url: settings.url,
+            aggregate_id: settings.aggregate_id,
+            aggregate_group: settings.aggregate_group,
+            event_types: settings.event_types,
+            headers: settings.headers,
+            secret: settings.secret,
+            secret_next: settings.secret_next,
+            ordered: settings.ordered,
+            allow_private: settings.allow_private,
+            timeout_ms: settings.timeout_ms,
+            retry_max_delay_ms: settings.retry_max_delay_ms,
+            max_attempts: settings.max_attempts,
+            max_unanswered: settings.max_unanswered,
+            count_every_silence: settings.count_every_silence,
+            max_age_s: settings.max_age_s,
+            in_flight_max: settings.in_flight_max,
+            rate_max_per_s: settings.rate_max_per_s,
+        }
+    }
+}
+
 /// Settings for adding or updating an endpoint. `None` keeps the stored value, or the default for a new endpoint. The
 /// format cannot change, because pending deliveries are already rendered in it.
 #[derive(Clone, Debug, Default)]
@@ -150,17 +208,8 @@ pub struct EndpointChange {
 impl EndpointChange {
     /// Copies the given values into `endpoint` without validating them.
     pub fn apply(self, endpoint: &mut Endpoint) {
-        fn set<T>(field: &mut T, value: Option<T>) {
-            if let Some(value) = value {
-                *field = value;
-            }
-        }
         if let Some(scope) = self.scope {
-            (endpoint.aggregate_id, endpoint.aggregate_group) = match scope {
-                Scope::Aggregate(id) => (Some(id), None),
-                Scope::Group(group) => (None, Some(group)),
-                Scope::All => (None, None),
-            };
+            (endpoint.aggregate_id, endpoint.aggregate_group) = scope.into_columns();
         }
         set(&mut endpoint.url, self.url);
         set(&mut endpoint.event_types, self.event_types);
@@ -182,6 +231,32 @@ impl EndpointChange {
     }
 }
 
+impl From<EndpointChange> for SettingsChange {
+    fn from(change: EndpointChange) -> Self {
+        Self {
+            url: change.url,
+            scope: change.scope,
+            event_types: change.event_types,
+            headers: change.headers,
+            secret: change.secret,
+            secret_next: change.secret_next,
+            ordered: change.ordered,
+            allow_private: change.allow_private,
+            timeout_ms: change.timeout_ms,
+            retry_max_delay_ms: change.retry_max_delay_ms,
+            max_attempts: change.max_attempts,
+            max_unanswered: change.max_unanswered,
+            count_every_silence: change.count_every_silence,
+            max_age_s: change.max_age_s,
+            in_flight_max: change.in_flight_max,
+            on_dead: change.on_dead.map(|mode| mode.to_string()),
+            conflict: change.conflict.map(|mode| mode.to_string()),
+            rate_max_per_s: change.rate_max_per_s.map(Option::unwrap_or_default),
+            ..Self::default()
+        }
+    }
+}
+
 /// An invalid endpoint setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{setting}: {problem}")]
@@ -198,51 +273,28 @@ pub(crate) fn invalid(setting: &'static str, problem: impl Into<String>) -> Inva
 
 /// Validates everything that needs no database, and normalizes the URL.
 pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
-    check_with_ranges(endpoint, &AddressRanges::default())
-}
-
-pub(crate) fn check_with_ranges(endpoint: &mut Endpoint, ranges: &AddressRanges) -> Result<(), InvalidSetting> {
-    check_name(&endpoint.name)?;
-    endpoint.url = parse_url(&endpoint.url, endpoint.allow_private, ranges)?.into();
-    if subscriber_name(&endpoint.url).is_some() && endpoint.format != NATIVE {
-        return Err(invalid("format", "in-process subscribers support only the native format"));
-    }
-    check_secret("secret", &endpoint.secret)?;
-    if let Some(secret) = &endpoint.secret_next {
-        check_secret("secret_next", secret)?;
-    }
-    if endpoint.headers.len() > HEADERS_MAX {
-        return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")));
-    }
-    for (name, value) in &endpoint.headers {
-        check_custom_header_for(&endpoint.format, name, value)
-            .map_err(|error| invalid("headers", format!("{name:?}: {error}")))?;
-    }
-    if endpoint.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
-        return Err(invalid("event_types", "an event type is empty; leave the setting out to receive every type"));
-    }
-    for (setting, value, min, max) in [
-        ("timeout_ms", endpoint.timeout_ms, 100, 120_000),
-        ("retry_max_delay_ms", endpoint.retry_max_delay_ms, 10, 86_400_000),
-        ("max_attempts", endpoint.max_attempts, 1, 1_000),
-        ("max_unanswered", endpoint.max_unanswered, 1, 100_000),
-        ("max_age_s", endpoint.max_age_s, 1, 31_536_000),
-        ("in_flight_max", endpoint.in_flight_max, 1, 2_048),
-    ] {
-        if !(min..=max).contains(&value) {
-            return Err(invalid(setting, format!("{value} is not between {min} and {max}")));
-        }
-    }
-    if let Some(rate) = endpoint.rate_max_per_s.filter(|rate| !(1..=100_000).contains(rate)) {
-        return Err(invalid("rate_max_per_s", format!("{rate} is not between 1 and 100000")));
-    }
-    Ok(())
+    let Endpoint { url, event_types, headers, secret, secret_next, allow_private, .. } = endpoint.clone();
+    let mut settings =
+        Settings { url, event_types, headers, secret, secret_next, allow_private, ..Settings::default() };
+    settings.check(&endpoint.name, &endpoint.format)?;
+    endpoint.url.clone_from(&settings.url);
+    let limits = SettingsChange {
+        timeout_ms: Some(endpoint.timeout_ms),
+        retry_max_delay_ms: Some(endpoint.retry_max_delay_ms),
+        max_attempts: Some(endpoint.max_attempts),
+        max_unanswered: Some(endpoint.max_unanswered),
+        max_age_s: Some(endpoint.max_age_s),
+        in_flight_max: Some(endpoint.in_flight_max),
+        rate_max_per_s: endpoint.rate_max_per_s,
+        ..SettingsChange::default()
+    };
+    limits.apply(&mut settings)
 }
 
 /// The maximum number of custom headers per endpoint.
 pub const HEADERS_MAX: usize = 32;
 
-fn check_name(name: &str) -> Result<(), InvalidSetting> {
+pub(super) fn check_name(name: &str) -> Result<(), InvalidSetting> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let good = name.len() <= 100 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(allowed);
     if good {
@@ -263,7 +315,7 @@ pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> 
     parse_url(url, allow_private, &AddressRanges::default())
 }
 
-fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
+pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
     let fault = |problem: String| invalid("url", problem);
     let url = url.trim();
     let masked = mask::url(&credentials::redact(url));
@@ -303,18 +355,6 @@ fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<U
              --allow-range for one network"
         ))),
         _ => Ok(parsed),
-    }
-}
-
-pub(crate) fn new_secret_text() -> Result<SecretString, String> {
-    let secret = generate_secret().map_err(|error| format!("cannot generate a random secret: {error}"))?;
-    Ok(secret.expose_text().into())
-}
-
-fn check_secret(setting: &'static str, secret: &SecretString) -> Result<(), InvalidSetting> {
-    match Secret::parse(secret.expose_secret()) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(invalid(setting, error.to_string())),
     }
 }
 

@@ -13,5 +13,6 @@ pub(crate) mod random;
 pub mod ranges;
 pub mod retry;
 pub mod routing;
+pub(crate) mod settings;
 pub(crate) mod sql_enum;
 pub mod target;

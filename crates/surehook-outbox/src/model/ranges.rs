@@ -31,7 +31,8 @@ impl AddressRanges {
         is_public(address) || self.contains(address)
     }
 
-    pub(crate) fn to_strings(&self) -> Vec<String> {
+    /// The networks in CIDR notation.
+    pub fn to_strings(&self) -> Vec<String> {
         self.0.iter().map(IpNet::to_string).collect()
     }
 }

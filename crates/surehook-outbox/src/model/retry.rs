@@ -175,7 +175,7 @@ pub(crate) fn evaluate_for(
 ) -> Verdict {
     let policy = &target.policy;
     match answer {
-        AttemptResponse::Status(status, _) if target.options().accept_statuses.contains(&status) => {
+        AttemptResponse::Status(status, _) if target.settings().accept_statuses.contains(&status.into()) => {
             evaluate_as(AttemptOutcome::Success, policy, head, answer, jitter)
         }
         // PagerDuty asks clients to retry every 5xx and never a 400.

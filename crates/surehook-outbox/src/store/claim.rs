@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use secrecy::ExposeSecret as _;
 use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -12,12 +13,13 @@ use uuid::Uuid;
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
 use super::encryption::EndpointSecrets;
 use super::encryption::template::TemplateSecrets;
+use super::endpoint_rows::read_settings;
 use super::{DatabaseError, Session, Sql, column};
 pub use crate::compat::in_claim::*;
 use crate::model::clock::milliseconds;
 use crate::model::delivery;
 use crate::model::retry::{Conflict, Head, Policy};
-use crate::model::target::{NATIVE, Options, Prepared, Target};
+use crate::model::target::{NATIVE, Prepared, Target};
 
 /// The time that a lease allows for recording results, in addition to the request timeouts.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(10);
@@ -318,45 +320,35 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
 }
 
 fn target(session: &Session, row: &Row) -> Result<Target, DatabaseError> {
-    let EndpointSecrets { url, url_credentials, headers, secret, secret_next } =
-        EndpointSecrets::from_row(session, row)?;
-    let milliseconds = |name: &str| Duration::from_millis(u64::try_from(row.get::<_, i32>(name)).unwrap_or(0));
-    let count = |name: &str| u32::try_from(row.get::<_, i32>(name)).unwrap_or(0);
-    let format: String = row.get("format");
-    let conflict = match row.get("conflict") {
+    let settings = read_settings(EndpointSecrets::from_row(session, row)?, row)?;
+    let count = |value: i32| value.unsigned_abs();
+    let milliseconds = |value: i32| Duration::from_millis(count(value).into());
+    let conflict = match settings.conflict.as_str() {
         "success" => Conflict::Success,
         "strike" => Conflict::Strike,
         _ => Conflict::SuccessIfMayHaveArrived,
     };
-    let secrets = secret.into_iter().chain(secret_next);
+    let secrets = std::iter::once(&settings.secret).chain(&settings.secret_next);
     Ok(Target {
         endpoint_id: row.get("endpoint_id"),
         name: row.get("name"),
-        url,
-        secrets: secrets.map(|text| Secret::parse(&text).map_err(|error| error.to_string())).collect(),
-        headers: delivery::parse_headers(&headers),
-        format,
-        allow_private: row.get("allow_private"),
-        timeout: milliseconds("timeout_ms"),
-        in_flight_max: usize::try_from(row.get::<_, i32>("in_flight_max")).unwrap_or(1),
-        rate_max_per_s: row.get::<_, Option<i32>>("rate_max_per_s").and_then(|rate| u32::try_from(rate).ok()),
-        block_on_dead: row.get::<_, &str>("on_dead") == "block",
+        url: settings.url.clone(),
+        secrets: secrets.map(|text| Secret::parse(text.expose_secret()).map_err(|error| error.to_string())).collect(),
+        headers: settings.headers.clone().into_iter().collect(),
+        format: row.get("format"),
+        allow_private: settings.allow_private,
+        timeout: milliseconds(row.get("current_timeout_ms")),
+        in_flight_max: usize::try_from(settings.in_flight_max).unwrap_or(1),
+        rate_max_per_s: settings.rate_max_per_s.map(count),
+        block_on_dead: settings.on_dead == "block",
         policy: Policy {
-            max_attempts: count("max_attempts"),
-            max_unanswered: count("max_unanswered"),
-            count_every_silence: row.get("count_every_silence"),
-            max_age: Duration::from_secs(u64::from(count("max_age_s"))),
-            retry_max_delay: milliseconds("retry_max_delay_ms"),
+            max_attempts: count(settings.max_attempts),
+            max_unanswered: count(settings.max_unanswered),
+            count_every_silence: settings.count_every_silence,
+            max_age: Duration::from_secs(count(settings.max_age_s).into()),
+            retry_max_delay: milliseconds(settings.retry_max_delay_ms),
             conflict,
         },
-        route: Prepared::with(Options {
-            credentials: url_credentials.map(Into::into),
-            path_keys: TemplateSecrets::from_row(session, row)?.path_keys,
-            ca_certificates: row.get::<_, Option<&str>>("ca_certificates").map(Into::into),
-            allowed_ranges: super::options::allowed_ranges(row),
-            accept_statuses: super::options::accept_statuses(row),
-            signature_prefix: row.get("signature_prefix"),
-            adaptive_timeout: row.get("adaptive_timeout"),
-        }),
+        route: Prepared::with(settings, TemplateSecrets::from_row(session, row)?.path_keys),
     })
 }

@@ -1,5 +1,7 @@
 //! The SQL statements that [`super::claim`] runs.
 
+use crate::model::settings::endpoint_options;
+
 /// Whether the timeout of endpoint `e` adapts. A value other than the default is explicit, however it was stored.
 macro_rules! timeout_is_adaptive {
     () => {
@@ -16,37 +18,32 @@ macro_rules! timeout_ms {
 
 pub(super) use {timeout_is_adaptive, timeout_ms};
 
-/// The columns of endpoint `e` that make a target, other than its options.
-macro_rules! target_columns {
+macro_rules! option_columns {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        concat!($(", e.", stringify!($name)),*)
+    };
+}
+
+macro_rules! settings_columns {
     () => {
         concat!(
-            "e.endpoint_id, e.name, e.url, e.secret, e.secret_next, e.headers::text AS headers, e.format, e.allow_private, ",
+            "e.endpoint_id, e.name, e.format, e.updated_at, e.key_id, e.ciphertext, e.template_secrets, e.url, e.url_credentials,
+             e.secret, e.secret_next, e.headers::text AS headers, e.aggregate_id, e.aggregate_group,
+             array_remove(e.event_types, NULL) AS event_types, e.ca_certificates, e.allowed_ranges::text[] AS allowed_ranges,
+             e.timeout_fixed, ",
             timeout_ms!(),
-            " AS timeout_ms, e.in_flight_max, e.rate_max_per_s, e.on_dead, e.conflict, e.max_attempts, e.max_unanswered,
-             e.count_every_silence, e.max_age_s, e.retry_max_delay_ms"
+            " AS current_timeout_ms",
+            endpoint_options!(option_columns)
         )
     };
 }
 
-macro_rules! option_columns {
-    () => {
-        concat!(
-            "e.key_id, e.ciphertext, e.url_credentials, e.ca_certificates, e.accept_statuses, e.signature_prefix,
-             e.template_secrets, e.allowed_ranges::text[] AS allowed_ranges, ",
-            timeout_is_adaptive!(),
-            " AS adaptive_timeout"
-        )
-    };
-}
+/// The identity and the settings of endpoint `e`.
+pub(super) const SETTINGS_COLUMNS: &str = settings_columns!();
 
 /// One endpoint that is not removed.
-pub(super) const TARGET: &str = concat!(
-    "SELECT ",
-    target_columns!(),
-    ", ",
-    option_columns!(),
-    " FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'"
-);
+pub(super) const TARGET: &str =
+    concat!("SELECT ", settings_columns!(), " FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'");
 
 /// Selects the active endpoints that have work or are listed in `$1`, with their due times. It uses a loose index scan,
 /// so its cost grows with the number of endpoints that have work.
@@ -58,12 +55,12 @@ pub const POLL_ENDPOINTS: &str = concat!("
                  WHERE l.ready_at IS NOT NULL AND l.endpoint_id > busy.endpoint_id ORDER BY l.endpoint_id LIMIT 1)
           FROM busy WHERE busy.endpoint_id IS NOT NULL
     )
-    SELECT clock_timestamp() AS now, ", target_columns!(), ", e.updated_at,
+    SELECT clock_timestamp() AS now, ", settings_columns!(), ",
            (SELECT l.ready_at FROM outbox_lanes AS l
              WHERE l.endpoint_id = e.endpoint_id AND l.ready_at <= statement_timestamp()
              ORDER BY l.ready_at LIMIT 1) AS due_since,
            EXISTS (SELECT 1 FROM outbox_lanes AS l WHERE l.endpoint_id = e.endpoint_id AND l.crashes > 0 AND l.ready_at <= statement_timestamp()
-                      AND l.crashes + (l.owner IS NOT NULL)::integer >= 2) AS has_suspect, ", option_columns!(), "
+                      AND l.crashes + (l.owner IS NOT NULL)::integer >= 2) AS has_suspect
       FROM (SELECT endpoint_id FROM busy WHERE endpoint_id IS NOT NULL UNION SELECT unnest($1::uuid[])) AS b
       JOIN endpoints AS e ON e.endpoint_id = b.endpoint_id
      WHERE e.state = 'active'");

@@ -11,6 +11,7 @@ pub mod database;
 pub mod diagnostics;
 pub mod encryption;
 pub mod endpoint_gauges;
+pub(crate) mod endpoint_rows;
 pub mod endpoints;
 pub mod enqueue;
 mod error;

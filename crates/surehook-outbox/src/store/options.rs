@@ -10,12 +10,9 @@ use super::claim_statements::{timeout_is_adaptive, timeout_ms};
 use super::endpoints::EndpointError;
 use super::{DatabaseError, Session, Sql};
 use crate::model::clock::milliseconds;
-use crate::model::endpoint::invalid;
-use crate::model::ranges::AddressRanges;
+pub use crate::model::settings::CA_BYTES_MAX;
+use crate::model::settings::{Settings, SettingsChange};
 use crate::tls;
-
-/// The most PEM text that an endpoint can store, in bytes.
-pub const CA_BYTES_MAX: usize = 1024 * 1024;
 
 /// The options of an endpoint, without secrets.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -54,9 +51,10 @@ pub struct DeliveryOptionsChange {
 }
 
 impl DeliveryOptionsChange {
-    pub(super) fn ranges(&self) -> Result<Option<AddressRanges>, EndpointError> {
-        let ranges = self.allowed_ranges.as_deref().map(AddressRanges::parse).transpose();
-        ranges.map_err(|problem| invalid("allowed_ranges", problem).into())
+    pub(super) fn added_to(&self, others: SettingsChange) -> SettingsChange {
+        let Self { ca_certificates, allowed_ranges, accept_statuses, signature_prefix, reset_timeout } = self.clone();
+        let signature_prefix = signature_prefix.map(Option::unwrap_or_default);
+        SettingsChange { ca_certificates, allowed_ranges, accept_statuses, signature_prefix, reset_timeout, ..others }
     }
 }
 
@@ -82,7 +80,7 @@ fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
     Ok(DeliveryOptions {
         ca_subjects: row.try_get::<_, Option<&str>>("ca_certificates")?.map(tls::subjects).unwrap_or_default(),
         allowed_ranges: row.try_get("allowed_ranges")?,
-        accept_statuses: accept_statuses(row),
+        accept_statuses: row.try_get::<_, Vec<i32>>("accept_statuses")?.into_iter().flat_map(u16::try_from).collect(),
         signature_prefix: row.try_get("signature_prefix")?,
         basic_auth: row.try_get("basic_auth")?,
         adaptive_timeout: row.try_get("adaptive")?,
@@ -92,23 +90,12 @@ fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
 
 /// Validates and stores a change, which workers apply from their next claim. On error nothing changes. May be repeated.
 pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsChange) -> Result<(), EndpointError> {
-    let pem = change.ca_certificates.as_ref().and_then(Option::as_deref);
-    if pem.is_some_and(|pem| pem.len() > CA_BYTES_MAX) {
-        return Err(invalid("ca_certificates", format!("larger than {CA_BYTES_MAX} bytes")).into());
-    }
-    let pem = pem.map(tls::certificates_only).transpose().map_err(|problem| invalid("ca_certificates", problem))?;
-    if let Some(status) = change.accept_statuses.iter().flatten().find(|status| !(200..=599).contains(*status)) {
-        return Err(invalid("accept_statuses", format!("{status} is not between 200 and 599")).into());
-    }
-    let statuses = change.accept_statuses.as_ref().map(|statuses| {
-        let distinct: std::collections::BTreeSet<i32> = statuses.iter().copied().map(i32::from).collect();
-        Vec::from_iter(distinct)
-    });
-    let prefix = change.signature_prefix.as_ref().and_then(Option::as_deref);
-    if prefix.is_some_and(|prefix| prefix != "sha256=") {
-        return Err(invalid("signature_prefix", "the only supported prefix is sha256=").into());
-    }
-    let ranges = change.ranges()?.as_ref().map(AddressRanges::to_strings);
+    let mut new = Settings::default();
+    change.added_to(SettingsChange::default()).apply(&mut new)?;
+    let (pem, prefix) = (new.ca_certificates, new.signature_prefix);
+    let statuses = change.accept_statuses.is_some().then_some(new.accept_statuses);
+    let ranges = change.allowed_ranges.is_some().then(|| new.allowed_ranges.to_strings());
+    // One statement, because `client` need not be in a transaction.
     let sql = "UPDATE endpoints
                   SET ca_certificates = CASE WHEN $2 THEN $3 ELSE ca_certificates END,
                       accept_statuses = coalesce($4, accept_statuses),
@@ -130,20 +117,6 @@ pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsC
         0 => Err(EndpointError::NotFound(endpoint_id.to_string())),
         _ => Ok(()),
     }
-}
-
-pub(super) async fn stored_ranges(client: &impl Sql, endpoint_id: Uuid) -> Result<AddressRanges, DatabaseError> {
-    let sql = "SELECT allowed_ranges::text[] AS allowed_ranges FROM endpoints WHERE endpoint_id = $1";
-    Ok(allowed_ranges(&client.query_one(sql, &[&endpoint_id]).await?))
-}
-
-/// A list that was made invalid through SQL allows nothing.
-pub(super) fn allowed_ranges(row: &Row) -> AddressRanges {
-    AddressRanges::parse(&row.try_get::<_, Vec<&str>>("allowed_ranges").unwrap_or_default()).unwrap_or_default()
-}
-
-pub(super) fn accept_statuses(row: &Row) -> Vec<u16> {
-    row.get::<_, Vec<i32>>("accept_statuses").into_iter().filter_map(|status| status.try_into().ok()).collect()
 }
 
 /// An adjustment of an adaptive timeout after an attempt.

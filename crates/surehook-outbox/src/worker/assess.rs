@@ -110,7 +110,7 @@ impl Assessment<'_> {
 
     fn timeout_change(&self, verdict: &Verdict, sent: &Sent, details: &Details) -> Option<TimeoutChange> {
         let timeout = self.target.timeout;
-        if !self.target.options().adaptive_timeout {
+        if !self.target.settings().has_adaptive_timeout() {
             None
         } else if details.timed_out_waiting {
             (timeout < TIMEOUT_MAX).then(|| TimeoutChange::Extend((timeout * 2).min(TIMEOUT_MAX)))

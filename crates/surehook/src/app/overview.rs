@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 use surehook_outbox::store::monitor::{self, Backlog};
-use surehook_outbox::store::{endpoints, jobs, workers};
+use surehook_outbox::store::{jobs, workers};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -71,7 +71,7 @@ pub(crate) async fn show(app: &App) -> Result<Overview, AppError> {
     })
 }
 
-fn summary(endpoint: Endpoint, backlog: &Backlog, now: Timestamp) -> EndpointSummary {
+fn summary(endpoint: StoredEndpoint, backlog: &Backlog, now: Timestamp) -> EndpointSummary {
     let health = EndpointHealth::of(&endpoint, backlog, now);
     EndpointSummary {
         endpoint_id: endpoint.endpoint_id,

@@ -3,9 +3,9 @@
 use clap::Args;
 
 use super::CliError;
-use super::endpoint::{DeliveryOptionArgs, LimitArgs, RoutingArgs, read_secret};
+use super::endpoint::{OptionArgs, read_secret};
 use super::values::{SecretArgs, Since, parse_since};
-use crate::app::endpoints::{CreateEndpoint, EndpointSettings};
+use crate::app::endpoints::{CreateEndpoint, EndpointPatch};
 use crate::payload::formats::Format;
 
 /// Options of `endpoint add`.
@@ -45,16 +45,12 @@ pub struct AddArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "alerts")]
     backfill: Option<Since>,
     #[command(flatten)]
-    limits: LimitArgs,
-    #[command(flatten)]
-    delivery: DeliveryOptionArgs,
-    #[command(flatten)]
-    routing: RoutingArgs,
+    options: OptionArgs,
 }
 
 impl AddArgs {
     pub(super) async fn into_request(self) -> Result<CreateEndpoint, CliError> {
-        let mut settings = EndpointSettings {
+        let settings = EndpointPatch {
             url: self.url,
             repository: self.repo,
             aggregate_id: self.aggregate,
@@ -62,10 +58,8 @@ impl AddArgs {
             allow_private: Some(self.allow_private),
             ordered: Some(!self.unordered),
             count_every_silence: Some(self.count_all_failures),
-            ..self.limits.into_settings()
+            ..self.options.into_patch()?
         };
-        self.delivery.apply(&mut settings).await?;
-        self.routing.apply(&mut settings)?;
         let backfill_since = self.backfill.map(Into::into);
         Ok(CreateEndpoint { name: self.name, format: self.format, alerts: self.alerts, backfill_since, settings })
     }

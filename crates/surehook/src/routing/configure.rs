@@ -1,7 +1,7 @@
 //! Validates and saves an endpoint's event types, filter and templates.
 
 use jiff::Timestamp;
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Event;
 use surehook_outbox::store::operate::show_event;
 use surehook_outbox::store::{routing, undelivered};
@@ -74,7 +74,7 @@ fn event_names(forge: Forge, is_wanted: fn(ForgeEvent) -> bool) -> Vec<String> {
 /// Validates and stores the settings of an endpoint that this transaction added or changed. Returns warnings.
 pub(crate) async fn save(
     transaction: &Transaction<'_>,
-    endpoint: &Endpoint,
+    endpoint: &StoredEndpoint,
     settings: &Routing,
 ) -> Result<Vec<String>, ConfigureError> {
     let format = Format::parse(&endpoint.format);
@@ -86,7 +86,7 @@ pub(crate) async fn save(
         (true, true) => return Err(ConfigureError::TemplateMissing),
         (true, false) => {
             let is_for_repositories =
-                routes::is_repository_scope(transaction, endpoint.aggregate_id.as_deref()).await?;
+                routes::is_repository_scope(transaction, endpoint.settings.aggregate_id.as_deref()).await?;
             let samples = if is_for_repositories { samples(endpoint, &settings.filter) } else { Vec::new() };
             settings.template.validate(&samples).map_err(ConfigureError::InvalidTemplate)?
         }
@@ -100,13 +100,13 @@ pub(crate) async fn save(
 }
 
 /// Samples of the events that the endpoint subscribes to; none if the shape of any of them is unknown.
-fn samples(endpoint: &Endpoint, filter: &PushFilter) -> Vec<(&'static str, Context)> {
+fn samples(endpoint: &StoredEndpoint, filter: &PushFilter) -> Vec<(&'static str, Context)> {
     let may_receive_tags =
         !(filter.refs.has_inclusions() && filter.refs.tags.is_empty() && filter.refs.refs.is_empty());
     let time = Timestamp::UNIX_EPOCH;
     let alert = |resolved_at| Context::of_event(ALERT_EVENT, alert::sample(time, resolved_at));
     let mut samples = Vec::new();
-    for name in endpoint.event_types.as_deref().unwrap_or(&[EVENT_TYPE.to_owned()]) {
+    for name in endpoint.settings.event_types.as_deref().unwrap_or(&[EVENT_TYPE.to_owned()]) {
         if is_push_type(name) {
             let pushes =
                 sample::pushes().into_iter().filter(|(_, push)| may_receive_tags || push.event.tag().is_none());
@@ -124,8 +124,8 @@ pub(super) fn is_push_type(name: &str) -> bool {
     name == EVENT_TYPE || name == ForgeEvent::Push.as_str()
 }
 
-pub(crate) fn is_for_alerts(endpoint: &Endpoint) -> bool {
-    endpoint.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
+pub(crate) fn is_for_alerts(endpoint: &StoredEndpoint) -> bool {
+    endpoint.settings.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
 }
 
 /// The result of [`render_undelivered`].

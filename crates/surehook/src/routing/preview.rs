@@ -1,7 +1,7 @@
 //! Renders requests for `endpoint test`, without recording anything.
 
 use serde_json::json;
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::{Decision, Event, Webhook};
 use surehook_outbox::store::operate::{database_time, show_event};
 use surehook_outbox::store::routing::subscription;
@@ -21,10 +21,10 @@ use crate::store::identity;
 pub(crate) const PING_EVENT: &str = "surehook.ping";
 
 /// A test request in the endpoint's format. Formats without a ping event get a sample push or alert.
-pub(crate) async fn ping(database: &Database, endpoint: &Endpoint) -> Result<Webhook, DatabaseError> {
+pub(crate) async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webhook, DatabaseError> {
     let now = database_time(database).await?;
     let session = database.session().await?;
-    let repository = match endpoint.aggregate_id.as_deref().and_then(|id| id.parse().ok()) {
+    let repository = match endpoint.settings.aggregate_id.as_deref().and_then(|id| id.parse().ok()) {
         Some(id) => identity::resolve(&session, id).await?,
         None => None,
     };

@@ -1,6 +1,6 @@
 //! Warns about subscriptions that are valid but probably not what the operator meant.
 
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
@@ -16,7 +16,7 @@ use crate::store::routes;
 /// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
 pub(crate) async fn review_ref_warning(
     client: &impl Sql,
-    endpoint: &Endpoint,
+    endpoint: &StoredEndpoint,
     routing: &Routing,
 ) -> Result<Option<String>, DatabaseError> {
     if endpoint.format != NATIVE {
@@ -29,16 +29,16 @@ pub(crate) async fn review_ref_warning(
 /// Warns if the endpoint's event types leave out pushes that it seems to ask for.
 pub(crate) async fn event_type_warning(
     client: &impl Sql,
-    endpoint: &Endpoint,
+    endpoint: &StoredEndpoint,
 ) -> Result<Option<String>, DatabaseError> {
-    let (Some(types), name) = (&endpoint.event_types, &endpoint.name) else { return Ok(None) };
+    let (Some(types), name) = (&endpoint.settings.event_types, &endpoint.name) else { return Ok(None) };
     if let Some(Format::Forge(forge)) = Format::parse(&endpoint.format) {
         let omits_tags = forge == Forge::GitLab && types == &[ForgeEvent::Push.as_str()];
         return Ok(omits_tags
             .then(|| format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.")));
     }
     let Some(unknown) = types.iter().find(|name| !is_push_type(name) && *name != ALERT_EVENT) else { return Ok(None) };
-    let is_for_repositories = routes::is_repository_scope(client, endpoint.aggregate_id.as_deref()).await?;
+    let is_for_repositories = routes::is_repository_scope(client, endpoint.settings.aggregate_id.as_deref()).await?;
     Ok(is_for_repositories.then(|| {
         format!(
             "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records such events. \
@@ -51,7 +51,10 @@ pub(crate) async fn event_type_warning(
 /// Warns about an endpoint in one of surehook's formats that was inserted without routing settings.
 ///
 /// They are not added automatically, because an application may render its own events under the same format name.
-pub(crate) async fn unrouted_warning(client: &impl Sql, endpoint: &Endpoint) -> Result<Option<String>, DatabaseError> {
+pub(crate) async fn unrouted_warning(
+    client: &impl Sql,
+    endpoint: &StoredEndpoint,
+) -> Result<Option<String>, DatabaseError> {
     let is_unrouted = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
         && subscription(client, endpoint.endpoint_id).await?.routing.is_none();
     let name = &endpoint.name;

@@ -4,17 +4,18 @@ mod event_headers;
 mod redactor;
 pub(crate) mod route;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use secrecy::SecretString;
 use surehook_webhook::secret::Secret;
 use uuid::Uuid;
 
 use self::redactor::Redactor;
 use self::route::Route;
 use crate::model::delivery::Delivery;
+use crate::model::path_keys::PathKeys;
 use crate::model::retry::Policy;
+use crate::model::settings::Settings;
 
 /// The format whose body is the event's payload. Other formats are rendered and stored separately.
 pub const NATIVE: &str = "native";
@@ -55,38 +56,32 @@ pub struct Target {
 
 /// A cache of the request parts that depend only on the target.
 #[derive(Clone, Debug, Default)]
-pub struct Prepared(OnceLock<Result<Route, String>>, Options, OnceLock<Redactor>);
+pub struct Prepared {
+    settings: Settings,
+    path_keys: PathKeys,
+    route: OnceLock<Result<Route, String>>,
+    redactor: OnceLock<Redactor>,
+}
 
 impl Prepared {
-    pub(crate) fn with(options: Options) -> Self {
-        Self(OnceLock::new(), options, OnceLock::new())
+    pub(crate) fn with(settings: Settings, path_keys: PathKeys) -> Self {
+        Self { settings, path_keys, route: OnceLock::new(), redactor: OnceLock::new() }
     }
 }
 
-/// The settings of a target that come only from the database; see [`crate::store::options`].
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Options {
-    pub(crate) credentials: Option<SecretString>,
-    pub(crate) path_keys: super::path_keys::PathKeys,
-    pub(crate) ca_certificates: Option<Arc<str>>,
-    pub(crate) allowed_ranges: super::ranges::AddressRanges,
-    pub(crate) accept_statuses: Vec<u16>,
-    pub(crate) signature_prefix: Option<String>,
-    pub(crate) adaptive_timeout: bool,
-}
-
 impl Target {
-    pub(crate) fn options(&self) -> &Options {
-        &self.route.1
+    /// The stored settings, for those that have no public field.
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.route.settings
     }
 
     /// Whether the settings must be read again before this delivery can be decrypted.
     pub(crate) fn is_older_than(&self, delivery: &Delivery) -> bool {
-        route::stored_path(delivery).is_some_and(|path| self.options().path_keys.are_older_than(&path))
+        route::stored_path(delivery).is_some_and(|path| self.route.path_keys.are_older_than(&path))
     }
 
     /// The error describes the invalid setting.
     pub(crate) fn route(&self) -> Result<&Route, String> {
-        self.route.0.get_or_init(|| Route::new(self)).as_ref().map_err(Clone::clone)
+        self.route.route.get_or_init(|| Route::new(self)).as_ref().map_err(Clone::clone)
     }
 }

@@ -24,8 +24,8 @@ pub(crate) struct Redactor(Vec<SecretString>);
 
 impl Target {
     pub(crate) fn redactor(&self, delivery: &Delivery) -> Cow<'_, Redactor> {
-        let mut redactor = Cow::Borrowed(self.route.2.get_or_init(|| Redactor::new(self)));
-        if let Some(Ok(path)) = stored_path(delivery).map(|path| self.options().path_keys.decrypt(&path)) {
+        let mut redactor = Cow::Borrowed(self.route.redactor.get_or_init(|| Redactor::new(self)));
+        if let Some(Ok(path)) = stored_path(delivery).map(|path| self.route.path_keys.decrypt(&path)) {
             redactor.to_mut().add(mask::hidden_parts(&format!("{}{path}", self.url.trim_end_matches('/'))));
         }
         redactor
@@ -42,7 +42,7 @@ impl Redactor {
             // The last word is the token of a scheme such as Bearer.
             redactor.add(value.rsplit(' ').take(1).chain([value.as_str()]));
         }
-        if let Some(userinfo) = in_url.as_ref().or(target.options().credentials.as_ref()) {
+        if let Some(userinfo) = in_url.as_ref().or(target.settings().url_credentials.as_ref()) {
             redactor.add(userinfo.expose_secret().splitn(2, ':'));
             redactor.add(credentials::basic_auth(userinfo).strip_prefix("Basic "));
         }

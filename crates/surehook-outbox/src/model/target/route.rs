@@ -81,7 +81,7 @@ pub(crate) struct Route {
 impl Route {
     /// The error describes the invalid setting.
     pub(crate) fn new(target: &Target) -> Result<Self, String> {
-        let (options, forge) = (target.options(), Forge::from_format(&target.format));
+        let (settings, forge) = (target.settings(), Forge::from_format(&target.format));
         let (url, url_credentials) = credentials::split(&target.url);
         let uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let parts = uri.into_parts();
@@ -99,7 +99,7 @@ impl Route {
             _ => USER_AGENT,
         };
         headers.insert(header::USER_AGENT, HeaderValue::from_static(user_agent));
-        if let Some(credentials) = url_credentials.as_ref().or(options.credentials.as_ref()) {
+        if let Some(credentials) = url_credentials.as_ref().or(settings.url_credentials.as_ref()) {
             let mut value = HeaderValue::try_from(credentials::basic_auth(credentials))
                 .map_err(|error| format!("invalid credentials in the URL: {error}"))?;
             value.set_sensitive(true);
@@ -113,16 +113,16 @@ impl Route {
             origin: Origin {
                 uri: origin.map_err(|error| format!("invalid URL: {error}"))?,
                 allow_private: target.allow_private,
-                allowed_ranges: options.allowed_ranges.clone(),
-                ca_certificates: options.ca_certificates.clone(),
+                allowed_ranges: settings.allowed_ranges.clone(),
+                ca_certificates: settings.ca_certificates.as_deref().map(Arc::from),
             },
             path: Uri::from(path),
-            path_keys: options.path_keys.clone(),
+            path_keys: target.route.path_keys.clone(),
             headers,
             secrets: secrets(target)?,
             is_pagerduty: target.format == PAGERDUTY,
             forge,
-            signature_prefix: options.signature_prefix.clone(),
+            signature_prefix: settings.signature_prefix.clone(),
         })
     }
 

@@ -23,11 +23,6 @@ pub(in crate::store) struct EndpointSecrets {
 }
 
 impl EndpointSecrets {
-    pub(in crate::store) async fn read(client: &impl Sql, endpoint_id: Uuid) -> Result<Self, DatabaseError> {
-        let sql = format!("SELECT {COLUMNS} FROM endpoints WHERE endpoint_id = $1");
-        Self::from_row(client, &client.query_one(&sql, &[&endpoint_id]).await?)
-    }
-
     /// Reads a row that includes [`COLUMNS`], and decrypts it if necessary.
     pub(in crate::store) fn from_row(client: &impl Sql, row: &Row) -> Result<Self, DatabaseError> {
         let Some(ciphertext) = row.try_get::<_, Option<&str>>("ciphertext")? else {

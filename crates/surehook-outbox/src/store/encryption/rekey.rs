@@ -10,9 +10,9 @@ use super::cipher::{Cipher, NO_KEY};
 use super::endpoint::{COLUMNS, EndpointSecrets};
 use super::renderings;
 use super::template::{self, TemplateSecrets};
-use crate::model::endpoint::new_secret_text;
 use crate::model::mask;
 use crate::model::routing::private_name;
+use crate::store::endpoint_rows::new_secret;
 use crate::store::{DatabaseError, Transaction, column};
 
 /// The treatment of a secret that cannot be decrypted.
@@ -108,7 +108,7 @@ impl Rekey {
         if transaction.execute(sql, &[&endpoint_id]).await? > 0 {
             self.discarded.push(row.try_get("name")?);
         }
-        let secret = new_secret_text().map_err(DatabaseError::Unsuitable)?.expose_secret().to_owned();
+        let secret = new_secret()?.expose_secret().to_owned();
         // Without a newer key, workers would wait for the discarded ones.
         let mut template = TemplateSecrets::default();
         template.add_key(transaction).await?;

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use super::scan::Scanner;
 use super::{COLUMNS, Job, fragments, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
+use crate::store::endpoint_rows;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError, Sql, Transaction};
@@ -157,7 +158,7 @@ pub async fn add_with_backfill(
 }
 
 async fn alive(client: &impl Sql, endpoint_id: Uuid) -> Result<Endpoint, BackfillError> {
-    let endpoint = endpoints::find_in(client, &endpoint_id.to_string(), false).await?;
+    let endpoint = Endpoint::from(endpoint_rows::find(client, &endpoint_id.to_string()).await?);
     match endpoint.state {
         EndpointState::Removed => Err(BackfillError::EndpointRemoved { name: endpoint.name }),
         EndpointState::Active | EndpointState::Paused => Ok(endpoint),

@@ -27,7 +27,7 @@ pub(crate) async fn request(app: &App, delivery: &DeliveryView) -> Result<Option
         return Ok(None);
     };
     for (name, value) in &mut headers {
-        if endpoint.headers.keys().any(|custom| custom.eq_ignore_ascii_case(name)) {
+        if endpoint.settings.headers.keys().any(|custom| custom.eq_ignore_ascii_case(name)) {
             *value = Mask::Hide.header(name, value).to_owned();
         } else if name.contains("signature") {
             // With the body, a signature would let a reader repeat the request.

@@ -59,7 +59,7 @@ impl Diagnosis {
         // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.
         if let Some(position) = self.actions.iter().position(|action| matches!(action, Action::SetUrl { .. })) {
             let endpoint = endpoints::show(app, &facts.delivery.endpoint_name).await?.endpoint;
-            if endpoint.options.basic_auth || endpoint.template.path.is_some() {
+            if endpoint.record.options.basic_auth || endpoint.template.path.is_some() {
                 self.actions.remove(position);
             }
         }

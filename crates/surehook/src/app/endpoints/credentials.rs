@@ -1,19 +1,20 @@
 //! Protects the credentials in endpoint settings from masked write-backs, and keeps them out of the audit log.
 
 use serde_json::{Value, json};
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use url::Url;
 
-use super::EndpointSettings;
+use super::EndpointPatch;
 use crate::app::mask::{HIDDEN, Mask};
 use crate::app::{App, AppError};
 use crate::routing::Routing;
 
-impl EndpointSettings {
+impl EndpointPatch {
     /// Makes a URL or header value that is written back as it was displayed keep its stored value.
-    pub(super) async fn keep_displayed_values(&mut self, app: &App, stored: &Endpoint) -> Result<(), AppError> {
+    pub(super) async fn keep_displayed_values(&mut self, app: &App, stored: &StoredEndpoint) -> Result<(), AppError> {
         for (name, value) in self.headers.iter_mut().flatten().filter(|(_, value)| *value == HIDDEN) {
-            if let Some((_, real)) = stored.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
+            if let Some((_, real)) = stored.settings.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
+            {
                 value.clone_from(real);
             }
         }
@@ -21,8 +22,9 @@ impl EndpointSettings {
             return Ok(());
         };
         let routing = Routing::load(&app.database.session().await?, stored.endpoint_id).await?;
-        let with_template = routing.template.path.map(|path| format!("{}{path}", stored.url.trim_end_matches('/')));
-        if with_template.iter().chain([&stored.url]).any(|real| url == real || *url == Mask::Hide.url(real)) {
+        let with_template =
+            routing.template.path.map(|path| format!("{}{path}", stored.settings.url.trim_end_matches('/')));
+        if with_template.iter().chain([&stored.settings.url]).any(|real| url == real || *url == Mask::Hide.url(real)) {
             self.url = None;
         }
         Ok(())

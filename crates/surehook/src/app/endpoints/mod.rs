@@ -2,24 +2,24 @@
 
 pub(crate) mod backfill;
 mod credentials;
+mod patch;
 pub(crate) mod probe;
 mod read;
 mod record;
 mod save;
-mod settings;
 mod status;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
+use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
-use surehook_outbox::store::endpoints::{self, EndpointError};
 use utoipa::ToSchema;
 
+pub(crate) use self::patch::EndpointPatch;
 pub(crate) use self::read::{EndpointDetail, EndpointView, list, show};
 pub(crate) use self::record::{EndpointRecord, OptionsView};
 pub(crate) use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
-pub(crate) use self::settings::EndpointSettings;
 pub(crate) use self::status::{ConcurrencyView, EndpointHealth};
 use super::mask::HIDDEN;
 use super::{App, AppError};
@@ -41,18 +41,22 @@ pub(crate) struct RemovedEndpoint {
 pub(crate) async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord, AppError> {
     let target = find(app, name).await?.name;
     let details = json!({ "reason": reason });
-    Ok(app.audited("endpoint.pause", target, details, endpoints::pause(&app.database, name, reason)).await?.into())
+    Ok(app
+        .audited("endpoint.pause", target, details, endpoints::set_paused(&app.database, name, Some(reason)))
+        .await?
+        .into())
 }
 
 /// Resumes delivery. Idempotent.
 pub(crate) async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
-    let Endpoint { endpoint_id, name: target, url, .. } = find(app, name).await?;
+    let StoredEndpoint { endpoint_id, name: target, settings, .. } = find(app, name).await?;
     let template = Routing::load(&app.database.session().await?, endpoint_id).await?.template;
-    if url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
+    if settings.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
         return Err(AppError::conflict(format!("The URL of endpoint {target} was discarded by a key reset."))
             .hint("Set its URL and secret again, then resume it."));
     }
-    let endpoint = app.audited("endpoint.resume", target, json!({}), endpoints::resume(&app.database, name)).await?;
+    let endpoint =
+        app.audited("endpoint.resume", target, json!({}), endpoints::set_paused(&app.database, name, None)).await?;
     app.wake_workers().await;
     Ok(endpoint.into())
 }
@@ -60,13 +64,15 @@ pub(crate) async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppE
 /// Removes an endpoint and cancels its pending deliveries. Its history and dead letters are kept.
 pub(crate) async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
     let target = find(app, name).await?.name;
-    let removed = app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
-    Ok(RemovedEndpoint { record: removed.endpoint.into(), cancelled: removed.cancelled })
+    let (endpoint, cancelled) =
+        app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
+    Ok(RemovedEndpoint { record: endpoint.into(), cancelled })
 }
 
 /// Finds an endpoint, or suggests a similar name to an administrator.
-pub(super) async fn find(app: &App, name: &str) -> Result<Endpoint, AppError> {
-    match endpoints::find(&app.database, name).await {
+pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+    let found = endpoints::find(&app.database.session().await?, name).await;
+    match found {
         Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
             let names: Vec<_> =
                 endpoints::list(&app.database, false).await?.into_iter().map(|found| found.name).collect();
@@ -76,7 +82,7 @@ pub(super) async fn find(app: &App, name: &str) -> Result<Endpoint, AppError> {
     }
 }
 
-fn paused_notice(Endpoint { name, state, .. }: &Endpoint) -> Option<String> {
+fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
     (*state == EndpointState::Paused)
         .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
 }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::delivery::Delivery;
-use surehook_outbox::model::endpoint::Endpoint;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::store::claim::target_of;
 use surehook_outbox::store::operate::{database_time, show_event};
@@ -106,7 +106,7 @@ pub(crate) async fn send(app: &App, name: &str, subject: TestSubject) -> Result<
     app.audited("endpoint.test", &endpoint.name, json!({ "subject": subject }), send_to(app, &endpoint, subject)).await
 }
 
-async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject) -> Result<TestReport, AppError> {
+async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<TestReport, AppError> {
     let (database, name) = (&app.database, &endpoint.name);
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
     let target = target.filter(|target| target.url.starts_with("http")).ok_or_else(|| {
@@ -146,7 +146,7 @@ async fn send_to(app: &App, endpoint: &Endpoint, subject: TestSubject) -> Result
         accepted: failed.is_none(),
         hint: failed.map(|attempt| hint(name, subject, attempt)),
         attempts,
-        custom_headers: endpoint.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
+        custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
         paused_notice: paused_notice(endpoint),
     })
 }
@@ -172,7 +172,7 @@ fn hint(name: &str, subject: TestSubject, failed: &TestAttempt) -> String {
 
 async fn render(
     database: &Database,
-    endpoint: &Endpoint,
+    endpoint: &StoredEndpoint,
     subject: TestSubject,
 ) -> Result<(Option<Uuid>, Vec<Webhook>), AppError> {
     let only = match subject {
@@ -182,7 +182,8 @@ async fn render(
     };
     let mut first_reason = None;
     for event_id in
-        surehook_outbox::store::operate::list_subscribed_events(database, endpoint, only, SEARCHED_MAX).await?
+        surehook_outbox::store::operate::list_subscribed_events(database, &endpoint.clone().into(), only, SEARCHED_MAX)
+            .await?
     {
         match preview::decide(database, endpoint.endpoint_id, event_id).await? {
             Some(Decision::Send(webhooks)) => return Ok((Some(event_id), webhooks)),

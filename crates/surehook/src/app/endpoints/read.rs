@@ -2,15 +2,15 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::model::endpoint::Endpoint;
+use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 use surehook_outbox::store::Session;
+use surehook_outbox::store::concurrency;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
-use surehook_outbox::store::{concurrency, endpoints, options};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::find;
-use super::record::{EndpointRecord, FilterView, OptionsView, TemplateView};
+use super::record::{EndpointRecord, FilterView, TemplateView};
 use super::status::{BacklogView, ConcurrencyView, EndpointHealth};
 use crate::app::mask::Mask;
 use crate::app::{App, AppError, alerts, time};
@@ -25,8 +25,6 @@ use crate::store::scopes::{self, UnmatchedEndpoint};
 pub(crate) struct EndpointView {
     #[serde(flatten)]
     pub(crate) record: EndpointRecord,
-    #[serde(flatten)]
-    pub(crate) options: OptionsView,
     pub(crate) filter: FilterView,
     /// The filter as command-line options; empty if it passes everything.
     pub(crate) filter_options: Vec<String>,
@@ -93,10 +91,9 @@ pub(crate) async fn list(app: &App, include_removed: bool) -> Result<Vec<Endpoin
     let backlogs = backlogs(&app.database, &ids).await?;
     let reader = Reader::new(app).await?;
     let routings = Routing::load_many(&reader.session, &ids).await?;
-    let settings = routings.into_iter().zip(options::get_many(&reader.session, &ids).await?);
     let mut views = Vec::with_capacity(ids.len());
-    for ((endpoint, backlog), (routing, options)) in endpoints.into_iter().zip(backlogs).zip(settings) {
-        views.push(reader.view(endpoint, routing, options.into(), &backlog).await?);
+    for ((endpoint, backlog), routing) in endpoints.into_iter().zip(backlogs).zip(routings) {
+        views.push(reader.view(endpoint, routing, &backlog).await?);
     }
     Ok(views)
 }
@@ -106,7 +103,7 @@ pub(crate) async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppErr
     detail(app, find(app, name).await?).await
 }
 
-pub(super) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDetail, AppError> {
+pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
     let id = endpoint.endpoint_id;
     let alerts = alerts::open_for(app, &id.to_string()).await?;
     let reader = Reader::new(app).await?;
@@ -116,7 +113,7 @@ pub(super) async fn detail(app: &App, endpoint: Endpoint) -> Result<EndpointDeta
     let windows = concurrency::of_endpoint(session, id).await?;
     let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
-    let endpoint = reader.view(endpoint, routing, options::get(session, id).await?.into(), &backlog).await?;
+    let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let warnings =
         [reader.unmatched(id).map(ToString::to_string), endpoint.event_type_warning.clone(), review_refs, unrouted];
     Ok(EndpointDetail {
@@ -152,15 +149,13 @@ impl Reader {
 
     async fn view(
         &self,
-        endpoint: Endpoint,
+        endpoint: StoredEndpoint,
         routing: Routing,
-        options: OptionsView,
         backlog: &Backlog,
     ) -> Result<EndpointView, AppError> {
-        let repository_id: Option<Uuid> = endpoint.aggregate_id.as_deref().and_then(|id| id.parse().ok());
+        let repository_id: Option<Uuid> = endpoint.settings.aggregate_id.as_deref().and_then(|id| id.parse().ok());
         let (last_error_at, last_error) = backlog.latest_error().unzip();
         Ok(EndpointView {
-            options,
             filter: FilterView::from(&routing.filter),
             filter_options: routing.filter.options(),
             branches_and_tags_only: Format::parse(&endpoint.format).is_some_and(Format::is_rendered)

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::model::endpoint::Endpoint;
-use surehook_outbox::store::options::DeliveryOptions;
+use surehook_outbox::internal::endpoints::{Settings, StoredEndpoint, endpoint_options};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::model::filter::{Pattern, PushFilter};
 use crate::payload::formats::template::Template;
 
-/// An endpoint's identity, state and limits.
+/// An endpoint's identity, state and settings.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EndpointRecord {
     pub(crate) endpoint_id: Uuid,
@@ -35,61 +34,29 @@ pub(crate) struct EndpointRecord {
     pub(crate) state: String,
     /// Why it is paused.
     pub(crate) state_reason: Option<String>,
-    /// Whether each repository's events are delivered in order.
-    pub(crate) ordered: bool,
-    /// After a dead letter, `skip` continues with the next delivery and `block` waits for an operator.
-    pub(crate) on_dead: String,
-    /// How a 409 response counts: `auto`, `success`, or `strike` (a rejection).
-    pub(crate) conflict: String,
-    /// Whether the URL may resolve to a loopback or private address.
-    pub(crate) allow_private: bool,
-    /// The timeout of one attempt.
-    pub(crate) timeout_ms: i32,
-    /// The longest delay between attempts.
-    pub(crate) retry_max_delay_ms: i32,
-    /// Rejected attempts allowed before dead-lettering.
-    pub(crate) max_attempts: i32,
-    /// Timeouts or connection failures allowed before dead-lettering.
-    pub(crate) max_unanswered: i32,
-    /// Whether those failures also count while the whole endpoint is down.
-    pub(crate) count_every_silence: bool,
-    /// How long a delivery is retried.
-    pub(crate) max_age_s: i32,
-    /// The most concurrent requests per worker.
-    pub(crate) in_flight_max: i32,
-    /// The most requests per second per worker.
-    pub(crate) rate_max_per_s: Option<i32>,
+    #[serde(flatten)]
+    pub(crate) options: OptionsView,
     pub(crate) last_success_at: Option<Timestamp>,
     pub(crate) created_at: Timestamp,
     pub(crate) updated_at: Timestamp,
 }
 
-impl From<Endpoint> for EndpointRecord {
-    fn from(endpoint: Endpoint) -> Self {
+impl From<StoredEndpoint> for EndpointRecord {
+    fn from(endpoint: StoredEndpoint) -> Self {
+        let settings = endpoint.settings;
         Self {
+            options: OptionsView::new(&settings, endpoint.current_timeout_ms),
             endpoint_id: endpoint.endpoint_id,
             name: endpoint.name,
-            url: endpoint.url,
-            aggregate_id: endpoint.aggregate_id,
-            aggregate_group: endpoint.aggregate_group,
-            event_types: endpoint.event_types,
+            url: settings.url,
+            aggregate_id: settings.aggregate_id,
+            aggregate_group: settings.aggregate_group,
+            event_types: settings.event_types,
             format: endpoint.format,
-            headers: endpoint.headers,
-            rotating_secret: endpoint.secret_next.is_some(),
+            headers: settings.headers,
+            rotating_secret: settings.secret_next.is_some(),
             state: endpoint.state.to_string(),
             state_reason: endpoint.state_reason,
-            ordered: endpoint.ordered,
-            on_dead: endpoint.on_dead.to_string(),
-            conflict: endpoint.conflict.to_string(),
-            allow_private: endpoint.allow_private,
-            timeout_ms: endpoint.timeout_ms,
-            retry_max_delay_ms: endpoint.retry_max_delay_ms,
-            max_attempts: endpoint.max_attempts,
-            max_unanswered: endpoint.max_unanswered,
-            count_every_silence: endpoint.count_every_silence,
-            max_age_s: endpoint.max_age_s,
-            in_flight_max: endpoint.in_flight_max,
-            rate_max_per_s: endpoint.rate_max_per_s,
             last_success_at: endpoint.last_success_at,
             created_at: endpoint.created_at,
             updated_at: endpoint.updated_at,
@@ -97,38 +64,45 @@ impl From<Endpoint> for EndpointRecord {
     }
 }
 
-/// Options that adapt delivery to a receiver.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct OptionsView {
-    /// The certificates that are trusted in addition to the system roots.
-    pub(crate) ca_subjects: Vec<String>,
-    /// Private networks that the URL may resolve to without `allow_private`.
-    pub(crate) allowed_ranges: Vec<String>,
-    /// Statuses that count as success in addition to 2xx.
-    pub(crate) accept_statuses: Vec<u16>,
-    /// Text before the digest in `X-Signature`.
-    pub(crate) signature_prefix: Option<String>,
-    /// Whether the URL was given with credentials.
-    pub(crate) basic_auth: bool,
-    /// Whether the timeout grows when the receiver is slow.
-    pub(crate) adaptive_timeout: bool,
-    /// The timeout of the next attempt.
-    pub(crate) current_timeout_ms: i32,
-}
-
-impl From<DeliveryOptions> for OptionsView {
-    fn from(options: DeliveryOptions) -> Self {
-        Self {
-            ca_subjects: options.ca_subjects,
-            allowed_ranges: options.allowed_ranges,
-            accept_statuses: options.accept_statuses,
-            signature_prefix: options.signature_prefix,
-            basic_auth: options.basic_auth,
-            adaptive_timeout: options.adaptive_timeout,
-            current_timeout_ms: options.current_timeout_ms,
+macro_rules! define_view {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        /// Limits, and options that adapt delivery to a receiver.
+        #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+        pub(crate) struct OptionsView {
+            // The defaults let `--server` read the response of an older server.
+            $($(#[$doc])* #[serde(default)] #[schema(required = true)] pub(crate) $name: $stored,)*
+            /// The certificates that are trusted in addition to the system roots.
+            #[serde(default)] #[schema(required = true)]
+            pub(crate) ca_subjects: Vec<String>,
+            /// Private networks that the URL may resolve to without `allow_private`.
+            #[serde(default)] #[schema(required = true)]
+            pub(crate) allowed_ranges: Vec<String>,
+            /// Whether the URL was given with credentials.
+            #[serde(default)] #[schema(required = true)]
+            pub(crate) basic_auth: bool,
+            /// Whether the timeout grows when the receiver is slow.
+            #[serde(default)] #[schema(required = true)]
+            pub(crate) adaptive_timeout: bool,
+            /// The timeout of the next attempt.
+            #[serde(default)] #[schema(required = true)]
+            pub(crate) current_timeout_ms: i32,
         }
-    }
+
+        impl OptionsView {
+            fn new(settings: &Settings, current_timeout_ms: i32) -> Self {
+                Self {
+                    $($name: Clone::clone(&settings.$name),)*
+                    ca_subjects: settings.ca_subjects(),
+                    allowed_ranges: settings.allowed_ranges.to_strings(),
+                    basic_auth: settings.url_credentials.is_some(),
+                    adaptive_timeout: settings.has_adaptive_timeout(),
+                    current_timeout_ms,
+                }
+            }
+        }
+    };
 }
+endpoint_options!(define_view);
 
 /// The Jinja templates of a request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -4,16 +4,16 @@ use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::Transaction;
-use surehook_outbox::model::endpoint::{Endpoint, EndpointChange, Scope};
+use surehook_outbox::internal::endpoints::{self, SettingsChange, StoredEndpoint};
+use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::store::endpoints::{self, NewEndpoint};
 use surehook_outbox::store::jobs::{Backfill, create_backfill_in};
-use surehook_outbox::store::{options, undelivered};
+use surehook_outbox::store::undelivered;
 use utoipa::ToSchema;
 
 use super::find;
+use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::settings::{EndpointSettings, invalid_choice};
 use crate::app::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::app::time::TimeSpec;
 use crate::app::wording::count;
@@ -37,7 +37,7 @@ pub(crate) struct CreateEndpoint {
     /// First delivers the events recorded since this time.
     pub(crate) backfill_since: Option<TimeSpec>,
     /// A secret is generated if none is given.
-    pub(crate) settings: EndpointSettings,
+    pub(crate) settings: EndpointPatch,
 }
 
 /// An endpoint that was just created or updated.
@@ -62,7 +62,8 @@ pub(crate) async fn create(app: &App, request: CreateEndpoint) -> Result<SavedEn
 
 async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, AppError> {
     let routing = request.settings.routing(Routing::default())?;
-    let new = request.to_new(app, request.format(&routing)?).await?;
+    let format = request.format(&routing)?;
+    let change = request.change(app, format).await?;
     let backfill = match request.backfill_since {
         Some(since) => Some(Backfill { since: since.resolve(app).await?, rate: DEFAULT_RATE }),
         None => None,
@@ -71,16 +72,16 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    let endpoint = endpoints::add_with_options(&transaction, new, &request.settings.options_change()).await?;
+    let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
     let warnings = configure::save(&transaction, &endpoint, &routing).await?;
     let job = match &backfill {
-        Some(backfill) => Some(create_backfill_in(&transaction, &endpoint, backfill).await?),
+        Some(backfill) => Some(create_backfill_in(&transaction, &endpoint.clone().into(), backfill).await?),
         None => None,
     };
     transaction.commit().await?;
     drop(session);
 
-    let secret = request.settings.secret.is_none().then(|| endpoint.secret.expose_secret().to_owned());
+    let secret = request.settings.secret.is_none().then(|| endpoint.settings.secret.expose_secret().to_owned());
     let backfill = match job {
         Some(job) => Some(jobs::started(app, job).await?),
         None => None,
@@ -89,15 +90,16 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
 }
 
 /// Changes an endpoint's settings. If the change can fix a failure, waiting deliveries are retried immediately.
-pub(crate) async fn update(app: &App, name: &str, mut settings: EndpointSettings) -> Result<SavedEndpoint, AppError> {
+pub(crate) async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Result<SavedEndpoint, AppError> {
     let stored = find(app, name).await?;
     settings.keep_displayed_values(app, &stored).await?;
     app.audited("endpoint.update", stored.name.clone(), settings.audit_details(), apply(app, stored, &settings)).await
 }
 
-async fn apply(app: &App, stored: Endpoint, settings: &EndpointSettings) -> Result<SavedEndpoint, AppError> {
-    let Endpoint { endpoint_id, format, name, .. } = stored;
+async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, format, name, .. } = stored;
     let change = settings.change(app, &format).await?;
+    let retries = change.affects_attempts() || settings.end_rotation;
     if format == PAGERDUTY && (change.event_types.is_some() || change.scope.is_some()) {
         return Err(AppError::invalid(format!(
             "Endpoint {name} uses the pagerduty format, which carries only alerts."
@@ -107,9 +109,7 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointSettings) -> Resu
 
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    // The options come first, because the URL is checked against the allowed ranges.
-    options::set(&transaction, endpoint_id, &settings.options_change()).await?;
-    let mut endpoint = endpoints::set_in(&transaction, &endpoint_id.to_string(), change).await?;
+    let mut endpoint = endpoints::update(&transaction, &endpoint_id.to_string(), change).await?;
     if settings.end_rotation {
         endpoint = end_rotation(&transaction, endpoint).await?;
     }
@@ -124,7 +124,7 @@ async fn apply(app: &App, stored: Endpoint, settings: &EndpointSettings) -> Resu
         warnings.extend(render_undelivered(app, &endpoint).await?);
     }
     let mut retried = 0;
-    if settings.affects_attempts() {
+    if retries {
         retried = undelivered::retry_now(&app.database.session().await?, endpoint_id).await?;
         app.wake_workers().await;
     }
@@ -137,23 +137,23 @@ pub(crate) async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint
     app.audited("endpoint.rotate_secret", &stored.name, json!({}), add_secret(app, &stored)).await
 }
 
-async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppError> {
+async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint, AppError> {
     let (id, name) = (stored.endpoint_id.to_string(), &stored.name);
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
-    let current = endpoints::set_in(&transaction, &id, EndpointChange::default()).await?;
+    let current = endpoints::update(&transaction, &id, SettingsChange::default()).await?;
     if current.format == PAGERDUTY {
         return Err(AppError::invalid("Only PagerDuty can generate a routing key.")
             .hint(format!("Enter the new key with: surehook endpoint set {name} --secret-file -")));
     }
-    if current.secret_next.is_some() {
+    if current.settings.secret_next.is_some() {
         return Err(AppError::conflict(format!("Endpoint {name} already has a second secret."))
             .hint(format!("When the receiver uses it, run: surehook endpoint rotate-secret {name} --finish")));
     }
     let secret = surehook_outbox::internal::generate_secret()?.expose_text().to_owned();
-    let change = EndpointChange { secret_next: Some(Some(secret.clone().into())), ..EndpointChange::default() };
-    let endpoint = endpoints::set_in(&transaction, &id, change).await?;
+    let change = SettingsChange { secret_next: Some(Some(secret.clone().into())), ..SettingsChange::default() };
+    let endpoint = endpoints::update(&transaction, &id, change).await?;
     transaction.commit().await?;
     drop(session);
     Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, Vec::new()).await? })
@@ -162,9 +162,10 @@ async fn add_secret(app: &App, stored: &Endpoint) -> Result<SavedEndpoint, AppEr
 impl CreateEndpoint {
     fn format(&self, routing: &Routing) -> Result<Format, AppError> {
         let format = match &self.format {
-            Some(name) => {
-                Format::parse(name).ok_or_else(|| invalid_choice("format", name, &Format::ALL.map(Format::as_str)))?
-            }
+            Some(name) => Format::parse(name).ok_or_else(|| {
+                AppError::invalid(format!("Invalid format {name:?}."))
+                    .hint(format!("Choose from: {}.", Format::ALL.map(Format::as_str).join(", ")))
+            })?,
             None if routing.template == Template::default() => Format::Native,
             None => Format::Template,
         };
@@ -181,7 +182,7 @@ impl CreateEndpoint {
         Err(AppError::invalid(format!("The {} format {problem}.", format.as_str())).hint(hint))
     }
 
-    async fn to_new(&self, app: &App, format: Format) -> Result<NewEndpoint, AppError> {
+    async fn change(&self, app: &App, format: Format) -> Result<SettingsChange, AppError> {
         let mut settings = self.settings.change(app, format.as_str()).await?;
         if self.settings.end_rotation {
             return Err(AppError::invalid("A new endpoint has no rotation to end.").hint("Omit end_rotation."));
@@ -194,36 +195,36 @@ impl CreateEndpoint {
             (settings.scope, settings.event_types) = (Some(Scope::All), Some(Some(vec![ALERT_EVENT.to_owned()])));
         }
         settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
-        let Some(url) = settings.url.take().or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()))
-        else {
+        settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
+        if settings.url.is_none() {
             return Err(AppError::invalid("An endpoint needs a URL.").hint("Pass --url, or use --format pagerduty."));
-        };
-        let Some(scope) = settings.scope.take() else {
+        }
+        if settings.scope.is_none() {
             return Err(AppError::invalid("An endpoint needs a repository.").hint("Name a repository, GROUP/* or *."));
-        };
-        let secret = settings.secret.take();
-        Ok(NewEndpoint { name: self.name.clone(), url, scope, format: format.as_str().into(), secret, settings })
+        }
+        Ok(settings)
     }
 }
 
-async fn saved(app: &App, endpoint: Endpoint, warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
+async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
     let mut detail = detail(app, endpoint).await?;
     detail.warnings.extend(warnings);
     Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
 }
 
-async fn end_rotation(transaction: &Transaction<'_>, endpoint: Endpoint) -> Result<Endpoint, AppError> {
-    let Endpoint { endpoint_id, name, secret_next, .. } = endpoint;
+async fn end_rotation(transaction: &Transaction<'_>, endpoint: StoredEndpoint) -> Result<StoredEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, name, settings, .. } = endpoint;
+    let secret_next = settings.secret_next;
     if secret_next.is_none() {
         return Err(AppError::conflict(format!("Endpoint {name} has no second secret."))
             .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
     }
-    let change = EndpointChange { secret: secret_next, secret_next: Some(None), ..EndpointChange::default() };
-    Ok(endpoints::set_in(transaction, &endpoint_id.to_string(), change).await?)
+    let change = SettingsChange { secret: secret_next, secret_next: Some(None), ..SettingsChange::default() };
+    Ok(endpoints::update(transaction, &endpoint_id.to_string(), change).await?)
 }
 
 /// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
-async fn render_undelivered(app: &App, endpoint: &Endpoint) -> Result<Vec<String>, AppError> {
+async fn render_undelivered(app: &App, endpoint: &StoredEndpoint) -> Result<Vec<String>, AppError> {
     let result = configure::render_undelivered(&app.database, endpoint.endpoint_id).await?;
     let mut warnings = Vec::new();
     if result.dead_letters > 0 {

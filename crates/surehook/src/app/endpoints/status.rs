@@ -2,7 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use surehook_outbox::model::endpoint::{Endpoint, EndpointState};
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::concurrency::StoredConcurrency;
 use surehook_outbox::store::monitor::Backlog;
 use utoipa::ToSchema;
@@ -32,7 +33,7 @@ pub(crate) enum EndpointHealth {
 }
 
 impl EndpointHealth {
-    pub(in crate::app) fn of(endpoint: &Endpoint, backlog: &Backlog, now: Timestamp) -> Self {
+    pub(in crate::app) fn of(endpoint: &StoredEndpoint, backlog: &Backlog, now: Timestamp) -> Self {
         match endpoint.state {
             EndpointState::Removed => Self::Removed,
             EndpointState::Paused => Self::Paused,

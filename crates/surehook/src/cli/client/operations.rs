@@ -16,8 +16,7 @@ use crate::app::deliveries::{self, DeliveryChange, DeliveryDetail, DeliveryExpla
 use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
 use crate::app::endpoints::probe::{self, TestReport, TestSubject};
 use crate::app::endpoints::{
-    self, CreateEndpoint, EndpointDetail, EndpointRecord, EndpointSettings, EndpointView, RemovedEndpoint,
-    SavedEndpoint,
+    self, CreateEndpoint, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView, RemovedEndpoint, SavedEndpoint,
 };
 use crate::app::events::{self, EventDetail, EventQuery, EventView};
 use crate::app::feed::{self, Feed, FeedQuery};
@@ -104,7 +103,7 @@ operations! {
         = endpoints::create, POST["endpoints"].body(request);
     fn show_endpoint(name: &str) -> EndpointDetail
         = endpoints::show, GET["endpoints", name];
-    fn update_endpoint(name: &str, settings: EndpointSettings) -> SavedEndpoint
+    fn update_endpoint(name: &str, settings: EndpointPatch) -> SavedEndpoint
         = endpoints::update, PATCH["endpoints", name].body(settings);
     fn remove_endpoint(name: &str) -> RemovedEndpoint
         = endpoints::remove, DELETE["endpoints", name];

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use secrecy::SecretString;
 use surehook_outbox::Database;
-use surehook_outbox::model::endpoint::{EndpointChange, Scope};
-use surehook_outbox::store::endpoints::{self, NewEndpoint};
+use surehook_outbox::internal::endpoints::{self, SettingsChange};
+use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::operate::database_time;
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
@@ -234,10 +234,14 @@ async fn add_endpoint(
     secret: Option<SecretString>,
 ) -> Result<Uuid, CliError> {
     let scope = Scope::Aggregate(repository_id.to_string());
-    let mut new = NewEndpoint::new(name, format!("http://{receiver}/"), scope);
-    new.secret = secret;
-    new.settings = EndpointChange { allow_private: Some(true), ..EndpointChange::default() };
-    Ok(endpoints::add(database, new).await?.endpoint_id)
+    let settings = SettingsChange {
+        url: Some(format!("http://{receiver}/")),
+        scope: Some(scope),
+        secret,
+        allow_private: Some(true),
+        ..SettingsChange::default()
+    };
+    Ok(endpoints::add(&database.session().await?, name, "native", settings).await?.endpoint_id)
 }
 
 fn step(label: &str, text: &str) {

@@ -1,9 +1,7 @@
 //! `surehook endpoint`: manages webhook endpoints.
 
-mod delivery_options;
-mod limits;
+mod options;
 mod probe;
-mod routing;
 mod set;
 mod show;
 
@@ -12,17 +10,15 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
 
-pub(super) use self::delivery_options::DeliveryOptionArgs;
-pub(super) use self::limits::LimitArgs;
+pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
-pub(super) use self::routing::RoutingArgs;
 pub use self::set::SetArgs;
 use super::backfill::{self, BackfillArgs};
 use super::client::{Client, with_client};
 use super::endpoint_add::AddArgs;
 use super::output::{Out, count};
 use super::{CliError, Globals, SecretArgs};
-use crate::app::endpoints::{DEFAULT_PAUSE_REASON, EndpointSettings};
+use crate::app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch};
 use crate::app::mask::Mask;
 
 /// Endpoints.
@@ -134,7 +130,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, mask: Mask, out: 
         EndpointCommand::Show { name } => show::detail(&client.show_endpoint(&name).await?, mask, out),
         EndpointCommand::Set(args) => {
             let name = args.name.clone();
-            show::saved(&client.update_endpoint(&name, args.into_settings().await?).await?, mask, out)
+            show::saved(&client.update_endpoint(&name, args.into_patch().await?).await?, mask, out)
         }
         EndpointCommand::Pause { name, reason } => out.one(&client.pause_endpoint(&name, &reason).await?, || {
             format!("Paused endpoint {name}. Deliveries wait until you run: surehook endpoint resume {name}")
@@ -152,7 +148,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, mask: Mask, out: 
             show::saved(&client.rotate_secret(&name).await?, mask, out)
         }
         EndpointCommand::RotateSecret { name, finish: true } => {
-            let settings = EndpointSettings { end_rotation: true, ..EndpointSettings::default() };
+            let settings = EndpointPatch { end_rotation: true, ..EndpointPatch::default() };
             out.one(&client.update_endpoint(&name, settings).await?, || {
                 format!("Endpoint {name} now signs with the new secret only.")
             })

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{DeliveryOptionArgs, LimitArgs, RoutingArgs, read_secret};
-use crate::app::endpoints::EndpointSettings;
+use super::{OptionArgs, read_secret};
+use crate::app::endpoints::EndpointPatch;
 use crate::cli::{CliError, SecretArgs};
 
 /// Options of `endpoint set`.
@@ -52,21 +52,17 @@ pub struct SetArgs {
     /// Remove all custom headers
     #[arg(long, conflicts_with = "headers")]
     no_headers: bool,
-    #[command(flatten)]
-    limits: LimitArgs,
-    #[command(flatten)]
-    delivery: DeliveryOptionArgs,
     /// Remove all filters first. Otherwise each filter option replaces only its own patterns
     #[arg(long, help_heading = "Filters")]
     no_filters: bool,
     #[command(flatten)]
-    routing: RoutingArgs,
+    options: OptionArgs,
 }
 
 impl SetArgs {
-    pub(super) async fn into_settings(self) -> Result<EndpointSettings, CliError> {
-        let limits = self.limits.into_settings();
-        let mut settings = EndpointSettings {
+    pub(super) async fn into_patch(self) -> Result<EndpointPatch, CliError> {
+        let options = self.options.into_patch()?;
+        Ok(EndpointPatch {
             url: self.url,
             replace_url: true,
             repository: self.repo,
@@ -77,13 +73,10 @@ impl SetArgs {
             allow_private: self.allow_private,
             ordered: self.ordered,
             count_every_silence: self.count_all_failures,
-            event_types: self.all_event_types.then(Vec::new).or(limits.event_types),
-            headers: self.no_headers.then(BTreeMap::new).or(limits.headers),
+            event_types: self.all_event_types.then(Vec::new).or(options.event_types),
+            headers: self.no_headers.then(BTreeMap::new).or(options.headers),
             clear_filters: self.no_filters,
-            ..limits
-        };
-        self.delivery.apply(&mut settings).await?;
-        self.routing.apply(&mut settings)?;
-        Ok(settings)
+            ..options
+        })
     }
 }

@@ -2,12 +2,12 @@
 
 use jiff::Timestamp;
 
-use super::delivery_options;
-use crate::app::endpoints::{ConcurrencyView, EndpointDetail, EndpointRecord, EndpointView, SavedEndpoint};
+use super::options;
+use crate::app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
 use crate::app::mask::Mask;
 use crate::cli::CliError;
 use crate::cli::job::detached_text;
-use crate::cli::output::{Out, cell, count, properties, span_words, table, warn, when, when_or};
+use crate::cli::output::{Out, cell, count, properties, table, warn, when, when_or};
 
 /// Names and values. Rows with an empty value are not printed.
 type Rows = Vec<(&'static str, String)>;
@@ -67,8 +67,7 @@ fn print_warnings(detail: &EndpointDetail) {
 fn describe(detail: &EndpointDetail, mask: Mask) -> String {
     let endpoint = &detail.endpoint.clone().masked(mask);
     let status = [health_rows(endpoint), backlog_rows(detail)].concat();
-    let settings =
-        [request_rows(endpoint), limit_rows(&endpoint.record), delivery_options::rows(&endpoint.options)].concat();
+    let settings = [request_rows(endpoint), options::rows(&endpoint.record.options)].concat();
     let sections = [status, settings].map(|mut rows| {
         rows.retain(|(_, value)| !value.is_empty());
         properties(&rows)
@@ -153,25 +152,4 @@ fn request_rows(endpoint: &EndpointView) -> Rows {
     ];
     rows.extend(record.headers.iter().map(|(name, value)| ("header", format!("{name}: {value}"))));
     rows
-}
-
-/// Each row is named after its option.
-fn limit_rows(record: &EndpointRecord) -> Rows {
-    let seconds = |seconds: i32| span_words(seconds.unsigned_abs().into());
-    let milliseconds = |ms: i32| if ms % 1_000 == 0 { seconds(ms / 1_000) } else { format!("{ms} ms") };
-    let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
-    vec![
-        ("ordered", yes_no(record.ordered)),
-        ("allow private", yes_no(record.allow_private)),
-        ("timeout", milliseconds(record.timeout_ms)),
-        ("retry max delay", milliseconds(record.retry_max_delay_ms)),
-        ("max attempts", record.max_attempts.to_string()),
-        ("max transient failures", record.max_unanswered.to_string()),
-        ("count all failures", yes_no(record.count_every_silence)),
-        ("max age", seconds(record.max_age_s)),
-        ("in-flight max", record.in_flight_max.to_string()),
-        ("rate max", record.rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
-        ("on dead", record.on_dead.clone()),
-        ("conflict (409)", record.conflict.replace("strike", "reject")),
-    ]
 }

@@ -12,7 +12,7 @@ use crate::app::Page;
 use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
 use crate::app::endpoints::probe::{self, TestReport, TestSubject};
 use crate::app::endpoints::{
-    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointRecord, EndpointSettings, EndpointView,
+    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView,
     RemovedEndpoint, SavedEndpoint,
 };
 use crate::web::WebState;
@@ -83,12 +83,12 @@ async fn show(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointDeta
 /// Change an endpoint's settings
 ///
 /// A URL or header value that is sent back as it was displayed keeps its real value.
-#[utoipa::path(patch, path = "/endpoints/{name}", params(("name" = String, Path)), request_body = EndpointSettings,
+#[utoipa::path(patch, path = "/endpoints/{name}", params(("name" = String, Path)), request_body = EndpointPatch,
     responses((status = 200, body = SavedEndpoint)))]
 async fn update(
     Admin(app): Admin,
     Path(name): Path<String>,
-    Body(request): Body<EndpointSettings>,
+    Body(request): Body<EndpointPatch>,
 ) -> Reply<SavedEndpoint> {
     ok(endpoints::update(&app, &name, request).await?)
 }

@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 
-use super::values;
+use super::fields;
 use crate::app::endpoints::probe::{self, TestAttempt, TestSubject};
-use crate::app::endpoints::{self, CreateEndpoint, EndpointSettings, SavedEndpoint};
+use crate::app::endpoints::{self, CreateEndpoint, EndpointPatch, SavedEndpoint};
 use crate::app::mask::Mask;
 use crate::app::wording::count;
 use crate::web::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
@@ -17,7 +17,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         format: form.optional("format"),
         alerts: form.has("alerts"),
         backfill_since: None,
-        settings: values::changes(form)?,
+        settings: fields::changes(form)?,
     };
     let saved = endpoints::create(app, request).await?;
     Ok(with_secret(saved, "Endpoint added", "Enter it as the webhook secret in the receiver."))
@@ -25,7 +25,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
 
 pub(super) async fn update(visit: Visit) -> PageResult {
     let (app, id) = (visit.admin()?, visit.params().text("id"));
-    let saved = endpoints::update(app, id, values::changes(visit.params())?).await?;
+    let saved = endpoints::update(app, id, fields::changes(visit.params())?).await?;
     let mut message = format!("Saved endpoint {}.", saved.detail.endpoint.record.name);
     if saved.retried > 0 {
         message += &format!(" Retrying {} now.", count(saved.retried, "delivery", "deliveries"));
@@ -55,7 +55,7 @@ pub(super) async fn rotate(visit: Visit) -> PageResult {
 }
 
 pub(super) async fn end_rotation(visit: Visit) -> PageResult {
-    let settings = EndpointSettings { end_rotation: true, ..EndpointSettings::default() };
+    let settings = EndpointPatch { end_rotation: true, ..EndpointPatch::default() };
     endpoints::update(visit.admin()?, visit.params().text("id"), settings).await?;
     Ok(visit.done("Requests are now signed only with the new secret."))
 }

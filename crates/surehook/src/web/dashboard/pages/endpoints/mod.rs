@@ -1,8 +1,8 @@
 //! Lists and shows endpoints.
 
 mod actions;
+mod fields;
 mod form;
-mod values;
 
 use maud::{Markup, Render as _, html};
 
@@ -76,7 +76,7 @@ async fn show(visit: Visit) -> PageResult {
     let is_removed = endpoint.health == EndpointHealth::Removed;
     let screen = Screen::new(&endpoint.record.name)
         .parent("endpoints", "Endpoints")
-        .subtitle(html! { (status::health_badge(endpoint.health)) code { (values::url(&endpoint)) } })
+        .subtitle(html! { (status::health_badge(endpoint.health)) code { (fields::url(&endpoint)) } })
         .actions(html! { @if !is_removed { (controls(&visit, &endpoint)) } });
     let all =
         links::with_query("deliveries", [("endpoint", if is_removed { &id } else { &endpoint.record.name }.as_str())]);
@@ -183,10 +183,10 @@ fn settings(endpoint: &EndpointView) -> Markup {
         ("Paths", chips(&filter.paths)),
         ("[skip ci]", html! { @if filter.skip_ci { "Honored" } }),
         ("Headers", chips(&record.headers.keys().cloned().collect::<Vec<_>>())),
-        ("Order", html! { @if record.ordered { "Per repository" } @else { "Any" } }),
-        ("Timeout", ui::duration(endpoint.options.current_timeout_ms.into()).render()),
-        ("Retry period", span_words(record.max_age_s.unsigned_abs().into()).render()),
-        ("Rejection limit", record.max_attempts.render()),
+        ("Order", html! { @if record.options.ordered { "Per repository" } @else { "Any" } }),
+        ("Timeout", ui::duration(record.options.current_timeout_ms.into()).render()),
+        ("Retry period", span_words(record.options.max_age_s.unsigned_abs().into()).render()),
+        ("Rejection limit", record.options.max_attempts.render()),
     ])
 }
 

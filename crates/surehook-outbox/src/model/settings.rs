@@ -1,0 +1,307 @@
+//! The settings of an endpoint, and the one type that changes them.
+//!
+//! The stored columns, the API's request and response, and the worker's view all follow from [`endpoint_options`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+use secrecy::{ExposeSecret as _, SecretString};
+use surehook_webhook::envelope::check_custom_header_for;
+use surehook_webhook::secret::Secret;
+use uuid::Uuid;
+
+use super::endpoint::{
+    Conflict, EndpointState, HEADERS_MAX, InvalidSetting, OnDead, Scope, check_name, invalid, parse_url,
+    subscriber_name,
+};
+use super::ranges::AddressRanges;
+use super::target::NATIVE;
+use crate::tls;
+
+/// The most PEM text that an endpoint can store, in bytes.
+pub const CA_BYTES_MAX: usize = 1024 * 1024;
+
+/// A timeout adapts only while it has this value and was not set explicitly.
+const DEFAULT_TIMEOUT_MS: i32 = 10_000;
+
+/// Calls the macro `$generate` with every option that is one plain column of `endpoints`.
+///
+/// An option is `column(type in a change) -> stored type`. `parse` validates the first and converts it to the second.
+/// `retries` says whether a change can fix a failing delivery, so that waiting deliveries are retried at once.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __endpoint_options {
+    ($generate:ident) => {
+        $generate! {
+            /// Whether each repository's events are delivered in order.
+            ordered(bool) -> bool { default: true, parse: Ok, retries: false }
+            /// After a dead letter, `skip` continues with the next delivery and `block` waits for an operator.
+            on_dead(String) -> String { default: "skip".into(), parse: one_of(OnDead::WORDS), retries: false }
+            /// How a 409 response counts: `auto`, `success`, or `reject` (stored as `strike`).
+            conflict(String) -> String { default: "auto".into(), parse: conflict, retries: true }
+            /// Whether the URL may resolve to a loopback or private address.
+            allow_private(bool) -> bool { default: false, parse: Ok, retries: true }
+            /// The timeout of one attempt.
+            timeout_ms(i32) -> i32 { default: DEFAULT_TIMEOUT_MS, parse: between(100, 120_000), retries: true }
+            /// The longest delay between attempts.
+            retry_max_delay_ms(i32) -> i32 { default: 300_000, parse: between(10, 86_400_000), retries: true }
+            /// Rejected attempts allowed before dead-lettering.
+            max_attempts(i32) -> i32 { default: 5, parse: between(1, 1_000), retries: false }
+            /// Timeouts or connection failures allowed before dead-lettering.
+            max_unanswered(i32) -> i32 { default: 20, parse: between(1, 100_000), retries: false }
+            /// Whether those failures also count while the whole endpoint is down.
+            count_every_silence(bool) -> bool { default: false, parse: Ok, retries: false }
+            /// How long a delivery is retried.
+            max_age_s(i32) -> i32 { default: 259_200, parse: between(1, 31_536_000), retries: false }
+            /// The most concurrent requests per worker.
+            in_flight_max(i32) -> i32 { default: 256, parse: between(1, 2_048), retries: false }
+            /// The most requests per second per worker. Setting 0 removes the limit.
+            rate_max_per_s(i32) -> Option<i32> { default: None, parse: rate, retries: false }
+            /// Statuses that count as success in addition to 2xx.
+            accept_statuses(Vec<u16>) -> Vec<i32> { default: Vec::new(), parse: statuses, retries: true }
+            /// Text before the digest in `X-Signature`: `sha256=`. Setting `none` removes it.
+            signature_prefix(String) -> Option<String> { default: None, parse: signature_prefix, retries: true }
+        }
+    };
+}
+pub use __endpoint_options as endpoint_options;
+
+macro_rules! define_settings {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident($input:ty) -> $stored:ty { default: $default:expr, parse: $parse:expr, retries: $retries:literal }
+    )*) => {
+        /// Everything that an operator can change about an endpoint, except its routing.
+        #[derive(Clone, Debug)]
+        #[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
+        pub struct Settings {
+            pub url: String,
+            pub url_credentials: Option<SecretString>,
+            pub aggregate_id: Option<String>,
+            pub aggregate_group: Option<String>,
+            pub event_types: Option<Vec<String>>,
+            pub headers: BTreeMap<String, String>,
+            pub secret: SecretString,
+            pub secret_next: Option<SecretString>,
+            pub ca_certificates: Option<String>,
+            pub allowed_ranges: AddressRanges,
+            pub timeout_fixed: bool,
+            $($(#[$doc])* pub $name: $stored,)*
+        }
+
+        /// A change of [`Settings`]. `None` keeps a value, and `Some(None)` removes it.
+        #[derive(Clone, Debug, Default)]
+        #[expect(missing_docs, reason = "each field changes the setting of the same name")]
+        pub struct SettingsChange {
+            /// May contain credentials, and replaces the stored ones.
+            pub url: Option<String>,
+            pub scope: Option<Scope>,
+            pub event_types: Option<Option<Vec<String>>>,
+            pub headers: Option<BTreeMap<String, String>>,
+            pub secret: Option<SecretString>,
+            pub secret_next: Option<Option<SecretString>>,
+            /// PEM text. Only its certificates are stored, never a private key.
+            pub ca_certificates: Option<Option<String>>,
+            pub allowed_ranges: Option<Vec<String>>,
+            /// Returns to the default timeout, which adapts.
+            pub reset_timeout: bool,
+            $(pub $name: Option<$input>,)*
+        }
+
+        impl Default for Settings {
+            fn default() -> Self {
+                Self {
+                    url: String::new(),
+                    url_credentials: None,
+                    aggregate_id: None,
+                    aggregate_group: None,
+                    event_types: None,
+                    headers: BTreeMap::new(),
+                    secret: SecretString::default(),
+                    secret_next: None,
+                    ca_certificates: None,
+                    allowed_ranges: AddressRanges::default(),
+                    timeout_fixed: false,
+                    $($name: $default,)*
+                }
+            }
+        }
+
+        impl SettingsChange {
+            fn apply_options(&mut self, settings: &mut Settings) -> Result<(), InvalidSetting> {
+                $(set(&mut settings.$name, parsed(stringify!($name), self.$name.take(), $parse)?);)*
+                Ok(())
+            }
+
+            fn has_option_that_retries(&self) -> bool {
+                [$((self.$name.is_some(), $retries)),*].contains(&(true, true))
+            }
+        }
+    };
+}
+endpoint_options!(define_settings);
+
+/// One row of `endpoints`.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "each field is the column of the same name, which the schema comments")]
+pub struct StoredEndpoint {
+    pub endpoint_id: Uuid,
+    pub name: String,
+    pub format: String,
+    pub state: EndpointState,
+    pub state_reason: Option<String>,
+    pub settings: Settings,
+    /// The timeout of the next attempt.
+    pub current_timeout_ms: i32,
+    pub last_success_at: Option<Timestamp>,
+    pub created_at: Timestamp,
+    pub updated_at: Timestamp,
+}
+
+impl Settings {
+    /// Whether the timeout grows when the receiver is slow.
+    pub fn has_adaptive_timeout(&self) -> bool {
+        !self.timeout_fixed && self.timeout_ms == DEFAULT_TIMEOUT_MS
+    }
+
+    /// The subjects of the certificates that are trusted in addition to the system roots.
+    pub fn ca_subjects(&self) -> Vec<String> {
+        self.ca_certificates.as_deref().map(tls::subjects).unwrap_or_default()
+    }
+
+    /// Validates the settings that depend on each other or on the format, and normalizes the URL.
+    pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), InvalidSetting> {
+        check_name(name)?;
+        self.url = parse_url(&self.url, self.allow_private, &self.allowed_ranges)?.into();
+        if subscriber_name(&self.url).is_some() && format != NATIVE {
+            return Err(invalid("format", "in-process subscribers support only the native format"));
+        }
+        let secret = |text: &SecretString| Secret::parse(text.expose_secret()).map_err(|error| error.to_string());
+        parsed("secret", Some(&self.secret), secret)?;
+        parsed("secret_next", self.secret_next.as_ref(), secret)?;
+        if self.headers.len() > HEADERS_MAX {
+            return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")));
+        }
+        for (name, value) in &self.headers {
+            check_custom_header_for(format, name, value)
+                .map_err(|error| invalid("headers", format!("{name:?}: {error}")))?;
+        }
+        if self.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
+            return Err(invalid("event_types", "an event type is empty; leave the setting out to receive every type"));
+        }
+        Ok(())
+    }
+}
+
+impl SettingsChange {
+    /// Whether this change can fix a failing delivery.
+    pub fn affects_attempts(&self) -> bool {
+        self.url.is_some()
+            || self.headers.is_some()
+            || self.secret.is_some()
+            || self.secret_next.is_some()
+            || self.ca_certificates.is_some()
+            || self.allowed_ranges.is_some()
+            || self.reset_timeout
+            || self.has_option_that_retries()
+    }
+
+    /// Validates each given value on its own, and copies it. [`Settings::check`] validates the result.
+    pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), InvalidSetting> {
+        settings.timeout_fixed |= self.timeout_ms.is_some();
+        self.apply_options(settings)?;
+        if self.reset_timeout {
+            (settings.timeout_ms, settings.timeout_fixed) = (DEFAULT_TIMEOUT_MS, false);
+        }
+        if let Some(url) = self.url {
+            (settings.url, settings.url_credentials) = (url, None);
+        }
+        if let Some(scope) = self.scope {
+            (settings.aggregate_id, settings.aggregate_group) = scope.into_columns();
+        }
+        set(&mut settings.event_types, self.event_types);
+        set(&mut settings.headers, self.headers);
+        set(&mut settings.secret, self.secret);
+        set(&mut settings.secret_next, self.secret_next);
+        set(&mut settings.ca_certificates, parsed("ca_certificates", self.ca_certificates, certificates)?);
+        let ranges = parsed("allowed_ranges", self.allowed_ranges.as_deref(), AddressRanges::parse)?;
+        set(&mut settings.allowed_ranges, ranges);
+        Ok(())
+    }
+}
+
+pub(super) fn set<T>(field: &mut T, value: Option<T>) {
+    if let Some(value) = value {
+        *field = value;
+    }
+}
+
+fn parsed<Input, Stored>(
+    setting: &'static str,
+    input: Option<Input>,
+    parse: impl FnOnce(Input) -> Result<Stored, String>,
+) -> Result<Option<Stored>, InvalidSetting> {
+    input.map(parse).transpose().map_err(|problem| invalid(setting, problem))
+}
+
+fn between(min: i32, max: i32) -> impl Fn(i32) -> Result<i32, String> {
+    move |value| {
+        Some(value).filter(|_| (min..=max).contains(&value)).ok_or(format!("{value} is not between {min} and {max}"))
+    }
+}
+
+fn one_of(choices: &[&str]) -> impl Fn(String) -> Result<String, String> {
+    move |value| match choices.contains(&value.as_str()) {
+        true => Ok(value),
+        false => Err(format!("{value:?} is not one of {}", choices.join(", "))),
+    }
+}
+
+fn conflict(value: String) -> Result<String, String> {
+    match value.as_str() {
+        "reject" | "strike" => Ok(Conflict::Strike.to_string()),
+        _ => one_of(&["auto", "success", "reject"])(value),
+    }
+}
+
+fn rate(value: i32) -> Result<Option<i32>, String> {
+    (value != 0).then(|| between(1, 100_000)(value)).transpose()
+}
+
+fn statuses(statuses: Vec<u16>) -> Result<Vec<i32>, String> {
+    BTreeSet::from_iter(statuses).into_iter().map(i32::from).map(between(200, 599)).collect()
+}
+
+fn signature_prefix(prefix: String) -> Result<Option<String>, String> {
+    match prefix.as_str() {
+        "" | "none" => Ok(None),
+        "sha256" | "sha256=" => Ok(Some("sha256=".into())),
+        _ => Err("the only supported prefix is sha256=".into()),
+    }
+}
+
+fn certificates(pem: Option<String>) -> Result<Option<String>, String> {
+    if pem.as_ref().is_some_and(|pem| pem.len() > CA_BYTES_MAX) {
+        return Err(format!("larger than {CA_BYTES_MAX} bytes"));
+    }
+    pem.as_deref().map(tls::certificates_only).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_value_is_rejected_under_the_name_of_its_setting() {
+        let unchanged = SettingsChange::default;
+        for (setting, change) in [
+            ("on_dead", SettingsChange { on_dead: Some("stop".into()), ..unchanged() }),
+            ("conflict", SettingsChange { conflict: Some(String::new()), ..unchanged() }),
+            ("timeout_ms", SettingsChange { timeout_ms: Some(99), ..unchanged() }),
+            ("rate_max_per_s", SettingsChange { rate_max_per_s: Some(-1), ..unchanged() }),
+            ("accept_statuses", SettingsChange { accept_statuses: Some(vec![301, 600]), ..unchanged() }),
+        ] {
+            assert_eq!(change.apply(&mut Settings::default()).unwrap_err().setting, setting);
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Reads and writes the table `endpoints`. Every write is validated by [`crate::model::settings`] first.
+
+use std::time::Duration;
+
+use secrecy::{ExposeSecret, SecretString};
+use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::ToSql;
+use uuid::Uuid;
+
+use super::claim_statements::SETTINGS_COLUMNS;
+use super::encryption::{Cipher, EndpointSecrets};
+use super::maintenance::{self, Cancelled};
+use super::{Database, DatabaseError, Sql};
+use crate::model::credentials;
+use crate::model::delivery::parse_headers;
+use crate::model::endpoint::{EndpointState, InvalidSetting};
+use crate::model::random::generate_secret;
+use crate::model::ranges::AddressRanges;
+use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
+
+/// The columns of a [`StoredEndpoint`] that workers do not read.
+const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.created_at,
+    (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
+
+/// The number of attempts to cancel lanes that other transactions have locked, and the delay between attempts.
+const CANCEL_RETRIES: (u32, Duration) = (20, Duration::from_millis(50));
+
+/// Why an endpoint could not be found, added or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum EndpointError {
+    /// A setting is invalid.
+    #[error(transparent)]
+    Invalid(#[from] InvalidSetting),
+    /// Another endpoint that is not removed has the name.
+    #[error("endpoint {0} already exists")]
+    NameTaken(String),
+    /// No endpoint that is not removed has this name or id.
+    #[error("endpoint {0} not found")]
+    NotFound(String),
+    /// The database failed or was unavailable.
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+impl From<tokio_postgres::Error> for EndpointError {
+    fn from(error: tokio_postgres::Error) -> Self {
+        Self::Database(error.into())
+    }
+}
+
+/// Adds an endpoint with the default settings and this change. Generates a secret if the change has none.
+pub async fn add(
+    client: &impl Sql,
+    name: &str,
+    format: &str,
+    change: SettingsChange,
+) -> Result<StoredEndpoint, EndpointError> {
+    let settings = Settings { secret: new_secret()?, ..Settings::default() };
+    save(client, (Uuid::new_v4(), name, format), settings, change).await
+}
+
+/// Changes settings, and locks the endpoint until the transaction ends. Workers apply them from their next claim.
+pub async fn update(
+    transaction: &impl Sql,
+    name_or_id: &str,
+    change: SettingsChange,
+) -> Result<StoredEndpoint, EndpointError> {
+    let stored = select(transaction, name_or_id, "FOR UPDATE").await?;
+    save(transaction, (stored.endpoint_id, &stored.name, &stored.format), stored.settings, change).await
+}
+
+/// One endpoint by its name or id. A removed one is found by its id only.
+pub async fn find(client: &impl Sql, name_or_id: &str) -> Result<StoredEndpoint, EndpointError> {
+    select(client, name_or_id, "").await
+}
+
+/// Lists endpoints by name. With `with_removed`, removed endpoints follow the others.
+pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<StoredEndpoint>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = format!(
+        "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE $1 OR state <> 'removed'
+          ORDER BY state = 'removed', name, created_at, endpoint_id"
+    );
+    session.query(&sql, &[&with_removed]).await?.iter().map(|row| from_row(&session, row)).collect()
+}
+
+/// Pauses an endpoint for a reason, or resumes it with `None`. Updates one row, whatever the size of the backlog.
+pub async fn set_paused(
+    database: &Database,
+    name_or_id: &str,
+    reason: Option<&str>,
+) -> Result<StoredEndpoint, EndpointError> {
+    let state = if reason.is_some() { EndpointState::Paused } else { EndpointState::Active };
+    set_state(&database.session().await?, name_or_id, state, reason).await
+}
+
+/// Removes an endpoint, and returns it with the number of pending deliveries that were cancelled.
+pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndpoint, i64), EndpointError> {
+    let session = database.session().await?;
+    let endpoint = set_state(&session, name_or_id, EndpointState::Removed, None).await?;
+    // If this fails, the sweep cancels them later.
+    let mut cancelled = 0;
+    for _ in 0..CANCEL_RETRIES.0 {
+        match maintenance::cancel_removed(&session, Some(endpoint.endpoint_id)).await {
+            Ok(Cancelled { deliveries, all }) => {
+                cancelled += deliveries;
+                if all {
+                    break;
+                }
+            }
+            Err(error) => tracing::debug!(%error, "cannot cancel the deliveries of a removed endpoint; will retry"),
+        }
+        tokio::time::sleep(CANCEL_RETRIES.1).await;
+    }
+    Ok((endpoint, cancelled))
+}
+
+/// A removed endpoint can only be removed again.
+async fn set_state(
+    client: &impl Sql,
+    name_or_id: &str,
+    state: EndpointState,
+    reason: Option<&str>,
+) -> Result<StoredEndpoint, EndpointError> {
+    let endpoint_id = find(client, name_or_id).await?.endpoint_id;
+    let sql = format!(
+        "UPDATE endpoints AS e SET state = $2, state_reason = $3, updated_at = clock_timestamp()
+          WHERE endpoint_id = $1 AND state IN ('active', 'paused', $2) RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}"
+    );
+    let row = client.query_opt(&sql, &[&endpoint_id, &state.as_str(), &reason]).await?;
+    Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
+}
+
+async fn select(client: &impl Sql, name_or_id: &str, lock: &str) -> Result<StoredEndpoint, EndpointError> {
+    // A name may look like an id, so the name goes first.
+    let sql = format!(
+        "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e
+          WHERE (name = $1 AND state <> 'removed') OR endpoint_id = $2
+          ORDER BY (name = $1 AND state <> 'removed') DESC LIMIT 1 {lock}"
+    );
+    let row = client.query_opt(&sql, &[&name_or_id, &Uuid::parse_str(name_or_id).ok()]).await?;
+    Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
+}
+
+/// Applies, validates and stores a change.
+async fn save(
+    client: &impl Sql,
+    (endpoint_id, name, format): (Uuid, &str, &str),
+    mut settings: Settings,
+    change: SettingsChange,
+) -> Result<StoredEndpoint, EndpointError> {
+    let reset_timeout = change.reset_timeout;
+    change.apply(&mut settings)?;
+    settings.check(name, format)?;
+    let cipher = Cipher::current(client).await?;
+    let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
+    let (key_id, ranges) = (cipher.key_id(), settings.allowed_ranges.to_strings());
+    let mut columns: Vec<Column<'_>> = vec![
+        ("url", "", &secrets.url),
+        ("url_credentials", "", &secrets.url_credentials),
+        ("headers", "::text::jsonb", &secrets.headers),
+        ("secret", "", &secrets.secret),
+        ("secret_next", "", &secrets.secret_next),
+        ("key_id", "", &key_id),
+        ("ciphertext", "", &ciphertext),
+        ("aggregate_id", "", &settings.aggregate_id),
+        ("aggregate_group", "", &settings.aggregate_group),
+        ("event_types", "", &settings.event_types),
+        ("ca_certificates", "", &settings.ca_certificates),
+        ("allowed_ranges", "::text[]::cidr[]", &ranges),
+        ("timeout_fixed", "", &settings.timeout_fixed),
+    ];
+    columns.extend(option_columns(&settings));
+
+    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &reset_timeout];
+    let (mut names, mut values) = (Vec::new(), Vec::new());
+    for (column, cast, value) in columns {
+        parameters.push(value);
+        names.push(column);
+        values.push(format!("${}{cast}", parameters.len()));
+    }
+    let (names, values) = (names.join(", "), values.join(", "));
+    let sql = format!(
+        "INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
+         ON CONFLICT (endpoint_id) DO UPDATE
+            SET ({names}) = ({values}), updated_at = clock_timestamp(),
+                adaptive_timeout_ms = CASE WHEN NOT $4 THEN e.adaptive_timeout_ms END
+         RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}"
+    );
+    match client.query_one(&sql, &parameters).await {
+        Ok(row) => Ok(from_row(client, &row)?),
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Err(EndpointError::NameTaken(name.into())),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(super) fn new_secret() -> Result<SecretString, DatabaseError> {
+    let secret = generate_secret()
+        .map_err(|error| DatabaseError::Unsuitable(format!("cannot generate a random secret: {error}")))?;
+    Ok(secret.expose_text().into())
+}
+
+/// Credentials are stored apart from the URL, which is displayed in many places.
+fn secrets_of(settings: &Settings) -> EndpointSecrets {
+    let expose = |secret: &SecretString| secret.expose_secret().to_owned();
+    let (url, credentials) = credentials::split(&settings.url);
+    EndpointSecrets {
+        url,
+        url_credentials: credentials.as_ref().or(settings.url_credentials.as_ref()).map(expose),
+        headers: serde_json::json!(settings.headers).to_string(),
+        secret: Some(expose(&settings.secret)),
+        secret_next: settings.secret_next.as_ref().map(expose),
+    }
+}
+
+fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, DatabaseError> {
+    Ok(StoredEndpoint {
+        endpoint_id: row.try_get("endpoint_id")?,
+        name: row.try_get("name")?,
+        format: row.try_get("format")?,
+        state: row.try_get("state")?,
+        state_reason: row.try_get("state_reason")?,
+        settings: read_settings(EndpointSecrets::from_row(client, row)?, row)?,
+        current_timeout_ms: row.try_get("current_timeout_ms")?,
+        last_success_at: row.try_get("last_success_at")?,
+        created_at: row.try_get("created_at")?,
+        updated_at: row.try_get("updated_at")?,
+    })
+}
+
+/// A column's name, the cast of its parameter, and its value.
+type Column<'a> = (&'static str, &'static str, &'a (dyn ToSql + Sync));
+
+macro_rules! define_columns {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        fn option_columns(settings: &Settings) -> Vec<Column<'_>> {
+            vec![$((stringify!($name), "", &settings.$name)),*]
+        }
+
+        /// Reads a row that includes [`SETTINGS_COLUMNS`]. Ranges that were made invalid through SQL allow nothing.
+        pub(super) fn read_settings(secrets: EndpointSecrets, row: &Row) -> Result<Settings, DatabaseError> {
+            let ranges: Vec<&str> = row.try_get("allowed_ranges").unwrap_or_default();
+            Ok(Settings {
+                url: secrets.url,
+                url_credentials: secrets.url_credentials.map(Into::into),
+                aggregate_id: row.try_get("aggregate_id")?,
+                aggregate_group: row.try_get("aggregate_group")?,
+                event_types: row.try_get("event_types")?,
+                headers: parse_headers(&secrets.headers).into_iter().collect(),
+                secret: secrets.secret.unwrap_or_default().into(),
+                secret_next: secrets.secret_next.map(Into::into),
+                ca_certificates: row.try_get("ca_certificates")?,
+                allowed_ranges: AddressRanges::parse(&ranges).unwrap_or_default(),
+                timeout_fixed: row.try_get("timeout_fixed")?,
+                $($name: row.try_get(stringify!($name))?,)*
+            })
+        }
+    };
+}
+endpoint_options!(define_columns);

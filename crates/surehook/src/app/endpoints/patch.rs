@@ -1,0 +1,194 @@
+//! A request to change an endpoint, and its conversion to the outbox's change and to routing settings.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::endpoints::{SettingsChange, endpoint_options};
+use surehook_outbox::model::endpoint::Scope;
+use utoipa::ToSchema;
+
+use crate::app::{App, AppError, repositories};
+use crate::model::filter::{Pattern, PushFilter};
+use crate::payload::formats::template;
+use crate::routing::Routing;
+use crate::routing::configure::{self, ConfigureError};
+
+/// Per filter. Each pattern is compiled to a regular expression.
+const PATTERNS_MAX: usize = 256;
+
+macro_rules! define_patch {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        /// Endpoint settings. An omitted one keeps its value, or its default in a new endpoint. Lists replace the stored list.
+        #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+        #[serde(default, deny_unknown_fields)]
+        #[schema(as = EndpointSettings)]
+        pub(crate) struct EndpointPatch {
+            /// The URL that webhooks are sent to. Its path and query may be a template.
+            pub(crate) url: Option<String>,
+            /// Applies `url` even if it equals the displayed URL, which drops the stored userinfo and path template.
+            pub(crate) replace_url: bool,
+            /// A repository name, `GROUP/*` or `*`.
+            pub(crate) repository: Option<String>,
+            /// An application's aggregate to subscribe to instead of a repository.
+            pub(crate) aggregate_id: Option<String>,
+            /// An empty list selects every type.
+            pub(crate) event_types: Option<Vec<String>>,
+            /// Custom request headers.
+            pub(crate) headers: Option<BTreeMap<String, String>>,
+            /// Replaces the signing secret and cancels a rotation.
+            pub(crate) secret: Option<String>,
+            /// Starts a rotation: requests are also signed with this secret.
+            pub(crate) secret_next: Option<String>,
+            /// Makes the second secret the only one.
+            pub(crate) end_rotation: bool,
+            /// The only private addresses or CIDR ranges that it may resolve to. Turns `allow_private` off.
+            pub(crate) allowed_ranges: Option<Vec<String>>,
+            /// Restores the default timeout, which grows when the receiver is slow.
+            pub(crate) adaptive_timeout: bool,
+            /// PEM certificates to trust in addition to the system roots.
+            pub(crate) ca_certificates: Option<String>,
+            /// Removes the stored certificates.
+            pub(crate) clear_ca_certificates: bool,
+            /// Removes all filters before the following ones are applied.
+            pub(crate) clear_filters: bool,
+            /// Globs for branch names. A leading `!` excludes.
+            pub(crate) branches: Option<Vec<String>>,
+            /// Globs for tag names.
+            pub(crate) tags: Option<Vec<String>>,
+            /// Globs for full ref names.
+            pub(crate) refs: Option<Vec<String>>,
+            /// Globs for changed files or directories.
+            pub(crate) paths: Option<Vec<String>>,
+            /// Whether to drop pushes that ask to skip CI.
+            pub(crate) skip_ci: Option<bool>,
+            /// A Jinja template for the request body.
+            pub(crate) body_template: Option<String>,
+            /// The media type of the rendered body.
+            pub(crate) content_type: Option<String>,
+            $(
+                $(#[$doc])*
+                // An older server rejects a field that it does not know, even if it is null.
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub(crate) $name: Option<$input>,
+            )*
+        }
+
+        impl EndpointPatch {
+            fn option_changes(&self) -> SettingsChange {
+                SettingsChange { $($name: Clone::clone(&self.$name),)* ..SettingsChange::default() }
+            }
+        }
+    };
+}
+endpoint_options!(define_patch);
+
+impl EndpointPatch {
+    /// The change to the row of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
+    pub(super) async fn change(&self, app: &App, format: &str) -> Result<SettingsChange, AppError> {
+        self.check_exclusions()?;
+        self.reject_masked_values()?;
+        let event_types = self.event_types.clone().map(|types| (!types.is_empty()).then_some(types));
+        let sets_secret = self.secret.is_some() || self.secret_next.is_some();
+        Ok(SettingsChange {
+            url: self.split_url()?.map(|(url, _)| url.to_owned()),
+            scope: self.scope(app).await?,
+            event_types: event_types.map(|types| configure::event_types(format, types)).transpose()?,
+            headers: self.headers.clone(),
+            secret: self.secret.clone().map(Into::into),
+            secret_next: sets_secret.then(|| self.secret_next.clone().map(Into::into)),
+            ca_certificates: self.ca_certificates.clone().map(Some).or(self.clear_ca_certificates.then_some(None)),
+            // Each of these replaces the other, which would otherwise look like a restriction or defeat it.
+            allow_private: self.allow_private.or(self.has_ranges().then_some(false)),
+            allowed_ranges: self.allowed_ranges.clone().or((self.allow_private == Some(true)).then(Vec::new)),
+            reset_timeout: self.adaptive_timeout,
+            ..self.option_changes()
+        })
+    }
+
+    /// Applies the filter and template settings to the stored ones.
+    pub(super) fn routing(&self, Routing { mut filter, mut template }: Routing) -> Result<Routing, AppError> {
+        if self.clear_filters {
+            filter = PushFilter::default();
+        }
+        replace_patterns(&mut filter.refs.branches, self.branches.as_deref(), Pattern::branch)?;
+        replace_patterns(&mut filter.refs.tags, self.tags.as_deref(), Pattern::tag)?;
+        replace_patterns(&mut filter.refs.refs, self.refs.as_deref(), Pattern::full_ref)?;
+        replace_patterns(&mut filter.paths, self.paths.as_deref(), Pattern::path)?;
+        filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
+        template.path = self.split_url()?.map_or(template.path, |(_, path)| path);
+        template.body = self.body_template.clone().or(template.body);
+        template.content_type = self.content_type.clone().or(template.content_type);
+        Ok(Routing { filter, template })
+    }
+
+    fn has_ranges(&self) -> bool {
+        self.allowed_ranges.as_ref().is_some_and(|ranges| !ranges.is_empty())
+    }
+
+    fn check_exclusions(&self) -> Result<(), AppError> {
+        let exclusions = [
+            (self.allow_private == Some(true) && self.has_ranges(), "allow_private and allowed_ranges"),
+            (self.repository.is_some() && self.aggregate_id.is_some(), "repository and aggregate_id"),
+            (self.end_rotation && (self.secret.is_some() || self.secret_next.is_some()), "end_rotation and a secret"),
+            (self.adaptive_timeout && self.timeout_ms.is_some(), "adaptive_timeout and timeout_ms"),
+            (self.clear_ca_certificates && self.ca_certificates.is_some(), "clear_ca_certificates and ca_certificates"),
+        ];
+        match exclusions.into_iter().find(|(has_both, _)| *has_both) {
+            Some((_, names)) => Err(AppError::invalid(format!("Cannot combine {names}.")).hint("Omit one of them.")),
+            None => Ok(()),
+        }
+    }
+
+    /// The fixed part of the URL, and the template of its path if it has one.
+    fn split_url(&self) -> Result<Option<(&str, Option<String>)>, ConfigureError> {
+        self.url
+            .as_deref()
+            .map(|url| template::split_url(url.trim()))
+            .transpose()
+            .map_err(ConfigureError::InvalidTemplate)
+    }
+
+    async fn scope(&self, app: &App) -> Result<Option<Scope>, AppError> {
+        let Some(name) = &self.repository else { return Ok(self.aggregate_id.clone().map(Scope::Aggregate)) };
+        match name.strip_suffix("/*") {
+            Some(group) if group.split('/').any(|part| part.is_empty() || part.contains('*')) => {
+                Err(AppError::invalid(format!("{name} is not a valid group.")).hint("Use a pattern such as team/*."))
+            }
+            Some(group) => Ok(Some(Scope::Group(group.into()))),
+            None if name == "*" => Ok(Some(Scope::All)),
+            None => Ok(Some(Scope::Aggregate(repositories::find(app, name).await?.repository_id.to_string()))),
+        }
+    }
+}
+
+fn replace_patterns(
+    stored: &mut Vec<Pattern>,
+    globs: Option<&[String]>,
+    parse: fn(&str) -> Result<Pattern, String>,
+) -> Result<(), AppError> {
+    let parse =
+        |glob: &String| parse(glob).map_err(|reason| AppError::invalid(format!("Invalid glob {glob:?}: {reason}.")));
+    if let Some(globs) = globs {
+        if globs.len() > PATTERNS_MAX {
+            return Err(AppError::invalid(format!("A filter can have at most {PATTERNS_MAX} patterns."))
+                .hint("Combine some with * or {a,b}."));
+        }
+        *stored = globs.iter().map(parse).collect::<Result<_, _>>()?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn requests_are_validated_without_the_command_line() {
+        let settings = |value| from_value::<EndpointPatch>(value).unwrap();
+        assert!(from_value::<EndpointPatch>(json!({ "branch": ["main"] })).is_err());
+        assert!(settings(json!({ "repository": "a", "aggregate_id": "b" })).check_exclusions().is_err());
+        assert!(settings(json!({ "branches": ["^main$"] })).routing(Routing::default()).is_err());
+    }
+}

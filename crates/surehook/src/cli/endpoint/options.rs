@@ -1,0 +1,230 @@
+//! The options that `endpoint add` and `endpoint set` share, and their rows in `endpoint show`.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::PossibleValue;
+use surehook_outbox::model::endpoint::OnDead;
+use surehook_outbox::store::options::CA_BYTES_MAX;
+
+use crate::app::endpoints::{EndpointPatch, OptionsView};
+use crate::cli::CliError;
+use crate::cli::filter::RefFilterArgs;
+use crate::cli::output::{cell, span_words};
+use crate::cli::values::{parse_header, parse_ms, parse_s};
+use crate::model::filter::Pattern;
+use crate::payload::formats::template::SOURCE_BYTES_MAX;
+
+/// Retry limits, request options, filters and templates.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct OptionArgs {
+    /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
+    timeout: Option<i32>,
+    /// The longest delay between attempts [default: 5m]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
+    retry_max_delay: Option<i32>,
+    /// Rejected attempts allowed before dead-lettering [default: 5]
+    #[arg(long, value_name = "N")]
+    max_attempts: Option<i32>,
+    /// Timeouts or connection failures allowed before dead-lettering. They count only while other deliveries to the
+    /// endpoint succeed [default: 20]
+    #[arg(long, alias = "max-unanswered", value_name = "N")]
+    max_transient_failures: Option<i32>,
+    /// How long a delivery is retried before dead-lettering [default: 3d]
+    #[arg(long, value_name = "TIME", value_parser = parse_s)]
+    max_age: Option<i32>,
+    /// Maximum concurrent requests per worker [default: 256]
+    #[arg(long, value_name = "N")]
+    in_flight_max: Option<i32>,
+    /// Maximum requests per second per worker; 0 for no limit [default: no limit]
+    #[arg(long, value_name = "N")]
+    rate_max: Option<i32>,
+    /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]
+    #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec())]
+    on_dead: Option<String>,
+    /// How a 409 response counts. auto accepts it if the delivery may be a duplicate [default: auto]
+    #[arg(long, value_name = "MODE")]
+    #[arg(value_parser = ["auto".into(), "success".into(), PossibleValue::new("reject").alias("strike")])]
+    conflict: Option<String>,
+    /// A custom request header, "Name: value". May be repeated; replaces all existing headers
+    #[arg(long = "header", value_name = "HEADER", value_parser = parse_header)]
+    headers: Vec<(String, String)>,
+    /// Only events of this type: push; also create and delete (github, gitea) or tag_push (gitlab). May be repeated; replaces the list
+    #[arg(long = "event-type", value_name = "TYPE")]
+    event_types: Vec<String>,
+    /// Allow only these private addresses, such as 10.1.0.0/16, instead of --allow-private. Replaces the list; none clears it
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    allow_range: Option<Vec<String>>,
+    /// Also trust the certificates in this PEM file. Its contents are stored, not its path
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Remove the certificates stored with --ca-file
+    #[arg(long, conflicts_with = "ca_file")]
+    no_ca_file: bool,
+    /// Statuses that count as delivered besides 2xx, such as 301,404 or 300-399 or 3xx. Replaces the list; none clears it
+    #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = parse_statuses)]
+    accept_status: Vec<Statuses>,
+    /// Text before the digest in X-Signature: sha256= (as Flux expects) or none
+    #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "sha256=")]
+    signature_prefix: Option<String>,
+    /// Undo --timeout: start at 10s and double it, up to 60s, when the receiver is slow
+    #[arg(long, conflicts_with = "timeout")]
+    adaptive_timeout: bool,
+    #[command(flatten)]
+    refs: RefFilterArgs,
+    /// Only pushes that change a file or directory that matches this glob; '!GLOB' excludes. May be repeated
+    #[arg(long = "path", value_name = "GLOB", value_parser = Pattern::path, help_heading = "Filters")]
+    paths: Vec<Pattern>,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
+    #[arg(help = "Skip pushes made with -o ci.skip, or whose head commit says [skip ci]")]
+    skip_ci: Option<bool>,
+    /// A Jinja template for the request body, such as '{"commit": "{{ after }}"}'
+    #[arg(long, alias = "body-template", value_name = "TEXT", help_heading = "Templates")]
+    template: Option<String>,
+    /// Read the body template from this file
+    #[arg(long, value_name = "FILE", conflicts_with = "template", help_heading = "Templates")]
+    template_file: Option<PathBuf>,
+    /// The media type of the body, which also determines how values are escaped [default: application/json]
+    #[arg(long, value_name = "TYPE", help_heading = "Templates")]
+    content_type: Option<String>,
+}
+
+impl OptionArgs {
+    /// Reads the named files. Lists every field, so that a setting without a flag does not compile.
+    pub(in crate::cli) fn into_patch(self) -> Result<EndpointPatch, CliError> {
+        let globs = |given: Vec<Pattern>| non_empty(given.into_iter().map(String::from).collect());
+        let refs = self.refs.into_filter();
+        Ok(EndpointPatch {
+            timeout_ms: self.timeout,
+            adaptive_timeout: self.adaptive_timeout,
+            retry_max_delay_ms: self.retry_max_delay,
+            max_attempts: self.max_attempts,
+            max_unanswered: self.max_transient_failures,
+            max_age_s: self.max_age,
+            in_flight_max: self.in_flight_max,
+            rate_max_per_s: self.rate_max,
+            on_dead: self.on_dead,
+            conflict: self.conflict,
+            headers: non_empty(self.headers).map(|headers| headers.into_iter().collect()),
+            event_types: non_empty(self.event_types),
+            allowed_ranges: self.allow_range.map(|ranges| if ranges == ["none"] { Vec::new() } else { ranges }),
+            ca_certificates: self.ca_file.as_deref().map(read_certificates).transpose()?,
+            clear_ca_certificates: self.no_ca_file,
+            accept_statuses: non_empty(self.accept_status).map(|all| all.into_iter().flat_map(|one| one.0).collect()),
+            signature_prefix: self.signature_prefix,
+            branches: globs(refs.branches),
+            tags: globs(refs.tags),
+            refs: globs(refs.refs),
+            paths: globs(self.paths),
+            skip_ci: self.skip_ci,
+            body_template: self.template_file.as_deref().map(read_template).transpose()?.or(self.template),
+            content_type: self.content_type,
+            // `add` and `set` each have their own flags for the rest.
+            url: None,
+            replace_url: false,
+            repository: None,
+            aggregate_id: None,
+            secret: None,
+            secret_next: None,
+            end_rotation: false,
+            allow_private: None,
+            ordered: None,
+            count_every_silence: None,
+            clear_filters: false,
+        })
+    }
+}
+
+/// One row per option, named after its flag. The value is empty if the option is not in use.
+pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
+    let OptionsView {
+        ordered,
+        on_dead,
+        conflict,
+        allow_private,
+        timeout_ms,
+        retry_max_delay_ms,
+        max_attempts,
+        max_unanswered,
+        count_every_silence,
+        max_age_s,
+        in_flight_max,
+        rate_max_per_s,
+        accept_statuses,
+        signature_prefix,
+        ca_subjects,
+        allowed_ranges,
+        basic_auth,
+        adaptive_timeout,
+        current_timeout_ms,
+    } = options.clone();
+    let seconds = |seconds: i32| span_words(seconds.unsigned_abs().into());
+    let milliseconds = |ms: i32| if ms % 1_000 == 0 { seconds(ms / 1_000) } else { format!("{ms} ms") };
+    let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
+    let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
+    vec![
+        ("ordered", yes_no(ordered)),
+        ("allow private", yes_no(allow_private)),
+        ("timeout", milliseconds(timeout_ms)),
+        ("retry max delay", milliseconds(retry_max_delay_ms)),
+        ("max attempts", max_attempts.to_string()),
+        ("max transient failures", max_unanswered.to_string()),
+        ("count all failures", yes_no(count_every_silence)),
+        ("max age", seconds(max_age_s)),
+        ("in-flight max", in_flight_max.to_string()),
+        ("rate max", rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
+        ("on dead", on_dead),
+        ("conflict (409)", conflict.replace("strike", "reject")),
+        ("adaptive timeout", if adaptive_timeout { current_timeout } else { String::new() }),
+        ("allowed ranges", allowed_ranges.join(", ")),
+        ("accepted statuses", Vec::from_iter(accept_statuses.iter().map(i32::to_string)).join(", ")),
+        ("signature prefix", signature_prefix.unwrap_or_default()),
+        ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
+        ("authentication", if basic_auth { "Basic, from the URL".into() } else { String::new() }),
+    ]
+}
+
+fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
+    Some(items).filter(|items| !items.is_empty())
+}
+
+#[derive(Clone, Debug)]
+struct Statuses(Vec<u16>);
+
+fn parse_statuses(text: &str) -> Result<Statuses, String> {
+    let text = text.trim().to_ascii_lowercase();
+    if text == "none" {
+        return Ok(Statuses(Vec::new()));
+    }
+    let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+    match (first.replace("xx", "00").parse(), last.replace("xx", "99").parse()) {
+        (Ok(first @ 200..=599), Ok(last @ 200..=599)) if first <= last => Ok(Statuses((first..=last).collect())),
+        _ => Err("expected a status from 200 to 599, a range such as 300-399 or 3xx, or none".into()),
+    }
+}
+
+fn read_certificates(path: &Path) -> Result<String, CliError> {
+    let decode = |bytes: Vec<u8>| Ok(String::from_utf8_lossy(&bytes).into_owned());
+    read_file(path, CA_BYTES_MAX, decode, "Give --ca-file a PEM certificate file.")
+}
+
+fn read_template(path: &Path) -> Result<String, CliError> {
+    let decode = |bytes: Vec<u8>| std::io::read_to_string(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
+    read_file(path, SOURCE_BYTES_MAX, decode, "Give --template-file a UTF-8 text file.")
+}
+
+/// Reads past the limit, so that validation rejects an oversized file instead of accepting a truncated one.
+fn read_file(
+    path: &Path,
+    bytes_max: usize,
+    decode: impl FnOnce(Vec<u8>) -> std::io::Result<String>,
+    hint: &str,
+) -> Result<String, CliError> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(2 * bytes_max as u64).read_to_end(&mut bytes))
+        .and_then(|_| decode(bytes))
+        .map_err(|error| CliError::new(format!("Cannot read {}: {error}.", path.display()), hint))
+}
