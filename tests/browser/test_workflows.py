@@ -146,3 +146,45 @@ def test_the_demo_links_to_a_receiver_that_failed_and_recovered(new_page, sureho
             follow(page, "demo-flaky")
             see(page, re.compile("Attempt 2: .*HTTP 503.*Attempt 3: delivered"))
             page.close()
+
+
+def test_the_form_sets_and_clears_every_delivery_option(page, project, surehook, receiver_url):
+    surehook("endpoint", "add", project.name, "--aggregate=order-1", f"--url={receiver_url}/200", "--allow-private")
+
+    def edit(values):
+        page.goto(f"endpoints/{project.name}/edit")
+        for section in ["Filters", "Request", "Retries and order"]:
+            page.get_by_text(section, exact=True).click()
+        for label, value in values.items():
+            fill(page, label, value)
+
+    def save(expected):
+        check_page(page)
+        press(page, "Save changes")
+        see(page, "Saved endpoint")
+        stored = surehook("endpoint", "show", project.name)
+        assert {name: stored[name] for name in expected} == expected
+
+    fields = [
+        ("Aggregate id", "order-2", "aggregate_id", "order-2"),
+        ("Allowed ranges", "127.0.0.0/8", "allowed_ranges", ["127.0.0.0/8"]),
+        ("Second secret", "another-secret", "rotating_secret", True),
+        ("Transient failure limit", "3", "max_unanswered", 3),
+        ("Timeout in milliseconds", "4000", "timeout_ms", 4000),
+        ("Longest delay in milliseconds", "500", "retry_max_delay_ms", 500),
+        ("Retry period in seconds", "60", "max_age_s", 60),
+        ("Concurrent requests", "7", "in_flight_max", 7),
+        ("Requests per second", "8", "rate_max_per_s", 8),
+        ("Accepted statuses", "404\n301", "accept_statuses", [301, 404]),
+    ]
+    edit({label: text for label, text, _, _ in fields})
+    page.get_by_label("X-Signature prefix").select_option("sha256=")
+    page.get_by_label("Count all transient failures").check()
+    expected = {name: value for _, _, name, value in fields}
+    expected |= {"signature_prefix": "sha256=", "count_every_silence": True, "allow_private": False}
+    save(expected)
+
+    edit({"Timeout in milliseconds": "", "Requests per second": "", "Accepted statuses": ""})
+    page.get_by_label("X-Signature prefix").select_option("")
+    cleared = {"timeout_ms": 10000, "rate_max_per_s": None, "accept_statuses": [], "signature_prefix": None}
+    save(expected | cleared | {"adaptive_timeout": True})

@@ -4,7 +4,7 @@ mod builder;
 mod endpoint;
 mod error;
 mod event;
-mod worker;
+pub(crate) mod worker;
 
 use uuid::Uuid;
 
@@ -56,7 +56,7 @@ impl Outbox {
 
     /// Configures a worker. Any number of workers, in any number of processes, can share an outbox.
     pub fn worker(&self) -> WorkerBuilder {
-        WorkerBuilder::new(self.database.clone())
+        WorkerBuilder::new(self.database.clone(), Default::default(), Default::default())
     }
 
     /// Like [`publish`], but finds the outbox in its [schema](OutboxBuilder::schema), whatever the transaction's search

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -12,6 +13,7 @@ use crate::model::endpoint::subscriber_name;
 use crate::store::{Database, encryption, endpoints};
 use crate::supervision::liveness;
 use crate::supervision::loops::{LoopProgress, Loops};
+use crate::worker::notifications::ListenerObserver;
 use crate::worker::subscriber::Subscriber;
 use crate::worker::wake::Wake;
 use crate::worker::{SupervisedWorker, WorkerSettings, notifications};
@@ -31,9 +33,30 @@ pub struct WorkerBuilder {
     retention: Option<RetentionSettings>,
 }
 
+/// What a server shares with its workers, and how many it runs.
+pub struct WorkerParts {
+    /// The number of workers. With none, only the maintenance runs.
+    pub count: usize,
+    /// Wakes them.
+    pub wake: Wake,
+    /// Receives the failures of all loops.
+    pub loops: Loops,
+    /// `None` relies on polling.
+    pub listener: Option<Listener>,
+}
+
+/// The loop that relays notifications between processes.
+pub struct Listener {
+    /// Its name in reports and metrics.
+    pub name: &'static str,
+    /// Called when its connection changes.
+    pub observer: Option<ListenerObserver>,
+}
+
 impl WorkerBuilder {
-    pub(super) fn new(database: Database) -> Self {
-        Self { database, settings: WorkerSettings::default(), retention: Some(RetentionSettings::default()) }
+    #[doc(hidden)]
+    pub fn new(database: Database, settings: WorkerSettings, retention: RetentionSettings) -> Self {
+        Self { database, settings, retention: Some(retention) }
     }
 
     /// The worker's name in listings and alerts. Default: `process PID`.
@@ -73,26 +96,35 @@ impl WorkerBuilder {
     /// Fails if an option is invalid, the outbox's tables cannot be read or decrypted, or a handler has no subscriber.
     pub async fn start(self) -> Result<WorkerHandle, Error> {
         self.validate().await?;
+        let listener = Some(Listener { name: "notifications", observer: None });
+        Ok(self.start_with(WorkerParts { count: 1, wake: Wake::default(), loops: Loops::default(), listener }))
+    }
+
+    /// Starts without validating, so the database need not be available yet.
+    #[doc(hidden)]
+    pub fn start_with(self, WorkerParts { count, wake, loops, listener }: WorkerParts) -> WorkerHandle {
         let Self { database, settings, retention } = self;
-        let (wake, loops) = (Wake::default(), Loops::default());
+        let start = |_| SupervisedWorker::start(database.clone(), settings.clone(), wake.clone(), loops.clone());
         let handle = WorkerHandle {
-            liveness: settings.pulse.clone(),
-            worker: SupervisedWorker::start(database.clone(), settings, wake.clone(), loops.clone()),
+            workers: (0..count).map(start).collect(),
+            liveness: settings.pulse,
             loops,
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         };
         handle.supervise("sweep", &database, sweep::run);
-        handle.supervise("notifications", &database, move |database, _, stop| {
-            notifications::run(database, wake.clone(), None, stop)
-        });
+        if let Some(Listener { name, observer }) = listener {
+            handle.supervise(name, &database, move |database, _, stop| {
+                notifications::run(database, wake.clone(), observer.clone(), stop)
+            });
+        }
         if let Some(settings) = retention {
             handle.supervise("retention", &database, move |database, progress, stop| {
                 retention::run(database, settings, stop, move || progress.mark_busy())
             });
         }
         handle.tasks.close();
-        Ok(handle)
+        handle
     }
 
     async fn validate(&self) -> Result<(), Error> {
@@ -122,7 +154,7 @@ impl WorkerBuilder {
 #[must_use = "dropping the handle stops the worker"]
 #[non_exhaustive]
 pub struct WorkerHandle {
-    worker: SupervisedWorker,
+    workers: Vec<SupervisedWorker>,
     liveness: liveness::Liveness,
     loops: Loops,
     tasks: TaskTracker,
@@ -141,8 +173,14 @@ impl WorkerHandle {
     /// stay in the database. May be called repeatedly.
     pub async fn stop(&self) {
         self.stop.cancel();
-        self.worker.stop().await;
+        join_all(self.workers.iter().map(SupervisedWorker::stop)).await;
         self.tasks.wait().await;
+    }
+
+    /// Like [`Self::stop`], but abandons the requests in flight.
+    #[doc(hidden)]
+    pub async fn stop_now(&self) {
+        tokio::join!(self.stop(), join_all(self.workers.iter().map(SupervisedWorker::stop_now)));
     }
 
     fn supervise<Run: Future<Output = ()> + Send + 'static>(

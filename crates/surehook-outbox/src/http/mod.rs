@@ -23,6 +23,7 @@ use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 use self::pool::{Connection, ExchangeError, Pool};
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
+use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
 
@@ -97,8 +98,8 @@ pub(crate) struct Details {
     pub(crate) is_duplicate: bool,
     /// An earlier copy of the request went out on a connection that then closed.
     pub(crate) was_resent: bool,
-    /// The deadline passed after the whole request was sent.
-    pub(crate) timed_out_waiting: bool,
+    /// Why there was no response, if there was none.
+    pub(crate) cause: FailureCause,
     headers: HeaderMap,
     is_truncated: bool,
 }
@@ -136,7 +137,9 @@ impl Sender {
         let (started, mut details) = (Instant::now(), Details::default());
         let route = match target.route() {
             Ok(route) => route,
-            Err(reason) => return (Sent::failed(AttemptResponse::Unsendable, reason, started), details),
+            Err(reason) => {
+                return (failure(ExchangeError::Unsendable(reason), target.timeout, started, &mut details), details);
+            }
         };
         let build = || route.request(delivery, body.clone(), now_s);
         let exchange = self.pool.exchange(&route.origin, build, started + target.timeout, &mut details.was_resent);
@@ -165,22 +168,44 @@ impl Sender {
 }
 
 fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &mut Details) -> Sent {
+    details.cause = cause(&error);
     let (sent, message) = match error {
         ExchangeError::Unsendable(reason) => return Sent::failed(AttemptResponse::Unsendable, reason, started),
         ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(error_chain(&*error))),
         ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
         ExchangeError::Broken(error) => (true, error_chain(&*error)),
         ExchangeError::Timeout { is_written: false } => (true, format!("the request was not read within {timeout:?}")),
-        ExchangeError::Timeout { is_written: true } => {
-            details.timed_out_waiting = true;
-            (true, format!("no response within {timeout:?}"))
-        }
+        ExchangeError::Timeout { is_written: true } => (true, format!("no response within {timeout:?}")),
         ExchangeError::Malformed(status) => {
             details.is_truncated = true;
             return Sent::from_response(status, None, Vec::new(), started);
         }
     };
     Sent::failed(AttemptResponse::Silence { sent }, message, started)
+}
+
+fn cause(error: &ExchangeError) -> FailureCause {
+    match error {
+        ExchangeError::Unsendable(_) => FailureCause::NotSent,
+        ExchangeError::Connect(error) | ExchangeError::Broken(error) => connection_cause(&**error),
+        ExchangeError::ConnectTimeout | ExchangeError::Timeout { is_written: false } => FailureCause::Unreachable,
+        ExchangeError::Timeout { is_written: true } => FailureCause::Timeout,
+        ExchangeError::Malformed(_) => FailureCause::Other,
+    }
+}
+
+fn connection_cause(error: &(dyn std::error::Error + 'static)) -> FailureCause {
+    match (error.downcast_ref(), error.downcast_ref(), error.downcast_ref::<hyper::Error>()) {
+        (Some(ConnectError::NotPublic { .. }), ..) => FailureCause::PrivateAddress,
+        (Some(ConnectError::Lookup { .. } | ConnectError::NoAddress(_)), ..) => FailureCause::Dns,
+        (_, Some(rustls::Error::InvalidCertificate(_)), _) => FailureCause::Certificate,
+        (.., Some(error)) if error.is_parse() => FailureCause::Other,
+        // The `source` of an I/O error skips the error that it wraps.
+        _ => match error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+            Some(wrapped) => connection_cause(wrapped),
+            None => error.source().map_or(FailureCause::Unreachable, connection_cause),
+        },
+    }
 }
 
 fn with_tls_advice(message: String) -> String {
@@ -220,4 +245,25 @@ async fn read_capped(mut body: Incoming, connection: &mut Connection, wait: Dura
     // A timeout is not an error here: the partial body is kept.
     let is_whole = tokio::time::timeout(wait, connection.drive(reading)).await.unwrap_or(false);
     (kept, is_whole)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Error;
+
+    use super::*;
+
+    #[test]
+    fn the_cause_follows_the_type_of_the_error_and_not_its_text() {
+        let (host, address) = ("certificate.test".to_owned(), std::net::Ipv4Addr::LOCALHOST.into());
+        let expired = rustls::Error::InvalidCertificate(rustls::CertificateError::Expired);
+        for (error, expected) in [
+            (Error::other(Error::other(expired)), FailureCause::Certificate),
+            (Error::other(ConnectError::NoAddress(host.clone())), FailureCause::Dns),
+            (Error::other(ConnectError::NotPublic { host, address }), FailureCause::PrivateAddress),
+            (Error::other("cannot connect to certificate.test:443"), FailureCause::Unreachable),
+        ] {
+            assert_eq!(cause(&ExchangeError::Connect(error.into())), expected);
+        }
+    }
 }

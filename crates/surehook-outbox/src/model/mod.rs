@@ -6,6 +6,7 @@ pub mod clock;
 pub(crate) mod credentials;
 pub mod delivery;
 pub mod endpoint;
+pub(crate) mod failure;
 pub mod mask;
 pub mod pace;
 pub(crate) mod path_keys;

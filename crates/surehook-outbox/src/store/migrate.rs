@@ -80,6 +80,7 @@ pub const OUTBOX: &[Migration] = &[
         name: "20261227_template_encryption",
         sql: include_str!("../../migrations/20261227_template_encryption.sql"),
     },
+    Migration { name: "20261228_failure_causes", sql: include_str!("../../migrations/20261228_failure_causes.sql") },
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -11,6 +11,7 @@ use super::{DatabaseError, Session, Sql, Transaction, column};
 use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
+use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head};
 
 /// When a released lane becomes due.
@@ -125,6 +126,9 @@ pub struct Batch {
     pub pauses: Vec<(i64, Uuid, String)>,
 }
 
+/// Why attempts got no response, by lane, sequence number and attempt. [`Attempt`] cannot gain a field.
+pub(crate) type Causes = HashMap<(i64, i64, u32), FailureCause>;
+
 impl Batch {
     /// Nothing but lanes and attempts.
     fn is_plain(&self) -> bool {
@@ -163,13 +167,8 @@ pub struct Written {
     pub is_due: bool,
 }
 
-/// Locks lanes in id order, checks their epoch and owner, and writes lanes and attempts. Skips locked lanes, so that
-/// one producer's open transaction does not delay the others.
-///
-/// An idle lane is released. Any other keeps its lease, and only a renewal updates the index on `ready_at`. Sequence
-/// and attempt numbers identify attempts that an earlier call already stored. Lanes are updated by ctid to save a
-/// second lookup, so nothing is written for one that changed between the snapshot and the lock.
-pub const RECORD: &str = "
+macro_rules! record {
+    ($causes:literal) => { concat!("
     WITH said AS (
         SELECT * FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::integer[], $6::integer[], $7::integer[], $8::boolean[],
                       $9::timestamptz[], $10::text[], $11::boolean[], $12::bigint[], $24::bigint[])
@@ -202,17 +201,28 @@ pub const RECORD: &str = "
         RETURNING l.lane_id, l.last_seq, l.leased_until, l.ready_at, s.previous_seq, s.tried
     ), attempted AS (
         INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body,
-                                     started_at, duration_ms, worker, created_at)
+                                     started_at, duration_ms, worker, created_at, cause)
         SELECT a.lane_id, a.seq, a.attempt, a.delivery_id, a.outcome, a.ends, a.status_code, a.error, a.response_body,
-               a.started_at, a.duration_ms, $1, clock_timestamp()
+               a.started_at, a.duration_ms, $1, clock_timestamp(), a.cause
           FROM unnest($13::bigint[], $14::bigint[], $15::integer[], $16::uuid[], $17::text[], $18::text[], $19::integer[], $20::text[],
-                      $21::bytea[], $22::timestamptz[], $23::integer[])
-            AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms)
+                      $21::bytea[], $22::timestamptz[], $23::integer[], ", $causes, "::text[])
+            AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms, cause)
           JOIN moved AS m ON m.lane_id = a.lane_id AND (a.seq > m.previous_seq + 1 OR (a.seq = m.previous_seq + 1 AND a.attempt > m.tried))
     )
     SELECT h.lane_id, h.mine, h.ended, h.done_seq, coalesce(m.ready_at <= clock_timestamp(), false) AS due,
            coalesce(m.last_seq, 0) AS last_seq, (extract(epoch FROM m.leased_until - clock_timestamp()) * 1000)::bigint AS lease_ms
-      FROM held AS h LEFT JOIN moved AS m ON m.lane_id = h.lane_id WHERE m.lane_id IS NOT NULL OR NOT h.mine";
+      FROM held AS h LEFT JOIN moved AS m ON m.lane_id = h.lane_id WHERE m.lane_id IS NOT NULL OR NOT h.mine") };
+}
+
+/// Locks lanes in id order, checks their epoch and owner, and writes lanes and attempts. Skips locked lanes, so that
+/// one producer's open transaction does not delay the others.
+///
+/// An idle lane is released. Any other keeps its lease, and only a renewal updates the index on `ready_at`. Sequence
+/// and attempt numbers identify attempts that an earlier call already stored. Lanes are updated by ctid to save a
+/// second lookup, so nothing is written for one that changed between the snapshot and the lock.
+pub const RECORD: &str = record!("NULL");
+/// [`RECORD`] with one more parameter, the cause of each attempt.
+const RECORD_WITH_CAUSES: &str = record!("$25");
 
 const DEAD: &str = "
     INSERT INTO outbox_dlq (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
@@ -228,14 +238,23 @@ const DEAD: &str = "
 
 /// Records a batch for `worker`. Safe to repeat after an error, because results that are already stored are skipped.
 pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Result<Recorded, DatabaseError> {
+    record_with_causes(session, worker, batch, &Causes::new()).await
+}
+
+pub(crate) async fn record_with_causes(
+    session: &mut Session,
+    worker: Uuid,
+    batch: &Batch,
+    causes: &Causes,
+) -> Result<Recorded, DatabaseError> {
     point("record.gathered");
     // A single statement needs no explicit transaction, except that crash tests stop the process before the commit.
     if batch.is_plain() && !crash::is_watched() {
-        let (recorded, _) = write(&*session, worker, batch).await?;
+        let (recorded, _) = write(&*session, worker, batch, causes).await?;
         point("record.committed");
         return Ok(recorded);
     }
-    record_in(session.transaction().await?, worker, batch).await
+    record_in(session.transaction().await?, worker, batch, causes).await
 }
 
 /// Like [`record`], in a transaction that may already have locked some of the lanes. Commits it.
@@ -243,8 +262,9 @@ pub(crate) async fn record_in(
     transaction: Transaction<'_>,
     worker: Uuid,
     batch: &Batch,
+    causes: &Causes,
 ) -> Result<Recorded, DatabaseError> {
-    let (recorded, previous_seq) = write(&transaction, worker, batch).await?;
+    let (recorded, previous_seq) = write(&transaction, worker, batch, causes).await?;
     for letter in
         batch.dead.iter().filter(|letter| previous_seq.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq))
     {
@@ -275,11 +295,16 @@ pub(crate) async fn record_in(
 }
 
 /// Writes lanes and attempts. Also returns the previous `done_seq` of each lane that the worker still held.
-async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded, HashMap<i64, i64>), DatabaseError> {
+async fn write(
+    sql: &impl Sql,
+    worker: Uuid,
+    batch: &Batch,
+    causes: &Causes,
+) -> Result<(Recorded, HashMap<i64, i64>), DatabaseError> {
     let (lanes, attempts) = (&batch.lanes, &batch.attempts);
     let rows = sql
         .query(
-            RECORD,
+            RECORD_WITH_CAUSES,
             &[
                 &worker,
                 &column(lanes, |l| l.lane_id),
@@ -305,6 +330,7 @@ async fn write(sql: &impl Sql, worker: Uuid, batch: &Batch) -> Result<(Recorded,
                 &column(attempts, |a| a.started_at),
                 &column(attempts, |a| milliseconds(a.duration)),
                 &column(lanes, |l| i64::from(milliseconds(l.lease))),
+                &column(attempts, |a| causes.get(&(a.lane_id, a.seq, a.attempt)).map(<&str>::from)),
             ],
         )
         .await?;

@@ -9,6 +9,7 @@ use super::limiter::CircuitChange;
 use crate::error::error_chain;
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
+use crate::model::failure::FailureCause;
 use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Conflict, Head, Next, Verdict};
 use crate::model::target::Target;
 use crate::store::options::{self, TimeoutChange};
@@ -63,7 +64,7 @@ impl Assessment<'_> {
         }
         if let Some(change) = self.timeout_change(&verdict, sent, details) {
             Box::pin(self.adapt_timeout(change, sent)).await;
-        } else if details.timed_out_waiting {
+        } else if details.cause == FailureCause::Timeout {
             annotate(sent, "if the receiver needs longer, raise --timeout");
         }
         verdict
@@ -112,7 +113,7 @@ impl Assessment<'_> {
         let timeout = self.target.timeout;
         if !self.target.settings().has_adaptive_timeout() {
             None
-        } else if details.timed_out_waiting {
+        } else if details.cause == FailureCause::Timeout {
             (timeout < TIMEOUT_MAX).then(|| TimeoutChange::Extend((timeout * 2).min(TIMEOUT_MAX)))
         } else if timeout <= TIMEOUT_DEFAULT || !matches!(sent.answer, AttemptResponse::Status(..)) {
             None

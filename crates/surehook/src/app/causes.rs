@@ -37,7 +37,7 @@ pub(crate) async fn list(app: &App) -> Result<Vec<CauseGroup>, AppError> {
 }
 
 fn group(count: CauseCount) -> CauseGroup {
-    let kind = CauseKind::of_dead_letter(&count.cause).unwrap_or(CauseKind::Other);
+    let kind = CauseKind::parse(&count.cause).unwrap_or(CauseKind::Other);
     CauseGroup {
         filter: DeadLetterQuery {
             state: Some(DeadLetterState::Dead),

@@ -47,7 +47,7 @@ pub(crate) struct DeadLetterQuery {
 
 impl DeadLetterQuery {
     async fn resolve(&self, app: &App, limit: i64) -> Result<DeadLetterFilter, AppError> {
-        if let Some(cause) = self.cause.as_deref().filter(|cause| CauseKind::of_dead_letter(cause).is_none()) {
+        if let Some(cause) = self.cause.as_deref().filter(|cause| CauseKind::parse(cause).is_none()) {
             return Err(AppError::invalid(format!("{cause:?} is not a cause.")).hint(
                 "Use http_STATUS, unreachable, timeout, dns, certificate, private_address, not_sent, row_missing, \
                  crashed_worker or other.",

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_outbox::admin::jobs::{self, JobSettings};
-use surehook_outbox::maintenance::{retention, sweep};
 use surehook_outbox::supervision::loops::{LoopProgress, Loops};
-use surehook_outbox::worker::notifications::{self, ListenerObserver};
 use surehook_outbox::{Database, Liveness, Wake};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -49,32 +47,12 @@ impl Supervisor {
         });
     }
 
-    /// Starts the loops that every delivering process runs.
-    pub(super) fn start_outbox(
-        &self,
-        database: &Database,
-        config: &Config,
-        wake: &Wake,
-        metrics: &Metrics,
-        liveness: &Liveness,
-    ) {
-        let swept = database.clone();
-        self.supervise("sweep", Some(STALL_TIMEOUT), move |progress, stop| sweep::run(swept.clone(), progress, stop));
-        let (removed, settings) = (database.clone(), config.retention());
-        self.supervise("retention", Some(STALL_TIMEOUT), move |progress, stop| {
-            retention::run(removed.clone(), settings, stop, move || progress.mark_busy())
-        });
+    /// Starts the statistics and the alerts, which every delivering process runs.
+    pub(super) fn start_monitoring(&self, database: &Database, config: &Config, wake: &Wake, liveness: &Liveness) {
         let counted = database.clone();
         self.supervise("statistics", Some(STALL_TIMEOUT), move |progress, stop| {
             super::statistics::run(counted.clone(), progress, stop)
         });
-        if config.worker.notify {
-            let (listened, woken, observed) = (database.clone(), wake.clone(), metrics.clone());
-            let observer: ListenerObserver = Arc::new(move |seen| observed.observe_news(seen));
-            self.supervise("news", None, move |_, stop| {
-                notifications::run(listened.clone(), woken.clone(), Some(Arc::clone(&observer)), stop)
-            });
-        }
         let (watched, wake, alerts) = (database.clone(), wake.clone(), config.alerts.clone());
         let beat = liveness.of("watch");
         self.supervise("alerting", None, move |_, stop| {

@@ -26,7 +26,10 @@ use std::time::Duration;
 
 use axum::Router;
 use surehook_outbox::admin::jobs::JobSettings;
-use surehook_outbox::{Database, DatabaseError, Liveness, Loops, Subscribers, SupervisedWorker, Wake, WorkerSettings};
+use surehook_outbox::internal::{Listener, WorkerParts};
+use surehook_outbox::{
+    Database, DatabaseError, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings,
+};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -106,7 +109,7 @@ pub struct Server {
 
 /// The parts that `serve` and `worker` share: workers, background loops and metrics.
 struct Engine {
-    workers: Vec<SupervisedWorker>,
+    workers: WorkerHandle,
     wake: Wake,
     metrics: Metrics,
     supervisor: Supervisor,
@@ -138,8 +141,15 @@ impl Engine {
         };
         let counted = metrics.clone();
         let loops = Loops::new(Arc::new(move |name| counted.observe_restart(name)));
-        let start = |_| SupervisedWorker::start(database.clone(), settings.clone(), wake.clone(), loops.clone());
-        let workers = (0..config.worker.count).map(start).collect();
+        let observed = metrics.clone();
+        // The name is a label of released metrics.
+        let listener = Listener { name: "news", observer: Some(Arc::new(move |state| observed.observe_news(state))) };
+        let workers = WorkerBuilder::new(database.clone(), settings, config.retention()).start_with(WorkerParts {
+            count: config.worker.count.into(),
+            wake: wake.clone(),
+            loops: loops.clone(),
+            listener: config.worker.notify.then_some(listener),
+        });
         let supervisor = Supervisor { loops: loops.clone(), tasks: TaskTracker::new(), stop: CancellationToken::new() };
         let observed = metrics.clone();
         let job_settings = JobSettings {
@@ -147,7 +157,7 @@ impl Engine {
             node,
             observer: Some(Arc::new(move |kind, done, skipped| observed.observe_job(kind, done, skipped))),
         };
-        supervisor.start_outbox(database, config, &wake, &metrics, &liveness);
+        supervisor.start_monitoring(database, config, &wake, &liveness);
         supervisor.start_jobs(database, &wake, job_settings);
         let beat = liveness.of("runtime");
         supervisor.tasks.spawn(watchdog::runtime_heartbeat(beat, supervisor.stop.clone()));
@@ -173,11 +183,7 @@ impl Engine {
         self.ready.store(false, Ordering::SeqCst);
         self.supervisor.stop.cancel();
         self.supervisor.tasks.close();
-        let workers = futures_util::future::join_all(
-            self.workers
-                .iter()
-                .map(|worker| async move { if now { worker.stop_now().await } else { worker.stop().await } }),
-        );
+        let workers = async { if now { self.workers.stop_now().await } else { self.workers.stop().await } };
         tokio::join!(workers, self.supervisor.tasks.wait());
         if let Some(watchdog) = &self.watchdog {
             watchdog.join().await;
@@ -251,7 +257,7 @@ impl Server {
         let engine = Engine::start(&database, &config, watchdog)?;
         let router = listen.map(|_| web::router(&database, None, &config, &engine.supervisor)).unwrap_or_default();
         let server = Self::listen(listeners, database, engine, None, router, &config);
-        tracing::info!(workers = server.engine.workers.len(), "delivering");
+        tracing::info!(workers = config.worker.count, "delivering");
         Ok(server)
     }
 

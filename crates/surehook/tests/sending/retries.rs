@@ -95,3 +95,45 @@ async fn a_receiver_slower_than_the_default_timeout_sees_one_duplicate() {
     assert_eq!(attempts(&world, "ci", "outcome", 3).await, ["unanswered", "success", "success"]);
     assert_eq!(world.count("SELECT count(slow_response_at) FROM endpoints").await, 1);
 }
+
+#[tokio::test]
+async fn a_change_that_can_fix_a_failure_retries_waiting_deliveries() {
+    let world = World::new().await;
+    // No worker runs, so nothing connects to this address.
+    add(&world, "ci", "http://127.0.0.1:9/", &[]);
+    enqueue(&world, "ci", "{}").await;
+    for (flags, retried) in [
+        (&["--timeout", "30s"][..], 1),
+        (&["--adaptive-timeout"], 1),
+        (&["--retry-max-delay", "1s"], 1),
+        (&["--conflict", "success"], 1),
+        (&["--accept-status", "404"], 1),
+        (&["--max-attempts", "9"], 0),
+        (&["--rate-max", "1"], 0),
+    ] {
+        world.sql.execute("UPDATE outbox_lanes SET ready_at = now() + interval '1 hour'", &[]).await.unwrap();
+        assert_eq!(world.json(&[&["endpoint", "set", "ci"], flags].concat())["retried"], retried, "{flags:?}");
+        assert_eq!(world.count("SELECT count(*) FROM outbox_lanes WHERE ready_at <= now()").await, retried);
+    }
+}
+
+#[tokio::test]
+async fn attempts_and_dead_letters_record_the_cause_of_a_failure() {
+    let world = World::new().await;
+    let _server = world.serve();
+    for (name, response, attempt_cause, letter_cause) in [
+        ("hangs", MockResponse::Hang, "timeout", "timeout"),
+        ("closes", MockResponse::Close, "unreachable", "unreachable"),
+        ("rejects", MockResponse::status(500), "", "http_500"),
+    ] {
+        let receiver = Receiver::with_responses([], response).await;
+        let timeout = if name == "hangs" { "2s" } else { "2m" };
+        let limits = ["--timeout", timeout, "--max-attempts=1", "--max-transient-failures=1", "--count-all-failures"];
+        add(&world, name, &receiver.url("/"), &limits);
+        enqueue(&world, name, "{}").await;
+        assert_eq!(attempts(&world, name, "cause", 1).await, [attempt_cause]);
+        // The cause of the dead letter must not depend on the wording of its error.
+        let sql = "UPDATE outbox_dlq SET last_error = 'certificate' WHERE endpoint_name = $1 RETURNING cause";
+        assert_eq!(world.sql.query_one(sql, &[&name]).await.unwrap().get::<_, &str>(0), letter_cause);
+    }
+}

@@ -1,4 +1,4 @@
-//! Groups unresolved dead letters by endpoint and cause.
+//! Reads why a delivery failed, and groups unresolved dead letters by endpoint and cause.
 
 use jiff::Timestamp;
 use tokio_postgres::Row;
@@ -43,4 +43,27 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
         })
     };
     Plan::Indexed.query(database, sql, &[]).await?.iter().map(group).collect()
+}
+
+/// A failed attempt.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// Its class, as in `outbox_dlq.cause`.
+    pub cause: String,
+    /// The HTTP status, if there was a response.
+    pub status_code: Option<i32>,
+    /// The error message.
+    pub error: String,
+}
+
+/// The latest failure of a delivery. If its attempts have expired, that is read from its dead letter.
+pub async fn last_failure(database: &Database, delivery_id: Uuid) -> Result<Option<Failure>, DatabaseError> {
+    let sql = "(SELECT outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error), a.status_code, a.error, 1 AS rank
+                  FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
+                 WHERE d.delivery_id = $1 AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
+                 ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1)
+               UNION ALL SELECT cause, last_status_code, last_error, 2 FROM outbox_dlq WHERE delivery_id = $1 AND last_error IS NOT NULL
+               ORDER BY rank LIMIT 1";
+    let Some(row) = database.session().await?.query_opt(sql, &[&delivery_id]).await? else { return Ok(None) };
+    Ok(Some(Failure { cause: row.try_get(0)?, status_code: row.try_get(1)?, error: row.try_get(2)? }))
 }

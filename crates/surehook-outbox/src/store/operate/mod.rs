@@ -4,7 +4,7 @@
 //! cannot deadlock with workers or producers.
 
 mod blocker;
-mod causes;
+pub(crate) mod causes;
 mod dead_letters;
 pub(super) mod deliveries;
 mod dismiss;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{LaneRun, Step};
 use crate::http::Sent;
 use crate::model::delivery::Delivery;
+use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::store::claim;
 use crate::store::record::{Attempt, DeadLetter, Ends, LaneState, Release};
@@ -12,7 +13,7 @@ use crate::worker::recorder::Report;
 
 impl LaneRun {
     /// Reports an attempt and returns whether the lane continues.
-    pub(super) fn conclude(&self, delivery: Delivery, verdict: &Verdict, sent: Sent) -> Step {
+    pub(super) fn conclude(&self, delivery: Delivery, verdict: &Verdict, sent: Sent, cause: FailureCause) -> Step {
         let seq = delivery.seq;
         let (ends, stays) = match verdict.next {
             Next::Published => (Some(Ends::Published), None),
@@ -43,6 +44,9 @@ impl LaneRun {
             }],
             ..Report::default()
         };
+        if sent.status_code.is_none() && !report.succeeded {
+            report.causes.insert((self.lane.lane_id, seq, verdict.head.attempts), cause);
+        }
         if ends == Some(Ends::Published) && delivery.replay {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
         }
@@ -103,6 +107,7 @@ impl LaneRun {
                 started_at: self.shared.clock.now(),
                 duration: Duration::ZERO,
             }],
+            causes: [((self.lane.lane_id, seq, head.attempts + 1), FailureCause::NotSent)].into(),
             dead: vec![DeadLetter {
                 lane_id: self.lane.lane_id,
                 seq,

@@ -1,6 +1,7 @@
 //! Classifies a failed attempt and suggests a fix. Pure.
 
 use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::Failure;
 use url::Url;
 use utoipa::ToSchema;
 
@@ -44,22 +45,10 @@ pub(crate) enum CauseKind {
 }
 
 impl Cause {
-    /// `was_attempted` is false if no request could be built.
-    pub(super) fn new(status_code: Option<i32>, error: &str, was_attempted: bool) -> Self {
-        let kind = match status_code {
-            Some(status) => CauseKind::of_status(status),
-            None if was_attempted => CauseKind::of_error(error),
-            None => CauseKind::NotSent,
-        };
+    pub(super) fn new(Failure { cause, status_code, error }: Failure) -> Self {
+        let kind = CauseKind::parse(&cause).unwrap_or(CauseKind::Other);
         let location = error.split_once("(Location: ").and_then(|(_, rest)| Some(rest.rsplit_once(')')?.0.to_owned()));
-        Self {
-            kind,
-            message: kind.message().into(),
-            fix: kind.fix().into(),
-            error: error.into(),
-            status_code,
-            location,
-        }
+        Self { kind, message: kind.message().into(), fix: kind.fix().into(), error, status_code, location }
     }
 
     /// The steps that may fix an endpoint with this name and current URL.
@@ -93,7 +82,7 @@ impl Cause {
 
 impl CauseKind {
     /// Classifies a value of `outbox_dlq.cause`. `None` if there is no such cause.
-    pub(in crate::app) fn of_dead_letter(cause: &str) -> Option<Self> {
+    pub(in crate::app) fn parse(cause: &str) -> Option<Self> {
         Some(match cause {
             "unreachable" => Self::Unreachable,
             "dns" => Self::Dns,
@@ -117,24 +106,6 @@ impl CauseKind {
             500.. => Self::ServerError,
             _ => Self::Rejected,
         }
-    }
-
-    /// Attempts store only a message. The phrases include those that earlier releases recorded. The SQL
-    /// function `outbox_describe_dead_letter` has the same list.
-    fn of_error(error: &str) -> Self {
-        let phrases = [
-            ("not a public address", Self::PrivateAddress),
-            ("no response within", Self::Timeout),
-            ("no answer within", Self::Timeout),
-            ("cannot resolve", Self::Dns),
-            ("looked up", Self::Dns),
-            ("has no address", Self::Dns),
-            ("certificate", Self::Certificate),
-            ("connect", Self::Unreachable),
-            ("os error", Self::Unreachable),
-            ("not read within", Self::Unreachable),
-        ];
-        phrases.into_iter().find(|(phrase, _)| error.contains(phrase)).map_or(Self::Other, |(_, kind)| kind)
     }
 
     pub(in crate::app) fn message(self) -> &'static str {
@@ -198,7 +169,8 @@ mod tests {
             (301, "https://ci.test/hook?token=t", "/new", None),
             (301, "https://ci.test/new", "/new", None),
         ] {
-            let cause = Cause::new(Some(status), &format!("HTTP {status} (Location: {location})"), true);
+            let error = format!("HTTP {status} (Location: {location})");
+            let cause = Cause::new(Failure { cause: format!("http_{status}"), status_code: Some(status), error });
             assert_eq!(cause.new_url(current).as_deref(), offered, "{current} to {location}");
         }
     }

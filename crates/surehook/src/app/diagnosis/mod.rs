@@ -7,8 +7,7 @@ pub(crate) mod waiting;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{
-    self, Attempt, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus,
-    Replayed,
+    self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
 };
 use surehook_outbox::store::workers;
 use utoipa::ToSchema;
@@ -74,7 +73,7 @@ pub(super) async fn of_delivery(
 ) -> Result<Diagnosis, AppError> {
     let delivery = &facts.delivery;
     let attempts = count(delivery.attempts, "attempt", "attempts");
-    let mut cause = last_failure(&facts.attempts);
+    let mut cause = last_failure(app, delivery.delivery_id).await?;
     let summary = match delivery.status {
         DeliveryStatus::Pending => return of_pending(app, facts, blocker).await,
         DeliveryStatus::Failed => match operate::show_dead_letter(&app.database, delivery.delivery_id).await? {
@@ -101,10 +100,7 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
     let mut diagnosis =
         Diagnosis::new(format!("Pending: queued {}, {progress}.", when(facts.delivery.created_at, facts.as_of)));
     if facts.head_last_error.is_some() {
-        diagnosis.cause = match facts.head_delivery_id {
-            Some(head) => last_failure(&operate::attempts(&app.database, head).await?),
-            None => last_failure(&facts.attempts),
-        };
+        diagnosis.cause = last_failure(app, facts.head_delivery_id.unwrap_or(facts.delivery.delivery_id)).await?;
     }
     if let Some(head) = facts.head_delivery_id {
         diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
@@ -138,9 +134,7 @@ pub(super) async fn of_dead_letter(
     let attempts = count(letter.attempts, "attempt", "attempts");
     let mut diagnosis =
         Diagnosis::new(format!("Dead-lettered after {attempts} ({}). {state}", reason_label(letter.reason)));
-    diagnosis.cause = facts
-        .and_then(|facts| last_failure(&facts.attempts))
-        .or_else(|| Some(Cause::new(letter.last_status_code, letter.last_error.as_deref()?, letter.attempts > 0)));
+    diagnosis.cause = last_failure(app, letter.delivery_id).await?;
     if let Some(facts) = facts {
         diagnosis.suggest_fixes(app, facts).await?;
         if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(super::mask::HIDDEN) {
@@ -183,9 +177,6 @@ fn reason_label(reason: DeadLetterReason) -> &'static str {
     }
 }
 
-fn last_failure(attempts: &[Attempt]) -> Option<Cause> {
-    let mut failures = attempts.iter().rev().filter(|attempt| matches!(attempt.ends.as_deref(), None | Some("failed")));
-    failures.find_map(|attempt| {
-        Some(Cause::new(attempt.status_code, attempt.error.as_deref()?, attempt.outcome != "not_sent"))
-    })
+async fn last_failure(app: &App, delivery_id: uuid::Uuid) -> Result<Option<Cause>, AppError> {
+    Ok(surehook_outbox::internal::last_failure(&app.database, delivery_id).await?.map(Cause::new))
 }
