@@ -1,4 +1,5 @@
 //! The drill's components, as a library for its tests. Not part of the product.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 pub mod against;
 pub mod audit;

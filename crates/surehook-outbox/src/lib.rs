@@ -1,4 +1,5 @@
 #![doc = include_str!("../README.md")]
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 // The hidden modules and re-exports are released and stay supported, except for `crash` and `internal`.
 #[doc(hidden)]

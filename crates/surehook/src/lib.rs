@@ -3,6 +3,7 @@
 //! This crate builds the `surehook` binary; start with `surehook --help`. [`main`] runs the same command line from
 //! another program. To send webhooks from your own service, use [`surehook_outbox`]. To verify them in a receiver, use
 //! [`surehook_webhook`]. The hidden modules are the binary's internals, which ARCHITECTURE.md describes.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 #[doc(hidden)]
 pub mod alerting;

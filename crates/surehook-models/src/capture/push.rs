@@ -187,11 +187,11 @@ impl CaptureModel {
                 Phase::BeforeDeletion(Turn::InRun) if !is_captured || is_unsettled => continue,
                 Phase::BeforeDeletion(Turn::InRun) => push.phase = Phase::Given,
                 Phase::Moved(Turn::InRun, offset) => {
-                    state.database.deletion_is_noted |= push.new == 0 && outcome != Outcome::Told;
+                    state.database.deletion_is_noted |= push.new == 0 && outcome != Outcome::Captured;
                     if outcome == Outcome::Failed {
                         // The next push waits until this one is recorded.
                         state.is_caught_up = false;
-                    } else if outcome == Outcome::Told && self.bounds.restores == 0 {
+                    } else if outcome == Outcome::Captured && self.bounds.restores == 0 {
                         state.verdict_came_early |= state.database.events.len() <= usize::from(offset);
                     }
                     continue;

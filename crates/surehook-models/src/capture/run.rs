@@ -29,7 +29,7 @@ pub enum Capturer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Every update was captured.
-    CommittedEvent,
+    Captured,
     /// It succeeded, but the ref kept changing.
     Unsettled,
     /// It failed.
@@ -124,7 +124,7 @@ impl CaptureModel {
             }
             (Action::WriteHighWater(_), Capturer::Committed(mark)) => {
                 state.disk.write_high_water(mark);
-                self.end(state, index, Outcome::CommittedEvent);
+                self.end(state, index, Outcome::Captured);
             }
             (Action::AcceptPushRolledBack(_), Capturer::Prepared(cursor, steps, mark)) => {
                 state.used.outages += 1;
@@ -167,7 +167,7 @@ impl CaptureModel {
             {
                 state.database.cursor.offset = offset;
             }
-            self.end(state, index, Outcome::CommittedEvent);
+            self.end(state, index, Outcome::Captured);
         } else {
             self.prepared(state, index, cursor, steps);
         }

@@ -23,6 +23,7 @@ pub struct Connected {
     pub url: String,
     pub(super) migrated: AppliedMigrations,
     embedded: Option<Embedded>,
+    _service_lock: Option<std::fs::File>,
 }
 
 /// The pool size of a short command.
@@ -92,9 +93,13 @@ async fn open(
     let data = std::path::absolute(&data).unwrap_or(data);
     let is_embedded = globals.database_url.is_none();
     let is_new_cluster = is_embedded && crate::postgres::is_absent(&data, role);
-    if is_new_cluster {
+    // A warning waits until the cluster is open, because a service may be creating it.
+    let warns = if_missing == IfMissing::Warn;
+    if is_new_cluster && !warns {
         if_missing.report(&data.display())?;
     }
+    let is_service = is_embedded && if_missing == IfMissing::Create;
+    let service_lock = is_service.then(|| crate::postgres::lock_for_service(&data, role)).flatten();
     let connected = open_pool(globals, role, config, sessions).await?;
     let database = &connected.database;
     let migrate = async {
@@ -107,7 +112,9 @@ async fn open(
             if_missing.report(database.settings())?;
         }
         // An earlier command with the same mistyped --data has left an empty cluster.
-        if is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await? {
+        let is_unused =
+            is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await?;
+        if (is_unused || (is_new_cluster && warns)) && !(warns && crate::postgres::has_service(&data)) {
             if_missing.report(&data.display())?;
         }
         if is_new && database.settings().master_keys().is_some() {
@@ -116,7 +123,7 @@ async fn open(
         Ok::<_, CliError>(migrated)
     };
     match migrate.await {
-        Ok(migrated) => Ok(Connected { migrated, ..connected }),
+        Ok(migrated) => Ok(Connected { migrated, _service_lock: service_lock, ..connected }),
         Err(error) => {
             connected.close().await;
             Err(error)
@@ -153,7 +160,7 @@ async fn open_pool(
         settings = settings.with_master_keys(keys);
     }
     let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
-    Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded })
+    Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded, _service_lock: None })
 }
 
 pub(super) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {

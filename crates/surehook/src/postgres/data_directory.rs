@@ -53,6 +53,15 @@ pub(super) fn create_parents(path: &Path) -> io::Result<()> {
     if geteuid().is_root() { fs::set_permissions(parent, Permissions::from_mode(0o755)) } else { Ok(()) }
 }
 
+/// Like [`create_parents`], but root creates them as the account that owns the enclosing directory.
+pub(crate) fn create_parents_for_account(path: &Path) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    match path.parent().and_then(enclosing_account).filter(|_| geteuid().is_root()) {
+        Some(owner) => owner.act(|| create_parents(&path)),
+        None => create_parents(&path),
+    }
+}
+
 fn create(data: &Path, owner: Owner) -> io::Result<()> {
     let create_private = || DirBuilder::new().recursive(true).mode(0o700).create(data);
     if enclosing_account(data) == Some(owner) {

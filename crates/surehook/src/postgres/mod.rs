@@ -164,3 +164,17 @@ impl Drop for Embedded {
 async fn poll_delay() {
     tokio::time::sleep(Duration::from_millis(25)).await;
 }
+
+/// Marks `data` as in use by a service until the file is dropped. After a failure, [`open`] reports the cause.
+pub(crate) fn lock_for_service(data: &Path, role: Role) -> Option<std::fs::File> {
+    existing_data::check_cluster(data, role).ok()?;
+    let directory = std::fs::File::open(Layout::prepare(data).ok()?.data()).ok()?;
+    directory.lock_shared().ok()?;
+    Some(directory)
+}
+
+/// Whether a service is starting or running in `data`.
+pub(crate) fn has_service(data: &Path) -> bool {
+    std::fs::File::open(data)
+        .is_ok_and(|directory| matches!(directory.try_lock(), Err(std::fs::TryLockError::WouldBlock)))
+}

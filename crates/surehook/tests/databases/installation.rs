@@ -27,7 +27,25 @@ async fn a_mistyped_data_directory_is_reported_and_pg_variables_do_not_affect_it
     }
     run(0, &["repo", "create", "app"]);
     run(0, &["doctor"]);
-    assert!(!run(0, &["backup", "backup"]).contains("warning"));
+    assert!(!run(0, &["backup", "backups/nightly/1"]).contains("warning"));
+    assert!(world.data().join("backups/nightly/1").is_dir(), "missing parents are created");
+}
+
+#[tokio::test]
+async fn a_command_beside_a_starting_server_does_not_report_a_missing_installation() {
+    let world = World::new().await;
+    std::fs::set_permissions(world.data(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    let data = world.data().join("new");
+    std::fs::create_dir(&data).unwrap();
+    let list = || {
+        exits(0, world.command("", &["repo", "list"]).env_remove("SUREHOOK_DATABASE_URL").env("SUREHOOK_DATA", &data))
+    };
+    // A server takes this lock before it creates the cluster.
+    let server = std::fs::File::open(&data).unwrap();
+    server.lock_shared().unwrap();
+    assert!(!list().contains("warning"));
+    server.unlock().unwrap();
+    assert_mentions(&list(), &["no surehook installation"]);
 }
 
 #[tokio::test]

@@ -114,6 +114,7 @@ fn owner_of_parent(path: &Path) -> Option<Owner> {
 
 /// A backup contains token hashes and endpoint secrets.
 fn create_private_directory(path: &Path) -> Result<(), AppError> {
+    crate::postgres::data_directory::create_parents_for_account(path).map_err(|error| file_error(path, &error))?;
     std::fs::DirBuilder::new().mode(0o700).create(path).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => AppError::conflict(format!("{} already exists.", path.display()))
             .hint("Use a new directory for each backup."),
