@@ -231,7 +231,7 @@ async fn result_under_a_stale_claim_is_discarded() {
 async fn lanes_of_a_crashed_worker_are_taken_over() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;
-    let endpoint = outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
+    let endpoint = outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
     outbox.fill(20).await;
     let dead = Uuid::new_v4();
     let session = outbox.database.session().await.unwrap();
@@ -300,8 +300,8 @@ async fn graceful_stop_releases_lanes_without_counting_attempts() {
             _ => MockResponse::Hang,
         })
         .await;
-        outbox.endpoint("fast", &receiver.url("/fast"), "in_flight_max = 10, timeout_ms = 60000").await;
-        outbox.endpoint("never", &receiver.url("/never"), "in_flight_max = 10, timeout_ms = 60000").await;
+        outbox.endpoint("fast", &receiver.url("/fast"), "in_flight_max = 10, timeout_ms = 120000").await;
+        outbox.endpoint("never", &receiver.url("/never"), "in_flight_max = 10, timeout_ms = 120000").await;
         outbox.fill(10).await;
         let worker =
             outbox.worker_with(WorkerSettings { grace: Duration::from_secs(2), window_start: 10, ..settings() });

@@ -237,7 +237,7 @@ async fn failing_delivery_does_not_block_an_unordered_endpoint() {
 async fn worker_with_a_long_poll_interval_is_not_restarted() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_secs(6))).await;
-    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
     let died = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&died);
     let loops = Loops::new(Arc::new(move |_| _ = count.fetch_add(1, Ordering::SeqCst)));

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 async fn deliver_after_failures(responses: Vec<MockResponse>) -> (usize, String) {
     let outbox = Outbox::new().await;
     // Only a hanging receiver may run into the timeout.
-    let timeout = if matches!(responses[0], MockResponse::Hang) { "timeout_ms = 300" } else { "timeout_ms = 60000" };
+    let timeout = if matches!(responses[0], MockResponse::Hang) { "timeout_ms = 300" } else { "timeout_ms = 120000" };
     let receiver = Receiver::with_responses(responses, MockResponse::status(200)).await;
     outbox.endpoint("ci", &receiver.url("/"), timeout).await;
     outbox.record_event("a", "{\"z\":1,\"a\":\"é\"}").await;
@@ -283,7 +283,7 @@ async fn hanging_endpoint_starves_no_other_and_holds_no_transaction() {
     let outbox = Outbox::new().await;
     let hole = Receiver::start(|_| MockResponse::Hang).await;
     let receiver = Receiver::accepting().await;
-    outbox.endpoint("hole", &hole.url("/"), "timeout_ms = 60000, event_types = '{Swallowed}'").await;
+    outbox.endpoint("hole", &hole.url("/"), "timeout_ms = 120000, event_types = '{Swallowed}'").await;
     outbox.endpoint("healthy", &receiver.url("/"), "event_types = '{Happened}'").await;
     outbox
         .sql
@@ -446,7 +446,7 @@ async fn time_spent_queued_does_not_count_toward_max_age() {
 async fn idle_endpoint_gets_a_lane_when_slow_ones_fill_the_limit() {
     let outbox = Outbox::new().await;
     let (slow, quick) = (Receiver::start(|_| MockResponse::Hang).await, Receiver::accepting().await);
-    outbox.endpoint("slow", &slow.url("/"), "timeout_ms = 60000, event_types = '{Swallowed}'").await;
+    outbox.endpoint("slow", &slow.url("/"), "timeout_ms = 120000, event_types = '{Swallowed}'").await;
     outbox.endpoint("quick", &quick.url("/"), "event_types = '{Happened}'").await;
     let many = "SELECT count(outbox_enqueue('Swallowed', 'key-' || i, 'x')) FROM generate_series(1, 5) AS i";
     outbox.sql.execute(many, &[]).await.unwrap();

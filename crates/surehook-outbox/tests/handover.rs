@@ -8,7 +8,7 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
 /// So long that no test here waits for the end of a lease.
-const TIMEOUT: &str = "timeout_ms = 100000";
+const TIMEOUT: &str = "timeout_ms = 120000";
 
 fn event(aggregate_id: &str) -> NewEvent<'_> {
     NewEvent { event_type: "Happened", aggregate_id, payload: b"{}", ..NewEvent::default() }

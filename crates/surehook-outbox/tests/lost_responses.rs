@@ -133,7 +133,7 @@ async fn deliver_losing_responses_to(pattern: &'static str, breaks: usize, statu
     // Slower than the recorder gathers, so that it speaks of lanes which are still in hand, too.
     let receiver = Receiver::start(move |_| MockResponse::status(status).after(Duration::from_millis(15))).await;
     // A lease would hold the lanes for more than two minutes.
-    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000, max_attempts = 1").await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000, max_attempts = 1").await;
     for n in 0..40 {
         outbox.record_without_wake(&format!("key-{}", n % 20), format!("{n}").as_bytes()).await;
     }
@@ -172,7 +172,7 @@ async fn commit_with_a_lost_response_is_retried_and_written_once() {
 async fn stop_after_a_lost_claim_releases_every_lane() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(503)).await;
-    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
     for n in 0..20 {
         outbox.record_without_wake(&format!("key-{n}"), b"{}").await;
     }
@@ -239,7 +239,7 @@ impl ProxiedWorker {
     async fn start() -> Self {
         let outbox = Outbox::new().await;
         let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(5))).await;
-        outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
+        outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
         let url = outbox.test_database.url();
         let proxy = Proxy::start(socket(url), "no statement says this", 0);
         let sessions = Sessions::from(8).answering_within(Duration::from_secs(2));

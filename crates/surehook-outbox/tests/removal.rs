@@ -15,7 +15,7 @@ async fn removal_cancels_pending_and_in_flight_deliveries_of_that_endpoint_only(
     let release = CancellationToken::new();
     let slow = Receiver::with_responses([], MockResponse::status(200).held_until(&release)).await;
     let other = Receiver::start(|_| MockResponse::status(200)).await;
-    let gone = outbox.endpoint("gone", &slow.url("/"), "in_flight_max = 5, timeout_ms = 60000").await;
+    let gone = outbox.endpoint("gone", &slow.url("/"), "in_flight_max = 5, timeout_ms = 120000").await;
     let stays = outbox.endpoint("stays", &other.url("/"), "").await;
     for n in 0..105 {
         outbox.record_without_wake(&format!("repo-{}", n % 21), n.to_string().as_bytes()).await;

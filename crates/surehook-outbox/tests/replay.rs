@@ -68,7 +68,7 @@ async fn result_of_a_skipped_delivery_is_discarded() {
     let release = CancellationToken::new();
     let slow = MockResponse::status(200).held_until(&release);
     let receiver = Receiver::with_responses([slow], MockResponse::status(200)).await;
-    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 60000").await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
     outbox.record_event("repo-1", "1").await;
     let worker = outbox.worker_with(WorkerSettings { node: "skipping".into(), ..settings() });
     receiver.wait_for(1).await;

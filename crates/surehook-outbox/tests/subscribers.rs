@@ -124,7 +124,7 @@ async fn delivery_waits_for_a_worker_with_its_handler() {
 async fn delivery_abandoned_by_a_stopped_worker_is_handled_by_the_next() {
     let outbox = Outbox::new().await;
     subscribe(&outbox, "cache").await;
-    outbox.sql.execute("UPDATE endpoints SET timeout_ms = 60000, updated_at = now()", &[]).await.unwrap();
+    outbox.sql.execute("UPDATE endpoints SET timeout_ms = 120000, updated_at = now()", &[]).await.unwrap();
     outbox.record_event("a", "x").await;
     let (begun, mut has_begun) = tokio::sync::mpsc::unbounded_channel();
     let first = worker_with(&outbox, "cache", move |_: Message| {

@@ -14,4 +14,4 @@ mod server_thread;
 pub mod sshd;
 mod wait;
 
-pub use wait::{eventually, try_eventually};
+pub use wait::{DEADLINE, eventually, try_eventually};

@@ -2,6 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+/// The deadline of every wait, which only guards against hangs. It is shorter than the longest request timeout, 120 s,
+/// so that a test can rule out a timeout or an expired lease as the cause of an event.
+pub const DEADLINE: Duration = Duration::from_secs(100);
+
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest pause that a long wait alone causes.
 const BACKOFF_MAX: Duration = Duration::from_millis(50);

@@ -12,8 +12,11 @@ use surehook_testkit::git::{Checkout, Sandbox};
 use surehook_testkit::postgres::{Client, TestDatabase};
 use surehook_testkit::{eventually, try_eventually};
 
-/// No test waits longer than this for anything.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+pub(crate) use surehook_testkit::DEADLINE;
+
+/// A loop interval that outlasts any test.
+pub(crate) const NEVER: Duration = Duration::from_secs(3600);
+
 const PUSH_EVENTS: &str = "outbox_events WHERE event_type = 'RepositoryPushed'";
 pub(crate) const SECRET: &str = "s3cret";
 /// Counts the program's connections to the test's database.
@@ -77,6 +80,30 @@ impl World {
 
     pub(crate) fn data(&self) -> &Path {
         self.data.path()
+    }
+
+    /// Enables crash points and loop control in the commands started from now on, and returns their directory.
+    pub(crate) fn enable_crash_points(&mut self) -> PathBuf {
+        let points = self.data().join("points");
+        std::fs::create_dir(&points).unwrap();
+        self.environment.push(("CRASH_POINTS", points.clone()));
+        points
+    }
+
+    /// Overrides the interval of a loop, also in a wait that has begun. Needs [`Self::enable_crash_points`].
+    pub(crate) fn set_loop_interval(&self, name: &str, interval: Duration) {
+        let (new, file) = (self.data().join("points/new"), self.data().join(format!("points/{name}.interval_ms")));
+        std::fs::write(&new, interval.as_millis().to_string()).unwrap();
+        std::fs::rename(new, file).unwrap();
+    }
+
+    /// Starts an iteration of a loop that only one process runs, and waits until it has finished. Needs
+    /// [`Self::enable_crash_points`].
+    pub(crate) async fn run_loop(&self, name: &str) {
+        let [wake, running] = ["wake", "running"].map(|end| self.data().join(format!("points/{name}.{end}")));
+        std::fs::write(&wake, "").unwrap();
+        let finished = try_eventually(DEADLINE, async || (!wake.exists() && !running.exists()).then_some(())).await;
+        assert!(finished.is_some(), "the {name} loop did not run:\n{}", self.log());
     }
 
     /// The standard error of every long-running command so far.
@@ -182,7 +209,15 @@ impl World {
     /// The status and the lowercased headers of the response to a GET with this token.
     pub(crate) fn head(&self, server: &Running, path: &str, token: Option<&str>) -> (u16, String) {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--max-time", "20", "--output", "/dev/null", "--dump-header", "-"]);
+        curl.args([
+            "--silent",
+            "--max-time",
+            &DEADLINE.as_secs().to_string(),
+            "--output",
+            "/dev/null",
+            "--dump-header",
+            "-",
+        ]);
         if let Some(token) = token {
             curl.args(["--user", &format!("x:{token}")]);
         }
@@ -262,7 +297,7 @@ impl Running {
                 .args([
                     "--silent",
                     "--max-time",
-                    "20",
+                    &DEADLINE.as_secs().to_string(),
                     "--write-out",
                     "\n%{http_code}",
                     &format!("http://{address}{path}"),

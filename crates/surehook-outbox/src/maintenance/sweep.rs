@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use crate::crash;
 use crate::error::error_chain;
 use crate::store::{Database, DatabaseError, concurrency, maintenance, repeats};
 use crate::supervision::loops::LoopProgress;
@@ -20,10 +21,7 @@ pub async fn run(database: Database, progress: LoopProgress, stop: CancellationT
             tracing::warn!(error = %error_chain(&error), "the sweep failed; retrying in a minute");
         }
         progress.mark_idle();
-        tokio::select! {
-            () = tokio::time::sleep(EVERY) => {}
-            () = stop.cancelled() => {}
-        }
+        stop.run_until_cancelled(crash::interval("sweep", EVERY)).await;
     }
 }
 

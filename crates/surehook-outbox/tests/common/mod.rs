@@ -10,8 +10,8 @@ use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, Wor
 use surehook_testkit::postgres::{self, Client, Pgbouncer, TestDatabase};
 use uuid::Uuid;
 
-/// No test waits longer than this for anything.
-pub const DEADLINE: Duration = Duration::from_secs(30);
+pub use surehook_testkit::DEADLINE;
+
 /// The secret of every endpoint here.
 pub const SECRET: &str = "s3cret";
 

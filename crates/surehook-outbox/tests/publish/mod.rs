@@ -12,7 +12,7 @@ use crate::common::Outbox;
 
 async fn outbox_with_receiver() -> (Outbox, Receiver) {
     let (outbox, receiver) = (Outbox::new().await, Receiver::accepting().await);
-    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 30000").await;
+    outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
     (outbox, receiver)
 }
 

@@ -15,9 +15,7 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{connect, try_connect};
-use crate::{eventually, try_eventually, wait::simulate_delay};
-
-const READY_WITHIN: Duration = Duration::from_secs(60);
+use crate::{DEADLINE, eventually, try_eventually, wait::simulate_delay};
 
 /// The delay between backends that resume after a pause.
 const BETWEEN_BACKENDS: Duration = Duration::from_millis(100);
@@ -142,7 +140,7 @@ impl Cluster {
         for statement in ["ALTER SYSTEM SET synchronous_standby_names = 'replica'", "SELECT pg_reload_conf()"] {
             admin.batch_execute(statement).await.expect("commits wait for the replica");
         }
-        eventually(READY_WITHIN, async || {
+        eventually(DEADLINE, async || {
             let follows = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
             let replicas: i64 = admin.query_one(follows, &[]).await.expect("who follows").get(0);
             (replicas == 1).then_some(())
@@ -189,7 +187,7 @@ impl Cluster {
 
     /// Starts the server after [`Cluster::stop`] or [`Cluster::kill`], and waits until it accepts connections.
     pub async fn resume(&self) {
-        let ready = try_eventually(READY_WITHIN, async || {
+        let ready = try_eventually(DEADLINE, async || {
             // After a kill the last processes of the old server may still have to go: it then refuses to start at first.
             {
                 let mut server = self.server.lock();

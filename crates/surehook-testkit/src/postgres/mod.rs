@@ -13,7 +13,6 @@ use std::{
         atomic::{AtomicU64, Ordering},
         mpsc,
     },
-    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -23,14 +22,11 @@ use tokio_postgres::NoTls;
 pub use cluster::{Cluster, Settings};
 pub use pooler::Pgbouncer;
 
-use crate::try_eventually;
+use crate::{DEADLINE, try_eventually};
 
 static SHARED: OnceCell<Cluster> = OnceCell::const_new();
 static TEMPLATES: Mutex<Option<HashMap<String, Arc<OnceCell<()>>>>> = Mutex::new(None);
 static NEXT: AtomicU64 = AtomicU64::new(1);
-
-/// The time allowed for the connections of `prepare` to close.
-const TEMPLATE_QUIET_WITHIN: Duration = Duration::from_secs(10);
 
 /// The cluster that the tests of this process share.
 pub async fn shared() -> &'static Cluster {
@@ -92,7 +88,7 @@ async fn make_template(cluster: &Cluster, admin: &Client, template: &str, prepar
     prepare(&cluster.url(name)).await;
     // From here on nobody comes back to it; those who are just leaving are waited for.
     run(admin, &format!("ALTER DATABASE {template} WITH ALLOW_CONNECTIONS false")).await;
-    let quiet = try_eventually(TEMPLATE_QUIET_WITHIN, async || {
+    let quiet = try_eventually(DEADLINE, async || {
         let users = "SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND backend_type = 'client backend'";
         let users: i64 = admin.query_one(users, &[&name]).await.expect("who uses the template").get(0);
         (users == 0).then_some(())

@@ -5,16 +5,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::time::Duration;
 
 use super::cluster::{Account, command, memory_or_temp_directory, unprivileged};
 use super::{Cluster, try_connect};
-use crate::try_eventually;
+use crate::{DEADLINE, try_eventually};
 
 /// The usual locations of PgBouncer.
 const PROGRAMS: [&str; 3] = ["/usr/sbin/pgbouncer", "/usr/bin/pgbouncer", "/usr/local/bin/pgbouncer"];
-
-const READY_WITHIN: Duration = Duration::from_secs(20);
 
 /// Runs PgBouncer until the test process closes this script's input.
 const GUARDIAN: &str = r#"
@@ -44,7 +41,7 @@ impl Pgbouncer {
             return None;
         };
         let pooler = Self::create(program, cluster, servers);
-        if try_eventually(READY_WITHIN, async || try_connect(&pooler.url("postgres")).await.ok()).await.is_none() {
+        if try_eventually(DEADLINE, async || try_connect(&pooler.url("postgres")).await.ok()).await.is_none() {
             let stdout = std::fs::read_to_string(pooler.directory.join("output")).unwrap_or_default();
             panic!("pgbouncer did not start; it said:\n{stdout}");
         }

@@ -11,7 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::BytesMut;
@@ -25,11 +25,8 @@ use tokio::{
 pub use request::Request;
 pub use response::MockResponse;
 
-use crate::server_thread::ServerThread;
+use crate::{DEADLINE, server_thread::ServerThread};
 use response::Connection;
-
-/// A test that waits longer than this for requests has failed.
-const REQUESTS_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reads one request, for servers other than [`Receiver`]. Returns `None` if the connection closes first.
 pub async fn read_request(stream: &mut TcpStream, unread: &mut BytesMut) -> std::io::Result<Option<Request>> {
@@ -130,12 +127,12 @@ impl Receiver {
         self.shared.requests.lock().clone()
     }
 
-    /// Waits for `count` complete requests and returns all so far. Panics after a minute.
+    /// Waits for `count` complete requests and returns all so far. Panics after [`DEADLINE`].
     pub async fn wait_for(&self, count: usize) -> Vec<Request> {
         let mut arrived = self.shared.count.subscribe();
-        let waited = tokio::time::timeout(REQUESTS_WITHIN, arrived.wait_for(|arrived| *arrived >= count)).await;
+        let waited = tokio::time::timeout(DEADLINE, arrived.wait_for(|arrived| *arrived >= count)).await;
         if waited.is_err() {
-            panic!("{} of {count} requests arrived within {REQUESTS_WITHIN:?}", self.requests().len());
+            panic!("{} of {count} requests arrived within {DEADLINE:?}", self.requests().len());
         }
         self.requests()
     }

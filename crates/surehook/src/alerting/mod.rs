@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::supervision::liveness::LoopLiveness;
-use surehook_outbox::{Database, Wake};
+use surehook_outbox::{Database, Wake, crash};
 use tokio_util::sync::CancellationToken;
 
 use self::monitor::WatchSettings;
@@ -48,6 +48,6 @@ pub async fn run(
             Err(_) => {}
         }
         beat.mark_idle();
-        stop.run_until_cancelled(tokio::time::sleep(every)).await;
+        stop.run_until_cancelled(crash::interval("alerting", every)).await;
     }
 }

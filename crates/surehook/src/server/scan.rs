@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_outbox::supervision::liveness::LoopLiveness;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::{Database, DatabaseError, crash};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -49,7 +49,7 @@ impl Scan {
                 // Cancelling is safe: the next scan finds any uncommitted updates.
                 () = stop.cancelled() => break,
             }
-            if stop.run_until_cancelled(tokio::time::sleep(every)).await.is_none() {
+            if stop.run_until_cancelled(crash::interval("scan", every)).await.is_none() {
                 break;
             }
         }

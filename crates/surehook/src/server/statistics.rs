@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_outbox::store::history::statistics::roll_up;
 use surehook_outbox::supervision::loops::LoopProgress;
-use surehook_outbox::{Database, error_chain};
+use surehook_outbox::{Database, crash, error_chain};
 use tokio_util::sync::CancellationToken;
 
 /// Also the interval between samples of the backlog.
@@ -22,7 +22,7 @@ pub(super) async fn run(database: Database, progress: LoopProgress, stop: Cancel
             }
             is_failing = result.is_err();
             if !matches!(result, Ok(true)) {
-                tokio::time::sleep(EVERY).await;
+                crash::interval("statistics", EVERY).await;
             }
         }
     };

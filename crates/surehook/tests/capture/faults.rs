@@ -6,6 +6,7 @@ use std::time::Duration;
 use surehook::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook::payload::native::event_id;
 use surehook::store::repositories::RepositoryState;
+use surehook_testkit::{DEADLINE, eventually};
 
 use super::support::{World, ZEROS, update};
 
@@ -262,7 +263,12 @@ async fn capture_waits_for_a_locked_repository_row() {
     world.client.execute("SELECT FROM repositories WHERE repository_id = $1 FOR UPDATE", &[&repo.id]).await.unwrap();
     let capture = world.capturer.capture(repo.id);
     tokio::pin!(capture);
-    assert!(tokio::time::timeout(Duration::from_millis(300), capture.as_mut()).await.is_err());
+    let blocked = "SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+    let waiting = eventually(DEADLINE, async || world.client.query(blocked, &[]).await.unwrap().pop());
+    tokio::select! {
+        outcome = capture.as_mut() => panic!("the capture did not wait: {:?}", outcome.err()),
+        _ = waiting => {}
+    }
     world.execute("COMMIT").await;
     assert_eq!(capture.await.unwrap().events, 1);
 }

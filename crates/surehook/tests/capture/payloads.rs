@@ -73,9 +73,9 @@ async fn new_branch_on_a_long_history_lists_only_its_new_commits() {
 
 #[tokio::test]
 async fn commit_lists_are_truncated_and_keep_the_full_count() {
+    let world = World::new().await;
     for count in [99, 100, 101, 5000] {
-        let world = World::new().await;
-        let repo = world.repository("app").await;
+        let repo = world.repository(&format!("app-{count}")).await;
         feed(&world.bare(&repo), &["fast-import", "--quiet"], history(count).as_bytes()).await;
         world.capture(&repo).await;
         let event = &world.events(&repo).await[0];

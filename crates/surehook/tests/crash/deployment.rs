@@ -47,9 +47,7 @@ impl Deployment {
         admin.batch_execute("CREATE DATABASE surehook").await.unwrap();
         admin.batch_execute("CREATE DATABASE receiver").await.unwrap();
         world.database_url = cluster.url("surehook");
-        let points = world.data().join("points");
-        std::fs::create_dir(&points).unwrap();
-        world.environment.push(("CRASH_POINTS", points.clone()));
+        let points = world.enable_crash_points();
         let tries = BTreeMap::from([(APP, PushLog::default()), (LATE, PushLog::default())]);
         let (server, receiver, token) = (None, None, String::new());
         let deletions = BTreeSet::new();
@@ -106,9 +104,8 @@ impl Deployment {
             let arguments = ["receive", "--listen", "127.0.0.1:0", "--secret", SECRET, "--exec", &exec];
             self.receiver = Some(self.world.start_with(&self.cluster.url("receiver"), &arguments));
             if !self.token.is_empty() {
-                for endpoint in [APP, LATE] {
-                    self.world.run(&["endpoint", "set", endpoint, "--url", &self.receiver_url()]);
-                }
+                // `dead_letter` updates the other endpoint before each use.
+                self.world.run(&["endpoint", "set", APP, "--url", &self.receiver_url()]);
             }
         }
     }
@@ -214,7 +211,8 @@ impl Deployment {
 
     /// A push to the repository whose deliveries die at first, until it is dead.
     pub(crate) async fn dead_letter(&mut self, work: &Checkout<'_>) {
-        self.world.run(&["endpoint", "set", LATE, "--secret", WRONG_SECRET, "--max-attempts", "1"]);
+        let url = self.receiver_url();
+        self.world.run(&["endpoint", "set", LATE, "--url", &url, "--secret", WRONG_SECRET, "--max-attempts", "1"]);
         let push = self.push(work, LATE).await;
         let output = self.end(push).await;
         let dead = "SELECT count(*) FROM outbox_dlq WHERE state = 'dead'";

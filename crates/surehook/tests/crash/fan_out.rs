@@ -13,10 +13,9 @@ const COUNTS: &str = "SELECT ARRAY[(SELECT count(*) FROM outbox_events), (SELECT
 
 async fn run_cases(victim: Victim) {
     let (mut world, cluster) = (World::new().await, Cluster::start(Settings::default()).await);
-    let (url, points) = (cluster.url("postgres"), world.data().join("points"));
-    std::fs::create_dir(&points).unwrap();
+    let (url, points) = (cluster.url("postgres"), world.enable_crash_points());
     world.database_url.clone_from(&url);
-    world.environment.push(("CRASH_POINTS", points.clone()));
+
     let (mut server, receiver) = (world.serve(), Receiver::accepting().await);
     let endpoint = "INSERT INTO endpoints (name, url, secret, allow_private) VALUES ('ci', $1, 's', true)";
     postgres::connect(&url).await.execute(endpoint, &[&receiver.url("/")]).await.unwrap();

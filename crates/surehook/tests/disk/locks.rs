@@ -1,13 +1,12 @@
 //! Locks and quarantines of killed gits go, unaided; those of gits that are alive stay.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use surehook_testkit::git::Checkout;
 use surehook_testkit::{eventually, try_eventually};
 
 use super::{is_root, kill, leftovers, make_old};
-use crate::world::{DEADLINE, Running, World, descendants};
+use crate::world::{DEADLINE, NEVER, Running, World, descendants};
 
 /// Refs that one push moves: enough for a kill to fall among them.
 const REFS: usize = 12;
@@ -114,10 +113,14 @@ fn age_leftovers(bare: &Path) {
 
 #[tokio::test]
 async fn stale_locks_are_removed_by_a_push_and_by_maintenance() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
+    world.set_loop_interval("maintenance", NEVER);
     let server = world.serve();
     let url = world.repository(&server, "app");
     let bare = world.data().join("repositories/app.git");
+    // After the pass at startup, only the push can remove them.
+    world.run_loop("maintenance").await;
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     put_leftovers(&bare);
@@ -127,10 +130,14 @@ async fn stale_locks_are_removed_by_a_push_and_by_maintenance() {
     }
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     assert!(leftovers(&bare).is_empty(), "{:?}", leftovers(&bare));
-    // The server finds them by itself, too.
+    // A maintenance pass removes them too, once no git of the push is left.
     put_leftovers(&bare);
     age_leftovers(&bare);
-    let gone = try_eventually(DEADLINE, async || leftovers(&bare).is_empty().then_some(())).await;
+    let gone = try_eventually(DEADLINE, async || {
+        world.run_loop("maintenance").await;
+        leftovers(&bare).is_empty().then_some(())
+    })
+    .await;
     assert!(gone.is_some(), "{:?}", leftovers(&bare));
 }
 
@@ -163,24 +170,31 @@ async fn foreign_push_keeps_its_lock(
     held(&bare).await;
     let lock = bare.join("refs/heads/foreign.lock");
     assert!(lock.exists(), "{:?}", leftovers(&bare));
-    // Not even where it is old: a git that is at work there may need it.
+    // Even an old lock stays while its git is running.
     make_old(&lock);
     let commit = work.commit("file", "2").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    // The server looks by itself each second.
-    let looked = Instant::now();
-    eventually(DEADLINE, async || (looked.elapsed() > Duration::from_millis(2500)).then_some(())).await;
-    assert!(lock.exists(), "the lock of a git that is alive was removed");
+    world.run_loop("maintenance").await;
+    assert!(lock.exists(), "the lock of a running git was removed");
     std::fs::remove_file(bare.join("held")).unwrap();
     assert!(foreign.wait().await.unwrap().success());
     let values = world.git.at(&bare).ok(["rev-parse", "main", "foreign"]).await;
     assert_eq!(values.lines().next(), Some(commit.as_str()));
     assert!(leftovers(&bare).is_empty());
+    // Without that git, maintenance removes the same lock, so the pass above did examine this repository.
+    std::fs::write(&lock, "").unwrap();
+    make_old(&lock);
+    eventually(DEADLINE, async || {
+        world.run_loop("maintenance").await;
+        (!lock.exists()).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn lock_of_a_running_git_process_is_kept() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
     let server = world.serve();
     foreign_push_keeps_its_lock(&world, &server, "pushed", async |bare| {
         let work = world.git.init("stranger").await;
@@ -203,16 +217,20 @@ async fn lock_of_a_running_git_process_is_kept() {
 
 #[tokio::test]
 async fn stale_locks_in_an_imported_repository_are_kept() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
     let server = world.serve();
     let url = world.repository(&server, "app");
     let bare = world.data().join("repositories/app.git");
     world.sql.batch_execute("UPDATE repositories SET origin = 'imported'").await.unwrap();
+    // An earlier pass may have listed the repository as hosted.
+    world.run_loop("maintenance").await;
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     put_leftovers(&bare);
     age_leftovers(&bare);
     let before = leftovers(&bare);
+    world.run_loop("maintenance").await;
     let output = work.run(["push", "origin", "HEAD:main"]).await;
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && message.contains("lock"), "{message}");

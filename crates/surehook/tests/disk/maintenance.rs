@@ -11,7 +11,7 @@ use surehook_testkit::{eventually, try_eventually};
 use tokio_util::sync::CancellationToken;
 
 use super::{is_root, kill, make_old};
-use crate::world::{DEADLINE, Running, World, descendants, script};
+use crate::world::{DEADLINE, NEVER, Running, World, descendants, script};
 
 fn serve(world: &World, settings: &str) -> Running {
     let config = world.data().join("upkeep.toml");
@@ -94,7 +94,9 @@ async fn exceeding_thresholds_packs_refs_and_objects() {
 
 #[tokio::test]
 async fn old_reflog_entries_and_unreachable_objects_are_pruned() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
+    world.set_loop_interval("maintenance", NEVER);
     let server = serve(&world, "");
     let url = world.repository(&server, "app");
     let bare = world.data().join("repositories/app.git");
@@ -122,8 +124,12 @@ async fn old_reflog_entries_and_unreachable_objects_are_pruned() {
     world.until_push_events(6 + 7 + 6).await;
     let log = bare.join("logs/refs/heads/main");
     assert_eq!(std::fs::read_to_string(&log).unwrap().lines().count(), 7);
-    // Maintenance creates this file on its first check.
-    until("the first look of upkeep", || bare.join("surehook-upkeep").exists()).await;
+    // The first pass creates the stamp that is backdated below.
+    eventually(DEADLINE, async || {
+        world.run_loop("maintenance").await;
+        bare.join("surehook-upkeep").exists().then_some(())
+    })
+    .await;
     for path in
         files(&bare.join("objects")).iter().chain([&log, &bare.join("logs/HEAD"), &bare.join("surehook-upkeep")])
     {
@@ -131,7 +137,11 @@ async fn old_reflog_entries_and_unreachable_objects_are_pruned() {
     }
     let until_full_repacks = async |times: usize| {
         let done = format!("surehook_upkeep_total{{ended=\"done\",task=\"repack_all\"}} {times}");
-        eventually(DEADLINE, async || server.get("/metrics").await.1.contains(&done).then_some(())).await;
+        eventually(DEADLINE, async || {
+            world.run_loop("maintenance").await;
+            server.get("/metrics").await.1.contains(&done).then_some(())
+        })
+        .await;
     };
     until_full_repacks(1).await;
     let bare_git = world.git.at(&bare);

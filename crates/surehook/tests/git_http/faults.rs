@@ -129,6 +129,9 @@ async fn git_crash_during_a_fetch_drops_the_connection() {
     let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
+    for repository in [&work, &sandbox.at(&path)] {
+        repository.ok(["config", "core.compression", "0"]).await;
+    }
     // More than fits into the buffers between git and a client that does not read.
     std::fs::write(work.path().join("noise"), noise(40_000_000)).unwrap();
     work.ok(["add", "."]).await;

@@ -15,6 +15,7 @@ use super::server::Server;
 use crate::world::DEADLINE;
 
 async fn commit_noise(work: &Checkout<'_>, bytes: usize) -> String {
+    work.ok(["config", "core.compression", "0"]).await;
     std::fs::write(work.path().join("noise"), noise(bytes)).unwrap();
     work.commit("about", &bytes.to_string()).await;
     work.ok(["add", "noise"]).await;

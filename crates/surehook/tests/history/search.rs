@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{command, seeded};
-use crate::world::{Running, World};
+use crate::world::{DEADLINE, Running, World};
 
 /// Returns a function that reads API paths with a new token.
 fn client(world: &World, server: &Running, grant: &str) -> impl Fn(&str) -> Value + use<> {
@@ -13,7 +13,14 @@ fn client(world: &World, server: &Running, grant: &str) -> impl Fn(&str) -> Valu
     let base = format!("http://{}/api/v1", server.address);
     move |path| {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--max-time", "60", "--oauth2-bearer", &token, &format!("{base}/{path}")]);
+        curl.args([
+            "--silent",
+            "--max-time",
+            &DEADLINE.as_secs().to_string(),
+            "--oauth2-bearer",
+            &token,
+            &format!("{base}/{path}"),
+        ]);
         serde_json::from_slice(&curl.output().unwrap().stdout).unwrap()
     }
 }

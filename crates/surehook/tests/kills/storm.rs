@@ -15,12 +15,10 @@ use surehook_testkit::rng::SeededRng;
 use surehook_testkit::{eventually, try_eventually};
 use tokio::sync::RwLockReadGuard;
 
-use crate::world::{Running, World, block_on, descendants, script};
+use crate::world::{DEADLINE, Running, World, block_on, descendants, script};
 
 const REPOSITORIES: [&str; 2] = ["left", "right"];
 const CLIENTS_PER_REPOSITORY: usize = 3;
-/// The deadline for each wait after the last kill.
-const DRAIN_DEADLINE: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: a kill storm"]
@@ -133,7 +131,7 @@ async fn storm(kills: usize) {
                 }
                 // On a slow machine too few pushes may have succeeded, so the clients continue after the kills.
                 let through = || state.succeeded.load(Ordering::SeqCst);
-                eventually(DRAIN_DEADLINE, async || (through() > kills / 4).then_some(())).await;
+                eventually(DEADLINE, async || (through() > kills / 4).then_some(())).await;
                 server
             })
         })
@@ -196,7 +194,7 @@ async fn kill_and_restart(
 async fn compare(world: &World, receiver: &Receiver, tries: &[PushLog; 2]) {
     for repository in REPOSITORIES {
         let lock = std::fs::File::open(bare(world, repository).join("surehook.lock")).unwrap();
-        eventually(DRAIN_DEADLINE, async || flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()).await;
+        eventually(DEADLINE, async || flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()).await;
     }
     // The backlog grows with the machine's speed, but retry delays limit how fast it drains.
     while let pending @ 1.. = world.pending().await {
@@ -206,7 +204,7 @@ async fn compare(world: &World, receiver: &Receiver, tries: &[PushLog; 2]) {
     world.drained().await;
     let suspects = replay_the_suspects(world).await;
     let mut reason = String::new();
-    let agreed = try_eventually(DRAIN_DEADLINE, async || match discrepancy(world, receiver, tries, &suspects).await {
+    let agreed = try_eventually(DEADLINE, async || match discrepancy(world, receiver, tries, &suspects).await {
         None => Some(()),
         Some(found) => {
             reason = found;

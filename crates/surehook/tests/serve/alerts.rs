@@ -91,7 +91,8 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
 
 #[tokio::test]
 async fn undeliverable_alert_raises_no_further_alert() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
     let server = world.serve();
     let url = world.repository(&server, "app");
     let ci = Receiver::start(|_| MockResponse::status(410)).await;
@@ -105,8 +106,9 @@ async fn undeliverable_alert_raises_no_further_alert() {
     // The alert itself becomes a dead letter, which opens no further one.
     world.until("the alert is dead", "SELECT count(*) FROM outbox_dlq WHERE event_type = 'surehook.alert'").await;
     let seen = world.count("SELECT count(*) FROM outbox_events").await;
-    let checks = world.count("SELECT txid_current()::bigint").await;
-    world.until("more alert checks", &format!("SELECT (txid_current() > {checks} + 20)::integer::bigint")).await;
+    for _ in 0..2 {
+        world.run_loop("alerting").await;
+    }
     assert_eq!(world.count("SELECT count(*) FROM outbox_events").await, seen);
     let open = world.json(&["alert", "list"]);
     assert_eq!(open.as_array().unwrap().len(), 1);

@@ -74,7 +74,15 @@ async fn post_signed(url: &str, id: uuid::Uuid, body: &[u8]) -> u16 {
     let secrets = Secrets::from(Secret::parse(SECRET).unwrap());
     let headers = envelope::headers(id, i64::try_from(now_s).unwrap(), body, &secrets);
     let mut curl = tokio::process::Command::new("curl");
-    curl.args(["--silent", "--max-time", "20", "--output", "/dev/null", "--write-out", "%{http_code}"]);
+    curl.args([
+        "--silent",
+        "--max-time",
+        &DEADLINE.as_secs().to_string(),
+        "--output",
+        "/dev/null",
+        "--write-out",
+        "%{http_code}",
+    ]);
     for (name, value) in headers {
         curl.arg("--header").arg(format!("{name}: {value}"));
     }
@@ -251,7 +259,7 @@ async fn the_commit_can_be_fetched_when_its_webhook_arrives() {
         MockResponse::status(if shown && is_commit { 200 } else { 500 })
     })
     .await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "60s"]);
+    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s"]);
     let work = world.checkout(&url).await;
     for n in 0..30 {
         work.commit("file", &n.to_string()).await;

@@ -16,7 +16,7 @@ async fn shutdown_records_no_attempt_for_requests_in_flight_and_restart_resends_
     let mut server = world.serve();
     let url = world.repository(&server, "app");
     let receiver = Receiver::start(|_| MockResponse::Hang).await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "60s", "--unordered"]);
+    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s", "--unordered"]);
     let work = world.checkout(&url).await;
     for n in 0..5 {
         work.commit("file", &n.to_string()).await;

@@ -15,9 +15,8 @@ use crate::world::{DEADLINE, Running, World};
 /// Writes settings with low alert thresholds. `more` is appended to the `alerts` section.
 fn config(world: &World, more: &str) -> PathBuf {
     let path = world.data().join("paging.toml");
-    let text = format!(
-        "[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\nworker_stuck_s = 2\n{more}"
-    );
+    let text =
+        format!("[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\n{more}");
     std::fs::write(&path, text).unwrap();
     path
 }
@@ -25,14 +24,6 @@ fn config(world: &World, more: &str) -> PathBuf {
 fn start(world: &World, command: &str, config: &std::path::Path, environment: &[(&str, &str)]) -> Running {
     let arguments = [command, "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     world.start_in(&world.database_url, &arguments, environment)
-}
-
-/// Waits for several more alert checks.
-async fn until_more_alert_checks(world: &World) {
-    let checks =
-        "SELECT sum(seq_scan + coalesce(idx_scan, 0))::bigint FROM pg_stat_user_tables WHERE relname = 'alerts'";
-    let before = world.count(checks).await;
-    world.until("more alert checks", &format!("SELECT (({checks}) >= {before} + 12)::integer::bigint")).await;
 }
 
 #[tokio::test]
@@ -72,7 +63,8 @@ async fn open_circuit_pages_once_and_resolves_on_recovery() {
 
 #[tokio::test]
 async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
     let config = config(&world, "oldest_pending_s = 1\nrunbook_url = \"https://wiki.example.com/surehook\"\n");
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
@@ -88,7 +80,7 @@ async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
     let details = &page["payload"]["custom_details"];
     assert!(details["what to do"].as_str().unwrap().contains("surehook endpoint show ci"), "{details}");
     assert_eq!(page["links"][0]["href"], "https://wiki.example.com/surehook#oldest_pending");
-    until_more_alert_checks(&world).await;
+    world.run_loop("alerting").await;
     ci.respond_to_all(MockResponse::status(200));
     pager.until(&world, "surehook:oldest_pending:", 1, 1).await;
     pager.until(&world, "surehook:", 1, 1).await;
@@ -115,7 +107,8 @@ async fn gone_endpoint_pages_until_it_is_resumed() {
 
 #[tokio::test]
 async fn unavailable_storage_pages_until_it_returns() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_crash_points();
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
     pager.register(&world);
@@ -124,7 +117,8 @@ async fn unavailable_storage_pages_until_it_returns() {
     std::fs::rename(&there, &unmounted).unwrap();
     let page = pager.until(&world, "surehook:storage_unavailable:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "critical");
-    until_more_alert_checks(&world).await;
+    world.run_loop("scan").await;
+    world.run_loop("alerting").await;
     std::fs::rename(&unmounted, &there).unwrap();
     pager.until(&world, "surehook:storage_unavailable:", 1, 1).await;
 }
@@ -159,16 +153,19 @@ async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
 
 #[tokio::test]
 async fn stalled_worker_pages_until_it_resumes() {
-    let world = World::new().await;
-    let config = config(&world, "");
+    let mut world = World::new().await;
+    world.enable_crash_points();
+    let config = config(&world, "worker_stuck_s = 2\n");
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
     pager.register(&world);
-    let points = world.data().join("points");
+    // Each process has its own crash points.
+    let points = world.data().join("worker-points");
     std::fs::create_dir(&points).unwrap();
     let environment = [("CRASH_POINTS", points.to_str().unwrap())];
     let hangs = start(&world, "worker", &config, &environment);
-    let stopped = start(&world, "worker", &config, &[]);
+    let unused = world.data().join("no-points");
+    let stopped = start(&world, "worker", &config, &[("CRASH_POINTS", unused.to_str().unwrap())]);
     world
         .until("three workers", "SELECT (count(*) = 3)::integer::bigint FROM outbox_workers WHERE heartbeat >= 2")
         .await;
@@ -190,7 +187,7 @@ async fn stalled_worker_pages_until_it_resumes() {
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.contains("its claims loop is stalled"), "{summary}");
     assert!(summary.contains(&format!("(process {})", hangs.id())), "{summary}");
-    until_more_alert_checks(&world).await;
+    world.run_loop("alerting").await;
     std::fs::remove_file(&reached).unwrap();
     pager.until(&world, "surehook:worker_stuck:", 1, 1).await;
 

@@ -193,8 +193,7 @@ async fn lanes_of_a_killed_server_are_taken_over_before_their_leases_expire() {
 #[tokio::test]
 async fn pushes_during_database_outages_are_all_delivered() {
     let mut world = World::new().await;
-    // The transactions that this is about are durable ones.
-    let cluster = Cluster::start(Settings { durable: true, ..Settings::default() }).await;
+    let cluster = Cluster::start(Settings::default()).await;
     postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
     world.database_url = cluster.url("surehook");
     let server = world.serve();

@@ -21,7 +21,7 @@ async fn fifty_hanging_receivers_hold_no_connections_or_transactions() {
     let hanging = Receiver::start(|_| MockResponse::Hang).await;
     let quick = Receiver::accepting().await;
     world.endpoint("quick", "app", &quick.url("/"), &[]);
-    world.endpoint("slow", "app", &hanging.url("/"), &["--timeout", "100s"]);
+    world.endpoint("slow", "app", &hanging.url("/"), &["--timeout", "120s"]);
     let more = "INSERT INTO endpoints (name, url, aggregate_id, secret, allow_private, timeout_ms)
                 SELECT name || '-' || n, url || n, aggregate_id, secret, allow_private, timeout_ms
                   FROM endpoints CROSS JOIN generate_series(2, $1::integer) AS n WHERE name = 'slow'";

@@ -1,13 +1,14 @@
 //! The watchdog pages without the outbox: for a stopped or stalled database, a stalled worker, and overdue deliveries.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
 use super::pager::{Pager, ROUTING_KEY, violations};
-use crate::world::{Running, SECRET, World, payloads};
+use crate::world::{NEVER, Running, SECRET, World, payloads};
 
 const KEY: &str = "surehook:watchdog:";
 
@@ -31,7 +32,7 @@ fn serve_with(world: &World, watchdog: &str, environment: &[(&str, &str)]) -> Ru
 
 async fn with_cluster() -> (World, Cluster) {
     let mut world = World::new().await;
-    let cluster = Cluster::start(Settings { durable: true, ..Settings::default() }).await;
+    let cluster = Cluster::start(Settings::default()).await;
     postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
     world.database_url = cluster.url("surehook");
     world.run(&["endpoint", "list"]);
@@ -40,7 +41,8 @@ async fn with_cluster() -> (World, Cluster) {
 
 #[tokio::test]
 async fn database_outage_pages_and_resolves_on_recovery() {
-    let (world, cluster) = with_cluster().await;
+    let (mut world, cluster) = with_cluster().await;
+    world.enable_crash_points();
     let pager = Pager::start().await;
     let server = serve(&world, &pager, "", &[]);
     let key = "surehook:watchdog:database_away:node-1";
@@ -49,8 +51,14 @@ async fn database_outage_pages_and_resolves_on_recovery() {
         pager.until(&world, &format!("{KEY}{kind}:node-1"), 0, 1).await;
     }
 
+    // Two checks that are the threshold apart are enough for a page.
+    world.set_loop_interval("watchdog", NEVER);
     cluster.stop().await;
+    world.run_loop("watchdog").await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    world.run_loop("watchdog").await;
     let page = pager.until(&world, key, 1, 1).await;
+    world.set_loop_interval("watchdog", Duration::from_secs(1));
     assert!(page["payload"]["summary"].as_str().unwrap().contains("for more than 2 s"), "{page}");
     assert_eq!(page["payload"]["severity"], "critical");
     assert_eq!(page["payload"]["source"], "node-1");

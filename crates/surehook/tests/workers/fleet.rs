@@ -33,7 +33,7 @@ impl Fleet {
     /// On a cluster of its own, which may be stopped.
     pub(crate) async fn with_cluster() -> (Self, Cluster) {
         let mut world = World::new().await;
-        let cluster = Cluster::start(Settings { durable: true, ..Settings::default() }).await;
+        let cluster = Cluster::start(Settings::default()).await;
         postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
         let url = cluster.url("surehook");
         world.database_url.clone_from(&url);

@@ -9,12 +9,16 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use super::fleet::{Fleet, arrivals};
 use crate::world::{DEADLINE, Running};
 
-/// Starts a worker with its own crash points, whose loops count as stalled after a second.
-fn worker(fleet: &Fleet) -> (Running, PathBuf) {
+/// Starts a worker with its own crash points, whose loops count as stalled after this many seconds.
+fn worker(fleet: &Fleet, stalled_after_s: u32) -> (Running, PathBuf) {
     let points = fleet.world.data().join("points");
     std::fs::create_dir_all(&points).unwrap();
     let config = fleet.world.data().join("loops.toml");
-    std::fs::write(&config, "[stop]\ngrace_s = 2\n[worker]\npoll_ms = 100\nstill_after_s = 1\n").unwrap();
+    std::fs::write(
+        &config,
+        format!("[stop]\ngrace_s = 2\n[worker]\npoll_ms = 100\nstill_after_s = {stalled_after_s}\n"),
+    )
+    .unwrap();
     let arguments = ["worker", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()];
     let running = fleet.world.start_in(&fleet.url, &arguments, &[("CRASH_POINTS", points.to_str().unwrap())]);
     (running, points)
@@ -36,8 +40,8 @@ async fn panics_at(points: &std::path::Path, point: &str) {
 async fn panicked_claim_loop_is_restarted_and_logged() {
     let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200)).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
-    let (mut worker, points) = worker(&fleet);
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
+    let (mut worker, points) = worker(&fleet, 300);
     fleet.alive(1).await;
     assert_eq!(restarts(&worker, "claims").await, 0);
     std::fs::write(points.join("claim.chosen"), "panic").unwrap();
@@ -59,12 +63,12 @@ async fn panicked_claim_loop_is_restarted_and_logged() {
 async fn results_lost_in_a_recorder_panic_are_redelivered() {
     let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200)).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
-    let (worker, points) = worker(&fleet);
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
+    let (worker, points) = worker(&fleet, 300);
     fleet.alive(1).await;
     std::fs::write(points.join("record.gathered"), "panic").unwrap();
     fleet.backlog(20, 3).await;
-    // Long before the leases of a minute and more.
+    // The leases outlast this wait.
     fleet.drained().await;
     fleet.assert_all_published(60).await;
     assert_eq!(restarts(&worker, "recorder").await, 1);
@@ -77,8 +81,8 @@ async fn results_lost_in_a_recorder_panic_are_redelivered() {
 async fn delivery_that_always_panics_the_recorder_is_dead_lettered() {
     let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200)).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
-    let (worker, points) = worker(&fleet);
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
+    let (worker, points) = worker(&fleet, 300);
     fleet.alive(1).await;
     fleet.backlog(1, 1).await;
     for _ in 0..3 {
@@ -96,8 +100,8 @@ async fn delivery_that_always_panics_the_recorder_is_dead_lettered() {
 async fn delivery_that_always_panics_is_dead_lettered_before_its_leases_expire() {
     let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200)).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
-    let (worker, points) = worker(&fleet);
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
+    let (worker, points) = worker(&fleet, 300);
     fleet.alive(1).await;
     let armed = points.join("send.ready");
     std::fs::write(&armed, "panic always").unwrap();
@@ -114,8 +118,8 @@ async fn delivery_that_always_panics_is_dead_lettered_before_its_leases_expire()
 async fn stalled_loop_is_replaced_and_sends_nothing_when_it_resumes() {
     let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200)).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
-    let (mut worker, points) = worker(&fleet);
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
+    let (mut worker, points) = worker(&fleet, 5);
     fleet.alive(1).await;
     std::fs::write(points.join("claim.committed"), "").unwrap();
     fleet.backlog(20, 3).await;

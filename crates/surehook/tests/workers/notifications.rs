@@ -27,7 +27,9 @@ async fn until_metric(worker: &Running, line: &str) {
 #[tokio::test]
 async fn notifications_and_listener_reconnects_wake_a_worker_without_polling() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::with_responses([MockResponse::status(500)], MockResponse::status(200)).await;
+    let receiver =
+        Receiver::with_responses([MockResponse::with_header(500, "retry-after", "3600")], MockResponse::status(200))
+            .await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(10)).await;
     fleet.sql.batch_execute("UPDATE endpoints SET retry_max_delay_ms = 3600000").await.unwrap();
     // The worker polls at startup, and then not for ten minutes.
@@ -54,7 +56,9 @@ async fn notifications_and_listener_reconnects_wake_a_worker_without_polling() {
 #[tokio::test]
 async fn worker_without_notifications_finds_work_by_polling() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::with_responses([MockResponse::status(500)], MockResponse::status(200)).await;
+    let receiver =
+        Receiver::with_responses([MockResponse::with_header(500, "retry-after", "3600")], MockResponse::status(200))
+            .await;
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(10)).await;
     fleet.sql.batch_execute("UPDATE endpoints SET retry_max_delay_ms = 3600000").await.unwrap();
     let worker = fleet.worker_set("poll_ms = 200\nnotify = false");

@@ -14,7 +14,7 @@ const PUBLISHED: &str = "FROM outbox_status WHERE status = 'published'";
 
 async fn yard_with_receiver() -> (Fleet, Receiver) {
     let (fleet, receiver) = (Fleet::new().await, Receiver::accepting().await);
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(100)).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     (fleet, receiver)
 }
 

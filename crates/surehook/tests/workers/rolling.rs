@@ -5,7 +5,6 @@ use std::time::Duration;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order};
-use crate::world::DEADLINE;
 
 const LANES: i32 = 40;
 const PER_ROUND: i32 = 5;
@@ -37,5 +36,5 @@ async fn rolling_restart_loses_and_repeats_nothing() {
     let requests = receiver.requests();
     assert_in_order(&requests);
     assert_eq!(arrivals(&requests).len(), usize::try_from(total).unwrap());
-    assert_eq!(requests.len(), usize::try_from(total).unwrap(), "each arrived once, within {DEADLINE:?}");
+    assert_eq!(requests.len(), usize::try_from(total).unwrap(), "each arrived once");
 }

@@ -51,7 +51,7 @@ async fn resumed_worker_discards_its_results_and_sends_nothing_from_lost_lanes()
         }
     })
     .await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.backlog(40, 5).await;
     let paused = fleet.worker();
     receiver.wait_for(40).await;
@@ -87,7 +87,7 @@ async fn kills_and_pauses_of_three_workers_record_each_delivery_once() {
     let fleet = Fleet::new().await;
     // So slow that there is work until the last kill.
     let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(700))).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.backlog(LANES, EACH).await;
     let mut workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     for round in 0..4usize {
@@ -124,7 +124,7 @@ async fn delivery_that_kills_workers_is_dead_lettered_without_affecting_others()
         MockResponse::status(200).after(Duration::from_millis(300))
     })
     .await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(60)).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.backlog(12, 2).await;
     for _ in 0..3 {
         let mut worker = fleet.worker();
@@ -146,7 +146,7 @@ async fn delivery_that_kills_workers_is_dead_lettered_without_affecting_others()
 async fn graceful_restarts_cause_no_takeover_and_lose_nothing() {
     let fleet = Fleet::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(30))).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.backlog(40, 20).await;
     for round in 0..8 {
         let mut worker = fleet.worker();

@@ -15,7 +15,7 @@ use surehook_outbox::http::direct::Direct;
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::{Database, Liveness};
+use surehook_outbox::{Database, Liveness, crash};
 use tokio_util::sync::CancellationToken;
 
 use self::incident::{Due, Incident, Message, Reading, SendOutcome};
@@ -132,7 +132,7 @@ impl Watchdog {
             if stop.run_until_cancelled(futures_util::future::join_all(sends)).await.is_none() {
                 break;
             }
-            stop.run_until_cancelled(tokio::time::sleep(every)).await;
+            stop.run_until_cancelled(crash::interval("watchdog", every)).await;
         }
         // One last attempt. The next process with this name resolves incidents that stay open.
         let sends = incidents.iter_mut().map(|(condition, incident)| self.send(&sender, &clock, *condition, incident));

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_outbox::store::operate::database_time;
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::{Database, DatabaseError, crash};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -77,7 +77,7 @@ impl Maintenance {
                 // A pass is safe to cancel at any point.
                 () = stop.cancelled() => return,
             }
-            if stop.run_until_cancelled(tokio::time::sleep(every)).await.is_none() {
+            if stop.run_until_cancelled(crash::interval("maintenance", every)).await.is_none() {
                 return;
             }
         }
