@@ -82,78 +82,48 @@ impl DeadLetterQuery {
     }
 }
 
-/// A delivery that failed and is no longer retried automatically.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct DeadLetterView {
-    pub(crate) delivery_id: Uuid,
-    pub(crate) endpoint_id: Uuid,
-    pub(crate) endpoint_name: String,
-    /// The endpoint's URL at the time of the failure. A replay uses the current one.
-    pub(crate) url: String,
-    pub(crate) ordering_key: String,
-    pub(crate) event_id: Uuid,
-    pub(crate) event_type: String,
-    /// For a push, the repository's id.
-    pub(crate) aggregate_id: String,
-    /// For a push, the repository's name.
-    pub(crate) aggregate_name: String,
-    /// The event's name in the endpoint's format.
-    pub(crate) webhook_name: String,
-    /// The payload format.
-    pub(crate) format: String,
-    /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
-    #[schema(value_type = String)]
-    pub(crate) reason: DeadLetterReason,
-    pub(crate) attempts: i32,
-    pub(crate) last_status_code: Option<i32>,
-    pub(crate) last_error: Option<String>,
-    pub(crate) lane_id: i64,
-    /// The lane position at which it failed.
-    pub(crate) seq: i64,
-    pub(crate) event_created_at: Timestamp,
-    pub(crate) failed_at: Timestamp,
-    /// `dead`, `replaying`, `delivered`, `replaced` or `dismissed`.
-    #[schema(value_type = String)]
-    pub(crate) state: DeadLetterState,
-    pub(crate) replays: i32,
-    /// The new id under which it was replayed.
-    pub(crate) replaced_by: Option<Uuid>,
-    pub(crate) updated_at: Timestamp,
-    /// Null if the request body is no longer stored.
-    pub(crate) body_bytes: Option<i32>,
-    #[serde(flatten)]
-    pub(crate) push: PushSummary,
-}
-
-impl DeadLetterView {
-    pub(super) fn new(push: PushSummary, letter: DeadLetter) -> Self {
-        Self {
-            delivery_id: letter.delivery_id,
-            endpoint_id: letter.endpoint_id,
-            endpoint_name: letter.endpoint_name,
-            url: letter.url,
-            ordering_key: letter.ordering_key,
-            event_id: letter.event_id,
-            event_type: letter.event_type,
-            aggregate_id: letter.aggregate_id,
-            aggregate_name: letter.aggregate_name,
-            webhook_name: letter.webhook_name,
-            format: letter.format,
-            reason: letter.reason,
-            attempts: letter.attempts,
-            last_status_code: letter.last_status_code,
-            last_error: letter.last_error,
-            lane_id: letter.lane_id,
-            seq: letter.seq,
-            event_created_at: letter.event_created_at,
-            failed_at: letter.failed_at,
-            state: letter.state,
-            replays: letter.replays,
-            replaced_by: letter.replaced_by,
-            updated_at: letter.updated_at,
-            body_bytes: letter.body_bytes,
-            push,
-        }
+row_view! {
+    /// A delivery that failed and is no longer retried automatically.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct DeadLetterView from (letter: DeadLetter, pushes: &Pushes) {
+        pub(crate) delivery_id: Uuid,
+        pub(crate) endpoint_id: Uuid,
+        pub(crate) endpoint_name: String,
+        /// The endpoint's URL at the time of the failure. A replay uses the current one.
+        pub(crate) url: String,
+        pub(crate) ordering_key: String,
+        pub(crate) event_id: Uuid,
+        pub(crate) event_type: String,
+        /// For a push, the repository's id.
+        pub(crate) aggregate_id: String,
+        /// For a push, the repository's name.
+        pub(crate) aggregate_name: String,
+        /// The event's name in the endpoint's format.
+        pub(crate) webhook_name: String,
+        /// The payload format.
+        pub(crate) format: String,
+        /// `max_attempts`, `max_unanswered`, `max_age`, `row_missing` or `crashed_worker`.
+        #[schema(value_type = String)]
+        pub(crate) reason: DeadLetterReason,
+        pub(crate) attempts: i32,
+        pub(crate) last_status_code: Option<i32>,
+        pub(crate) last_error: Option<String>,
+        pub(crate) lane_id: i64,
+        /// The lane position at which it failed.
+        pub(crate) seq: i64,
+        pub(crate) event_created_at: Timestamp,
+        pub(crate) failed_at: Timestamp,
+        /// `dead`, `replaying`, `delivered`, `replaced` or `dismissed`.
+        #[schema(value_type = String)]
+        pub(crate) state: DeadLetterState,
+        pub(crate) replays: i32,
+        /// The new id under which it was replayed.
+        pub(crate) replaced_by: Option<Uuid>,
+        pub(crate) updated_at: Timestamp,
+        /// Null if the request body is no longer stored.
+        pub(crate) body_bytes: Option<i32>,
+        #[serde(flatten)]
+        pub(crate) push: PushSummary = pushes.summary(letter.event_id),
     }
 }
 
@@ -188,16 +158,16 @@ pub(crate) async fn list(
     let rows = operate::list_dead_letters_after(&app.database, &selection, page.after()?).await?;
     let page = page.page(rows, |last| (last.failed_at, last.delivery_id));
     let pushes = Pushes::load(app, page.items.iter().map(|letter| letter.event_id).collect()).await?;
-    Ok(page.map(|letter| DeadLetterView::new(pushes.summary(letter.event_id), letter)))
+    Ok(page.map(|letter| DeadLetterView::new(letter, &pushes)))
 }
 
 pub(crate) async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
     let (letter, body) = operate::show_dead_letter(&app.database, id).await?.ok_or_else(|| not_found(id))?;
     let facts = operate::explain(&app.database, id).await?;
     let diagnosis = diagnosis::of_dead_letter(app, &letter, facts.as_ref()).await?;
-    let push = Pushes::load(app, vec![letter.event_id]).await?.summary(letter.event_id);
+    let pushes = Pushes::load(app, vec![letter.event_id]).await?;
     Ok(DeadLetterDetail {
-        letter: DeadLetterView::new(push, letter),
+        letter: DeadLetterView::new(letter, &pushes),
         body: body.as_deref().map(json_or_base64),
         attempt_list: facts.into_iter().flat_map(|facts| facts.attempts).map(Into::into).collect(),
         diagnosis,

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventKey, EventSelection};
 use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
 use utoipa::ToSchema;
@@ -14,7 +15,7 @@ use uuid::Uuid;
 use super::pushes::{PushSummary, Pushes, parse_commit};
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest, filters};
-use crate::routing::explain::{self, RoutingOutcome};
+use crate::routing::explain;
 use crate::store::push_search::{self, PushFilter};
 
 /// Selects events. All conditions that are set must match.
@@ -38,24 +39,26 @@ pub(crate) struct EventQuery {
     pub(crate) since: Option<TimeSpec>,
 }
 
-/// A recorded event.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct EventView {
-    pub(crate) event_id: Uuid,
-    pub(crate) event_type: String,
-    /// The entity that the event is about. For a push, the repository's id.
-    pub(crate) aggregate_id: String,
-    /// For a push, the repository's name at the time.
-    pub(crate) aggregate_name: String,
-    /// Events with the same key are delivered in order.
-    pub(crate) ordering_key: String,
-    pub(crate) created_at: Timestamp,
-    pub(crate) payload_bytes: i32,
-    /// The number of deliveries, excluding replays.
-    pub(crate) deliveries: i64,
-    pub(crate) statuses: StatusCounts,
-    #[serde(flatten)]
-    pub(crate) push: PushSummary,
+row_view! {
+    /// A recorded event.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct EventView from (event: Event, statuses: &HashMap<Uuid, StatusCounts>, push: PushSummary) {
+        pub(crate) event_id: Uuid,
+        pub(crate) event_type: String,
+        /// The entity that the event is about. For a push, the repository's id.
+        pub(crate) aggregate_id: String,
+        /// For a push, the repository's name at the time.
+        pub(crate) aggregate_name: String,
+        /// Events with the same key are delivered in order.
+        pub(crate) ordering_key: String,
+        pub(crate) created_at: Timestamp,
+        pub(crate) payload_bytes: i32,
+        /// The number of deliveries, excluding replays.
+        pub(crate) deliveries: i64,
+        pub(crate) statuses: StatusCounts = statuses.get(&event.event_id).copied().unwrap_or_default(),
+        #[serde(flatten)]
+        pub(crate) push: PushSummary = push,
+    }
 }
 
 /// The number of an event's deliveries in each status.
@@ -85,23 +88,6 @@ impl StatusCounts {
     }
 }
 
-impl EventView {
-    fn new(push: PushSummary, statuses: &HashMap<Uuid, StatusCounts>, event: Event) -> Self {
-        Self {
-            event_id: event.event_id,
-            event_type: event.event_type,
-            aggregate_id: event.aggregate_id,
-            aggregate_name: event.aggregate_name,
-            ordering_key: event.ordering_key,
-            created_at: event.created_at,
-            payload_bytes: event.payload_bytes,
-            deliveries: event.deliveries,
-            statuses: statuses.get(&event.event_id).copied().unwrap_or_default(),
-            push,
-        }
-    }
-}
-
 /// An event with its payload and its outcome at each endpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EventDetail {
@@ -123,24 +109,15 @@ pub(crate) struct EventOutcome {
     pub(crate) reason: Option<String>,
 }
 
-/// One delivery of an event.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct EventDelivery {
-    pub(crate) delivery_id: Uuid,
-    /// The event's name in the endpoint's format.
-    pub(crate) webhook_name: String,
-    /// `pending`, `published`, `failed`, `skipped` or `cancelled`.
-    pub(crate) status: String,
-}
-
-impl From<RoutingOutcome> for EventOutcome {
-    fn from(RoutingOutcome { endpoint_id, name, deliveries, reason }: RoutingOutcome) -> Self {
-        let deliveries = deliveries.into_iter().map(|delivery| EventDelivery {
-            delivery_id: delivery.delivery_id,
-            webhook_name: delivery.webhook_name,
-            status: delivery.status,
-        });
-        Self { endpoint_id, name, deliveries: deliveries.collect(), reason }
+row_view! {
+    /// One delivery of an event.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct EventDelivery from (delivery: audience::DeliveryStatus) {
+        pub(crate) delivery_id: Uuid,
+        /// The event's name in the endpoint's format.
+        pub(crate) webhook_name: String,
+        /// `pending`, `published`, `failed`, `skipped` or `cancelled`.
+        pub(crate) status: String,
     }
 }
 
@@ -178,17 +155,33 @@ pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest
     let statuses = StatusCounts::load(app, &ids).await?;
     let pushes = Pushes::load(app, ids).await?;
     let page = Page { items: history::events(&app.database, &keys).await?, next_cursor };
-    Ok(page.map(|event| EventView::new(pushes.summary(event.event_id), &statuses, event)))
+    Ok(page.map(|event| {
+        let push = pushes.summary(event.event_id);
+        EventView::new(event, &statuses, push)
+    }))
 }
 
 pub(crate) async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
     let (event, payload) = operate::show_event(&app.database, event_id).await?.ok_or_else(|| not_found(event_id))?;
-    let endpoints = explain::outcomes(&app.database, &event).await?.into_iter().map(Into::into).collect();
+    let endpoints = outcomes(app, &event).await?;
     Ok(EventDetail {
-        event: EventView::new(PushSummary::of(&payload), &StatusCounts::load(app, &[event_id]).await?, event),
+        event: EventView::new(event, &StatusCounts::load(app, &[event_id]).await?, PushSummary::of(&payload)),
         endpoints,
         payload: json_or_base64(&payload),
     })
+}
+
+/// The outcome at every endpoint that exists or has a delivery of the event. Those in scope come first.
+async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppError> {
+    let endpoints = audience::endpoint_matches(&app.database.session().await?, event).await?;
+    let mut outcomes = Vec::with_capacity(endpoints.len());
+    for endpoint in endpoints {
+        let is_missed = endpoint.deliveries.is_empty();
+        let reason = if is_missed { Some(explain::reason(&app.database, event, &endpoint).await?) } else { None };
+        let deliveries = endpoint.deliveries.into_iter().map(Into::into).collect();
+        outcomes.push(EventOutcome { endpoint_id: endpoint.endpoint_id, name: endpoint.name, deliveries, reason });
+    }
+    Ok(outcomes)
 }
 
 pub(super) fn not_found(event_id: Uuid) -> AppError {

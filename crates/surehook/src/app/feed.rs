@@ -31,24 +31,26 @@ pub(crate) struct Feed {
     pub(crate) has_more: bool,
 }
 
-/// An attempt, without its response body.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct FeedItem {
-    pub(crate) delivery_id: Uuid,
-    pub(crate) event_id: Uuid,
-    pub(crate) endpoint_id: Uuid,
-    pub(crate) endpoint_name: String,
-    /// For a push, the repository's id.
-    pub(crate) aggregate_id: String,
-    /// For a push, the repository's name. Null if the event has expired.
-    pub(crate) aggregate_name: Option<String>,
-    /// The event's name in the endpoint's format.
-    pub(crate) webhook_name: String,
-    pub(crate) recorded_at: Timestamp,
-    #[serde(flatten)]
-    pub(crate) attempt: AttemptView,
-    #[serde(flatten)]
-    pub(crate) push: PushSummary,
+row_view! {
+    /// An attempt, without its response body.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct FeedItem from (recorded: RecordedAttempt, pushes: &Pushes) {
+        pub(crate) delivery_id: Uuid,
+        pub(crate) event_id: Uuid,
+        pub(crate) endpoint_id: Uuid,
+        pub(crate) endpoint_name: String,
+        /// For a push, the repository's id.
+        pub(crate) aggregate_id: String,
+        /// For a push, the repository's name. Null if the event has expired.
+        pub(crate) aggregate_name: Option<String>,
+        /// The event's name in the endpoint's format.
+        pub(crate) webhook_name: String,
+        pub(crate) recorded_at: Timestamp,
+        #[serde(flatten)]
+        pub(crate) attempt: AttemptView = recorded.attempt.into(),
+        #[serde(flatten)]
+        pub(crate) push: PushSummary = pushes.summary(recorded.event_id),
+    }
 }
 
 /// Returns the attempts after the cursor. Without one, the feed starts now.
@@ -58,20 +60,8 @@ pub(crate) async fn attempts(app: &App, query: FeedQuery, page: PageRequest) -> 
     let feed =
         history::feed(&app.database, endpoint_id, aggregate_ids.as_deref(), page.after()?, page.limit.into()).await?;
     let pushes = Pushes::load(app, feed.attempts.iter().map(|recorded| recorded.event_id).collect()).await?;
-    let item = |recorded: RecordedAttempt| FeedItem {
-        delivery_id: recorded.delivery_id,
-        event_id: recorded.event_id,
-        endpoint_id: recorded.endpoint_id,
-        endpoint_name: recorded.endpoint_name,
-        aggregate_id: recorded.aggregate_id,
-        aggregate_name: recorded.aggregate_name,
-        webhook_name: recorded.webhook_name,
-        recorded_at: recorded.recorded_at,
-        attempt: recorded.attempt.into(),
-        push: pushes.summary(recorded.event_id),
-    };
     Ok(Feed {
-        items: feed.attempts.into_iter().map(item).collect(),
+        items: feed.attempts.into_iter().map(|recorded| FeedItem::new(recorded, &pushes)).collect(),
         cursor: paging::encode(&feed.cursor),
         has_more: feed.has_more,
     })

@@ -34,78 +34,50 @@ pub(crate) struct JobQuery {
     pub(crate) state: Option<JobState>,
 }
 
-/// A background job and its progress.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct JobView {
-    pub(crate) job_id: Uuid,
-    /// `replay` or `backfill`.
-    #[schema(value_type = String)]
-    pub(crate) kind: JobKind,
-    /// `running`, `done`, `cancelled` or `failed`.
-    #[schema(value_type = String)]
-    pub(crate) state: JobState,
-    /// The endpoint that the job is limited to.
-    pub(crate) endpoint_id: Option<Uuid>,
-    pub(crate) endpoint_name: Option<String>,
-    /// The aggregate that the job is limited to.
-    pub(crate) aggregate_id: Option<String>,
-    /// The dead-letter reason that a replay is limited to.
-    #[schema(value_type = Option<String>)]
-    pub(crate) reason: Option<DeadLetterReason>,
-    pub(crate) since: Option<Timestamp>,
-    pub(crate) until: Option<Timestamp>,
-    /// Whether outdated dead letters are replayed too.
-    pub(crate) anyway: bool,
-    /// Whether replays get new delivery ids.
-    pub(crate) new_ids: bool,
-    /// Maximum items per second.
-    pub(crate) rate: i32,
-    pub(crate) items_total: i64,
-    /// Items queued for delivery.
-    pub(crate) items_done: i64,
-    /// New events that a backfill held back and then queued, to preserve order.
-    pub(crate) items_taken_up: i64,
-    /// Skipped items, by reason.
-    pub(crate) skipped: BTreeMap<String, i64>,
-    /// When the next step is due.
-    pub(crate) next_at: Timestamp,
-    /// Consecutive failed steps.
-    pub(crate) failures: i32,
-    pub(crate) last_error: Option<String>,
-    /// The process that ran the last step.
-    pub(crate) worked_by: Option<String>,
-    pub(crate) created_at: Timestamp,
-    pub(crate) updated_at: Timestamp,
-    pub(crate) ended_at: Option<Timestamp>,
-}
-
-impl From<Job> for JobView {
-    fn from(job: Job) -> Self {
-        Self {
-            job_id: job.job_id,
-            kind: job.kind,
-            state: job.state,
-            endpoint_id: job.endpoint_id,
-            endpoint_name: job.endpoint_name,
-            aggregate_id: job.aggregate_id,
-            reason: job.reason,
-            since: job.since,
-            until: job.until,
-            anyway: job.anyway,
-            new_ids: job.new_ids,
-            rate: job.rate,
-            items_total: job.items_total,
-            items_done: job.items_done,
-            items_taken_up: job.items_taken_up,
-            skipped: job.skipped,
-            next_at: job.next_at,
-            failures: job.failures,
-            last_error: job.last_error,
-            worked_by: job.worked_by,
-            created_at: job.created_at,
-            updated_at: job.updated_at,
-            ended_at: job.ended_at,
-        }
+row_view! {
+    /// A background job and its progress.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct JobView from (job: Job) {
+        pub(crate) job_id: Uuid,
+        /// `replay` or `backfill`.
+        #[schema(value_type = String)]
+        pub(crate) kind: JobKind,
+        /// `running`, `done`, `cancelled` or `failed`.
+        #[schema(value_type = String)]
+        pub(crate) state: JobState,
+        /// The endpoint that the job is limited to.
+        pub(crate) endpoint_id: Option<Uuid>,
+        pub(crate) endpoint_name: Option<String>,
+        /// The aggregate that the job is limited to.
+        pub(crate) aggregate_id: Option<String>,
+        /// The dead-letter reason that a replay is limited to.
+        #[schema(value_type = Option<String>)]
+        pub(crate) reason: Option<DeadLetterReason>,
+        pub(crate) since: Option<Timestamp>,
+        pub(crate) until: Option<Timestamp>,
+        /// Whether outdated dead letters are replayed too.
+        pub(crate) anyway: bool,
+        /// Whether replays get new delivery ids.
+        pub(crate) new_ids: bool,
+        /// Maximum items per second.
+        pub(crate) rate: i32,
+        pub(crate) items_total: i64,
+        /// Items queued for delivery.
+        pub(crate) items_done: i64,
+        /// New events that a backfill held back and then queued, to preserve order.
+        pub(crate) items_taken_up: i64,
+        /// Skipped items, by reason.
+        pub(crate) skipped: BTreeMap<String, i64>,
+        /// When the next step is due.
+        pub(crate) next_at: Timestamp,
+        /// Consecutive failed steps.
+        pub(crate) failures: i32,
+        pub(crate) last_error: Option<String>,
+        /// The process that ran the last step.
+        pub(crate) worked_by: Option<String>,
+        pub(crate) created_at: Timestamp,
+        pub(crate) updated_at: Timestamp,
+        pub(crate) ended_at: Option<Timestamp>,
     }
 }
 

@@ -3,6 +3,9 @@
 //! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
 //! validates its input, and neither prints nor depends on how it was called.
 
+#[macro_use]
+mod row_view;
+
 pub(crate) mod access;
 pub(crate) mod alerts;
 pub(crate) mod audit;

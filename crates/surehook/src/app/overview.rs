@@ -35,20 +35,22 @@ pub(crate) struct Overview {
     pub(crate) endpoints: Vec<EndpointSummary>,
 }
 
-/// The health of an endpoint.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct EndpointSummary {
-    pub(crate) endpoint_id: Uuid,
-    pub(crate) name: String,
-    pub(crate) health: EndpointHealth,
-    /// False if it is healthy or new.
-    pub(crate) needs_attention: bool,
-    pub(crate) pending: i64,
-    pub(crate) oldest_pending_at: Option<Timestamp>,
-    pub(crate) dead_letters: i64,
-    /// The latest error of a pending delivery or a dead letter, with credentials masked.
-    pub(crate) last_error: Option<String>,
-    pub(crate) last_success_at: Option<Timestamp>,
+row_view! {
+    /// The health of an endpoint.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct EndpointSummary from (endpoint: StoredEndpoint, backlog: &Backlog, health: EndpointHealth) {
+        pub(crate) endpoint_id: Uuid,
+        pub(crate) name: String,
+        pub(crate) health: EndpointHealth = health,
+        /// False if it is healthy or new.
+        pub(crate) needs_attention: bool = rank(health) < rank(EndpointHealth::Healthy),
+        pub(crate) pending: i64 = backlog.pending,
+        pub(crate) oldest_pending_at: Option<Timestamp> = backlog.oldest_pending_at,
+        pub(crate) dead_letters: i64 = backlog.dead_letters,
+        /// The latest error of a pending delivery or a dead letter, with credentials masked.
+        pub(crate) last_error: Option<String> = backlog.latest_error().map(|(_, error)| Mask::Hide.text(error)),
+        pub(crate) last_success_at: Option<Timestamp>,
+    }
 }
 
 pub(crate) async fn show(app: &App) -> Result<Overview, AppError> {
@@ -73,17 +75,7 @@ pub(crate) async fn show(app: &App) -> Result<Overview, AppError> {
 
 fn summary(endpoint: StoredEndpoint, backlog: &Backlog, now: Timestamp) -> EndpointSummary {
     let health = EndpointHealth::of(&endpoint, backlog, now);
-    EndpointSummary {
-        endpoint_id: endpoint.endpoint_id,
-        name: endpoint.name,
-        health,
-        needs_attention: rank(health) < rank(EndpointHealth::Healthy),
-        pending: backlog.pending,
-        oldest_pending_at: backlog.oldest_pending_at,
-        dead_letters: backlog.dead_letters,
-        last_error: backlog.latest_error().map(|(_, error)| Mask::Hide.text(error)),
-        last_success_at: endpoint.last_success_at,
-    }
+    EndpointSummary::new(endpoint, backlog, health)
 }
 
 fn rank(health: EndpointHealth) -> u8 {

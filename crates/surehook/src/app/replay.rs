@@ -83,24 +83,15 @@ pub(crate) struct ReplayPreview {
     pub(crate) counts: Vec<DeadLetterGroup>,
 }
 
-/// The number of dead letters with one endpoint and reason.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct DeadLetterGroup {
-    pub(crate) endpoint_id: Uuid,
-    pub(crate) endpoint_name: String,
-    #[schema(value_type = String)]
-    pub(crate) reason: DeadLetterReason,
-    pub(crate) letters: i64,
-}
-
-impl From<DeadLetterCount> for DeadLetterGroup {
-    fn from(group: DeadLetterCount) -> Self {
-        Self {
-            endpoint_id: group.endpoint_id,
-            endpoint_name: group.endpoint_name,
-            reason: group.reason,
-            letters: group.letters,
-        }
+row_view! {
+    /// The number of dead letters with one endpoint and reason.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct DeadLetterGroup from (group: DeadLetterCount) {
+        pub(crate) endpoint_id: Uuid,
+        pub(crate) endpoint_name: String,
+        #[schema(value_type = String)]
+        pub(crate) reason: DeadLetterReason,
+        pub(crate) letters: i64,
     }
 }
 

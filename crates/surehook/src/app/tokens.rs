@@ -30,26 +30,28 @@ pub(crate) struct CreateToken {
     pub(crate) expires_at: Option<Timestamp>,
 }
 
-/// A token's metadata, without its value.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct TokenView {
-    pub(crate) token_id: Uuid,
-    /// A description, which is shown as the pusher.
-    pub(crate) note: Option<String>,
-    /// Whether it has every permission.
-    pub(crate) is_admin: bool,
-    /// The repositories that it can push to and read: names, `GROUP/*` or `*`.
-    pub(crate) push: Vec<String>,
-    /// The repositories that it can only read.
-    pub(crate) read: Vec<String>,
-    pub(crate) created_at: Timestamp,
-    /// Updated at most once a minute.
-    pub(crate) last_used_at: Option<Timestamp>,
-    /// Null if it never expires.
-    pub(crate) expires_at: Option<Timestamp>,
-    pub(crate) revoked_at: Option<Timestamp>,
-    /// The database's time when this was read.
-    pub(crate) as_of: Timestamp,
+row_view! {
+    /// A token's metadata, without its value.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct TokenView from (token: Token, expires_at: Option<Timestamp>, as_of: Timestamp) {
+        pub(crate) token_id: Uuid,
+        /// A description, which is shown as the pusher.
+        pub(crate) note: Option<String>,
+        /// Whether it has every permission.
+        pub(crate) is_admin: bool,
+        /// The repositories that it can push to and read: names, `GROUP/*` or `*`.
+        pub(crate) push: Vec<String>,
+        /// The repositories that it can only read.
+        pub(crate) read: Vec<String>,
+        pub(crate) created_at: Timestamp,
+        /// Updated at most once a minute.
+        pub(crate) last_used_at: Option<Timestamp>,
+        /// Null if it never expires.
+        pub(crate) expires_at: Option<Timestamp> = expires_at,
+        pub(crate) revoked_at: Option<Timestamp>,
+        /// The database's time when this was read.
+        pub(crate) as_of: Timestamp = as_of,
+    }
 }
 
 impl TokenView {
@@ -96,7 +98,8 @@ pub(crate) async fn create(app: &App, request: CreateToken) -> Result<CreatedTok
     // The token exists by now, so a failed check must not keep it from being returned.
     let unmatched = scopes::unmatched_grants(&app.database, stored.token_id).await.unwrap_or_default();
     let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
-    Ok(CreatedToken { metadata: view(stored.created_at, stored, expires_at), token, warnings })
+    let as_of = stored.created_at;
+    Ok(CreatedToken { metadata: TokenView::new(stored, expires_at, as_of), token, warnings })
 }
 
 /// Parses a lifetime such as `90d`, or a date.
@@ -110,7 +113,7 @@ pub(crate) fn parse_expiry(text: &str, now: Timestamp) -> Result<Timestamp, AppE
 /// Lists tokens, newest first.
 pub(crate) async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenView>, AppError> {
     let (tokens, now) = (tokens::list_with_expiry(&app.database, include_revoked).await?, time::now(app).await?);
-    Ok(tokens.into_iter().map(|(token, expires_at)| view(now, token, expires_at)).collect())
+    Ok(tokens.into_iter().map(|(token, expires_at)| TokenView::new(token, expires_at, now)).collect())
 }
 
 /// Revokes a token. Idempotent.
@@ -123,11 +126,6 @@ pub(crate) async fn revoke(app: &App, token_id: Uuid) -> Result<RevokedToken, Ap
         }
     };
     app.audited("token.revoke", token_id, json!({}), change).await
-}
-
-fn view(as_of: Timestamp, token: Token, expires_at: Option<Timestamp>) -> TokenView {
-    let Token { token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at } = token;
-    TokenView { token_id, note, is_admin, push, read, created_at, last_used_at, expires_at, revoked_at, as_of }
 }
 
 impl From<TokenError> for AppError {

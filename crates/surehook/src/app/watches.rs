@@ -50,31 +50,34 @@ pub(crate) struct UnwatchDirectory {
     pub(crate) force: bool,
 }
 
-/// A watched directory.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct WatchView {
-    pub(crate) watch_id: Uuid,
-    /// The storage whose server watches it.
-    pub(crate) storage_id: Uuid,
-    /// The canonical path.
-    pub(crate) path: String,
-    /// The group that contains its repositories.
-    pub(crate) prefix: Option<String>,
-    /// Globs of relative paths that are left out.
-    pub(crate) exclude: Vec<String>,
-    /// Whether refs other than branches and tags are captured.
-    pub(crate) all_refs: bool,
-    /// The forge's base URL, as configured or detected.
-    pub(crate) url: Option<String>,
-    /// The start of each SSH clone URL.
-    pub(crate) ssh_url: Option<String>,
-    /// The number of watched repositories.
-    pub(crate) repositories: i64,
-    /// Why the directory, or a volume below it, cannot be read.
-    pub(crate) unavailable_reason: Option<String>,
-    /// Paths that cannot be watched, and send no webhooks.
-    pub(crate) skipped: Vec<SkippedPath>,
-    pub(crate) created_at: Timestamp,
+row_view! {
+    /// A watched directory.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct WatchView from (watch: Watch, repositories: Option<i64>) {
+        pub(crate) watch_id: Uuid,
+        /// The storage whose server watches it.
+        pub(crate) storage_id: Uuid,
+        /// The canonical path.
+        pub(crate) path: String = watch.path.display().to_string(),
+        /// The group that contains its repositories.
+        pub(crate) prefix: Option<String>,
+        /// Globs of relative paths that are left out.
+        pub(crate) exclude: Vec<String>,
+        /// Whether refs other than branches and tags are captured.
+        pub(crate) all_refs: bool,
+        /// The forge's base URL, as configured or detected.
+        pub(crate) url: Option<String> = watch.url.or(watch.detected_url),
+        /// The start of each SSH clone URL.
+        pub(crate) ssh_url: Option<String>,
+        /// The number of watched repositories.
+        pub(crate) repositories: i64 = repositories.unwrap_or(0),
+        /// Why the directory, or a volume below it, cannot be read.
+        pub(crate) unavailable_reason: Option<String> = watch.status.unavailable_reason,
+        /// Paths that cannot be watched, and send no webhooks.
+        pub(crate) skipped: Vec<SkippedPath> =
+            watch.status.skipped.into_iter().map(|(path, reason)| SkippedPath { path, reason }).collect(),
+        pub(crate) created_at: Timestamp,
+    }
 }
 
 /// A repository or directory that cannot be watched.
@@ -301,23 +304,4 @@ fn parse_exclusion(text: &str, root: &Path) -> Result<String, AppError> {
 
 fn unwatch_first(watch: &Watch) -> String {
     format!("First run: surehook repo unwatch {}", shell_quote(&watch.path))
-}
-
-impl WatchView {
-    fn new(watch: Watch, repositories: Option<i64>) -> Self {
-        Self {
-            watch_id: watch.watch_id,
-            storage_id: watch.storage_id,
-            path: watch.path.display().to_string(),
-            prefix: watch.prefix,
-            exclude: watch.exclude,
-            all_refs: watch.all_refs,
-            url: watch.url.or(watch.detected_url),
-            ssh_url: watch.ssh_url,
-            repositories: repositories.unwrap_or(0),
-            unavailable_reason: watch.status.unavailable_reason,
-            skipped: watch.status.skipped.into_iter().map(|(path, reason)| SkippedPath { path, reason }).collect(),
-            created_at: watch.created_at,
-        }
-    }
 }

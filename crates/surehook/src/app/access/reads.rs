@@ -13,7 +13,7 @@ use crate::app::feed::{self, Feed, FeedQuery};
 use crate::app::mask::HIDDEN;
 use crate::app::pull::{self, PullQuery, PulledEvents};
 use crate::app::search::{self, SearchQuery};
-use crate::app::{AppError, Page, PageRequest, ids, time};
+use crate::app::{AppError, Page, PageRequest, filters, ids, time};
 
 impl Caller {
     pub(crate) async fn now(&self) -> Result<Timestamp, AppError> {
@@ -39,7 +39,7 @@ impl Caller {
 
     pub(crate) async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {
         let mut detail = events::show(&self.app, id).await?;
-        if !self.can_read(&detail.event.aggregate_id) {
+        if !filters::is_visible(&self.app, &detail.event.aggregate_id) {
             return Err(events::not_found(id));
         }
         detail.endpoints.retain(|outcome| self.actor().is_admin || !outcome.deliveries.is_empty());
@@ -57,7 +57,7 @@ impl Caller {
 
     pub(crate) async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
         let DeliveryDetail { delivery, mut attempt_list } = deliveries::show(&self.app, id).await?;
-        if !self.can_read(&delivery.aggregate_id) {
+        if !filters::is_visible(&self.app, &delivery.aggregate_id) {
             return Err(deliveries::not_found(id));
         }
         attempt_list.iter_mut().for_each(|attempt| self.redact_attempt(attempt));
@@ -74,10 +74,6 @@ impl Caller {
         let mut feed = feed::attempts(&self.app, query, page).await?;
         feed.items.iter_mut().for_each(|item| self.redact_attempt(&mut item.attempt));
         Ok(feed)
-    }
-
-    fn can_read(&self, aggregate_id: &str) -> bool {
-        self.app.visible_aggregates().is_none_or(|ids| ids.iter().any(|id| id == aggregate_id))
     }
 
     fn check_repository(&self, name: Option<&str>) -> Result<(), AppError> {

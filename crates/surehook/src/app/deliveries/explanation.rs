@@ -71,34 +71,22 @@ impl From<LaneStatus> for LaneState {
     }
 }
 
-/// An open PostgreSQL transaction that has locked a lane.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct LockHolder {
-    /// Its server process. A prepared transaction has none.
-    pub(crate) pid: Option<i32>,
-    /// The identifier of a prepared transaction.
-    pub(crate) gid: Option<String>,
-    pub(crate) application_name: Option<String>,
-    pub(crate) role: Option<String>,
-    /// As in `pg_stat_activity`.
-    pub(crate) state: Option<String>,
-    /// When it began or was prepared.
-    pub(crate) since: Option<Timestamp>,
-    /// False if it is only the likeliest of several transactions.
-    pub(crate) is_certain: bool,
-}
-
-impl From<Blocker> for LockHolder {
-    fn from(blocker: Blocker) -> Self {
-        Self {
-            pid: blocker.pid,
-            gid: blocker.gid,
-            application_name: blocker.application_name,
-            role: blocker.role,
-            state: blocker.state,
-            since: blocker.since,
-            is_certain: blocker.is_certain,
-        }
+row_view! {
+    /// An open PostgreSQL transaction that has locked a lane.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct LockHolder from (blocker: Blocker) {
+        /// Its server process. A prepared transaction has none.
+        pub(crate) pid: Option<i32>,
+        /// The identifier of a prepared transaction.
+        pub(crate) gid: Option<String>,
+        pub(crate) application_name: Option<String>,
+        pub(crate) role: Option<String>,
+        /// As in `pg_stat_activity`.
+        pub(crate) state: Option<String>,
+        /// When it began or was prepared.
+        pub(crate) since: Option<Timestamp>,
+        /// False if it is only the likeliest of several transactions.
+        pub(crate) is_certain: bool,
     }
 }
 

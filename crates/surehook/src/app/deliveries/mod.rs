@@ -68,7 +68,7 @@ pub(crate) async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> 
     let rows = history::deliveries(&app.database, &selection, page.after()?, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
-    Ok(page.map(|delivery| DeliveryView::new(pushes.summary(delivery.event_id), delivery)))
+    Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes)))
 }
 
 pub(crate) async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
@@ -102,7 +102,7 @@ pub(super) fn not_found(id: Uuid) -> AppError {
 
 async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
     let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
-    Ok(DeliveryView::new(pushes.summary(delivery.event_id), delivery))
+    Ok(DeliveryView::new(delivery, &pushes))
 }
 
 fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {

@@ -6,72 +6,47 @@ use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::app::pushes::PushSummary;
+use crate::app::pushes::{PushSummary, Pushes};
 
-/// The delivery of one event to one endpoint.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct DeliveryView {
-    /// Sent as `X-Webhook-Id`, and the same in every attempt.
-    pub(crate) delivery_id: Uuid,
-    pub(crate) event_id: Uuid,
-    /// For a push, the repository's id.
-    pub(crate) aggregate_id: String,
-    /// For a push, the repository's name. Null if the event has expired.
-    pub(crate) aggregate_name: Option<String>,
-    /// Null if the event has expired.
-    pub(crate) event_type: Option<String>,
-    /// The event's name in the endpoint's format.
-    pub(crate) webhook_name: String,
-    pub(crate) endpoint_id: Uuid,
-    pub(crate) endpoint_name: String,
-    /// The endpoint's current URL.
-    pub(crate) webhook_url: String,
-    /// `pending`, `published` (delivered), `failed` (dead-lettered), `skipped` or `cancelled`.
-    #[schema(value_type = String)]
-    pub(crate) status: DeliveryStatus,
-    /// Attempts made, including those of replays.
-    pub(crate) attempts: i32,
-    pub(crate) last_error: Option<String>,
-    pub(crate) created_at: Timestamp,
-    pub(crate) published_at: Option<Timestamp>,
-    /// Set only if the delivery is first in its lane and not in flight.
-    pub(crate) next_attempt_at: Option<Timestamp>,
-    /// Whether it is first in its lane.
-    pub(crate) is_head: bool,
-    /// Whether it was replayed or redelivered.
-    pub(crate) replay: bool,
-    /// The lane: the ordered queue of one endpoint and ordering key.
-    pub(crate) lane_id: i64,
-    /// The position in the lane.
-    pub(crate) seq: i64,
-    #[serde(flatten)]
-    pub(crate) push: PushSummary,
-}
-
-impl DeliveryView {
-    pub(super) fn new(push: PushSummary, delivery: Delivery) -> Self {
-        Self {
-            delivery_id: delivery.delivery_id,
-            event_id: delivery.event_id,
-            aggregate_id: delivery.aggregate_id,
-            aggregate_name: delivery.aggregate_name,
-            event_type: delivery.event_type,
-            webhook_name: delivery.webhook_name,
-            endpoint_id: delivery.endpoint_id,
-            endpoint_name: delivery.endpoint_name,
-            webhook_url: delivery.webhook_url,
-            status: delivery.status,
-            attempts: delivery.attempts,
-            last_error: delivery.last_error,
-            created_at: delivery.created_at,
-            published_at: delivery.published_at,
-            next_attempt_at: delivery.next_attempt_at,
-            is_head: delivery.is_head,
-            replay: delivery.replay,
-            lane_id: delivery.lane_id,
-            seq: delivery.seq,
-            push,
-        }
+row_view! {
+    /// The delivery of one event to one endpoint.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct DeliveryView from (delivery: Delivery, pushes: &Pushes) {
+        /// Sent as `X-Webhook-Id`, and the same in every attempt.
+        pub(crate) delivery_id: Uuid,
+        pub(crate) event_id: Uuid,
+        /// For a push, the repository's id.
+        pub(crate) aggregate_id: String,
+        /// For a push, the repository's name. Null if the event has expired.
+        pub(crate) aggregate_name: Option<String>,
+        /// Null if the event has expired.
+        pub(crate) event_type: Option<String>,
+        /// The event's name in the endpoint's format.
+        pub(crate) webhook_name: String,
+        pub(crate) endpoint_id: Uuid,
+        pub(crate) endpoint_name: String,
+        /// The endpoint's current URL.
+        pub(crate) webhook_url: String,
+        /// `pending`, `published` (delivered), `failed` (dead-lettered), `skipped` or `cancelled`.
+        #[schema(value_type = String)]
+        pub(crate) status: DeliveryStatus,
+        /// Attempts made, including those of replays.
+        pub(crate) attempts: i32,
+        pub(crate) last_error: Option<String>,
+        pub(crate) created_at: Timestamp,
+        pub(crate) published_at: Option<Timestamp>,
+        /// Set only if the delivery is first in its lane and not in flight.
+        pub(crate) next_attempt_at: Option<Timestamp>,
+        /// Whether it is first in its lane.
+        pub(crate) is_head: bool,
+        /// Whether it was replayed or redelivered.
+        pub(crate) replay: bool,
+        /// The lane: the ordered queue of one endpoint and ordering key.
+        pub(crate) lane_id: i64,
+        /// The position in the lane.
+        pub(crate) seq: i64,
+        #[serde(flatten)]
+        pub(crate) push: PushSummary = pushes.summary(delivery.event_id),
     }
 }
 
@@ -82,42 +57,26 @@ impl DeliveryView {
     }
 }
 
-/// One attempt to send a delivery.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct AttemptView {
-    /// The attempt's number. A replay starts again at 1.
-    pub(crate) attempt: i32,
-    /// `success`, `conflict` (duplicate), `strike` (rejected), `unanswered`, `busy`, `gone` or `not_sent`.
-    pub(crate) outcome: String,
-    /// The delivery's final status, if this attempt decided it.
-    pub(crate) ends: Option<String>,
-    /// The HTTP status. Null without a response.
-    pub(crate) status_code: Option<i32>,
-    pub(crate) error: Option<String>,
-    /// The stored part of the response body, at most 16 KiB.
-    pub(crate) response_body: Option<String>,
-    pub(crate) started_at: Timestamp,
-    pub(crate) duration_ms: i32,
-    pub(crate) worker: Option<Uuid>,
-    pub(crate) lane_id: i64,
-    pub(crate) seq: i64,
-}
-
-impl From<Attempt> for AttemptView {
-    fn from(attempt: Attempt) -> Self {
-        Self {
-            attempt: attempt.attempt,
-            outcome: attempt.outcome,
-            ends: attempt.ends,
-            status_code: attempt.status_code,
-            error: attempt.error,
-            response_body: attempt.response_body,
-            started_at: attempt.started_at,
-            duration_ms: attempt.duration_ms,
-            worker: attempt.worker,
-            lane_id: attempt.lane_id,
-            seq: attempt.seq,
-        }
+row_view! {
+    /// One attempt to send a delivery.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub(crate) struct AttemptView from (attempt: Attempt) {
+        /// The attempt's number. A replay starts again at 1.
+        pub(crate) attempt: i32,
+        /// `success`, `conflict` (duplicate), `strike` (rejected), `unanswered`, `busy`, `gone` or `not_sent`.
+        pub(crate) outcome: String,
+        /// The delivery's final status, if this attempt decided it.
+        pub(crate) ends: Option<String>,
+        /// The HTTP status. Null without a response.
+        pub(crate) status_code: Option<i32>,
+        pub(crate) error: Option<String>,
+        /// The stored part of the response body, at most 16 KiB.
+        pub(crate) response_body: Option<String>,
+        pub(crate) started_at: Timestamp,
+        pub(crate) duration_ms: i32,
+        pub(crate) worker: Option<Uuid>,
+        pub(crate) lane_id: i64,
+        pub(crate) seq: i64,
     }
 }
 
