@@ -56,59 +56,59 @@ pub struct Config {
     pub stop: StopConfig,
 }
 
-/// The delivery workers.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct WorkerConfig {
-    /// Workers in this process. With 0, other processes must deliver.
-    pub count: u16,
-    /// The longest interval between polls for work, in milliseconds.
-    pub poll_ms: u64,
-    /// Whether processes notify each other of new work with LISTEN and NOTIFY. Otherwise they only poll.
-    pub notify: bool,
-    /// Lanes claimed at once from one endpoint.
-    pub lanes_per_claim: usize,
-    /// Deliveries read from a lane at a time.
-    pub deliveries_per_read: usize,
-    /// The most lanes claimed at a time, across all endpoints.
-    pub lanes_in_flight_max: usize,
-    /// The initial concurrency limit of an endpoint.
-    #[serde(rename = "initial_concurrency", alias = "window_start")]
-    pub window_start: usize,
-    /// A worker is replaced when one of its loops makes no progress for this many seconds.
-    #[serde(rename = "stall_timeout_s", alias = "still_after_s")]
-    pub still_after_s: u64,
+section! {
+    /// The delivery workers.
+    pub struct WorkerConfig {
+        /// Workers in this process. With 0, other processes must deliver.
+        pub count: u16 = 1,
+        /// The longest interval between polls for work, in milliseconds.
+        pub poll_ms: u64 = 1000,
+        /// Whether processes notify each other of new work with LISTEN and NOTIFY. Otherwise they only poll.
+        pub notify: bool = true,
+        /// Lanes claimed at once from one endpoint.
+        pub lanes_per_claim: usize = 16,
+        /// Deliveries read from a lane at a time.
+        pub deliveries_per_read: usize = 20,
+        /// The most lanes claimed at a time, across all endpoints.
+        pub lanes_in_flight_max: usize = 2048,
+        /// The initial concurrency limit of an endpoint.
+        #[serde(rename = "initial_concurrency", alias = "window_start")]
+        pub window_start: usize = 8,
+        /// A worker is replaced when one of its loops makes no progress for this many seconds.
+        #[serde(rename = "stall_timeout_s", alias = "still_after_s")]
+        pub still_after_s: u64 = 60,
+    }
 }
 
-/// Git over HTTP.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct GitConfig {
-    /// The git program: a path, or a name to look up in `PATH`. `SUREHOOK_GIT` takes precedence.
-    pub program: String,
-    /// The most concurrent clones and fetches.
-    pub fetches_max: usize,
-    /// The most concurrent pushes.
-    pub pushes_max: usize,
-    /// Largest packfile of one push, in bytes.
-    pub pack_bytes_max: u64,
-    /// How long the response to a push waits for its events to be recorded, in seconds.
-    pub hold_max_s: u64,
+section! {
+    /// Git over HTTP.
+    pub struct GitConfig {
+        /// The git program: a path, or a name to look up in `PATH`. `SUREHOOK_GIT` takes precedence.
+        pub program: String = "git".into(),
+        /// The most concurrent clones and fetches.
+        pub fetches_max: usize = 32,
+        /// The most concurrent pushes.
+        pub pushes_max: usize = 32,
+        /// Largest packfile of one push, in bytes.
+        pub pack_bytes_max: u64 = 10 * 1024 * 1024 * 1024,
+        /// How long the response to a push waits for its events to be recorded, in seconds.
+        pub hold_max_s: u64 = 20,
+    }
 }
 
-/// The database.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct DatabaseConfig {
-    /// The connection string of an external server. Empty: the embedded server.
-    pub url: Hidden,
-    /// The schema of surehook's tables and functions. Empty: the search path.
-    pub schema: String,
-    /// The most PostgreSQL connections that this process opens.
-    #[serde(rename = "connections_max", alias = "sessions_max")]
-    pub sessions_max: usize,
-    /// The kind of connection pooler in front of PostgreSQL.
-    pub pooler: PoolerKind,
+section! {
+    /// The database.
+    pub struct DatabaseConfig {
+        /// The connection string of an external server. Empty: the embedded server.
+        pub url: Hidden = Hidden::default(),
+        /// The schema of surehook's tables and functions. Empty: the search path.
+        pub schema: String = String::new(),
+        /// The most PostgreSQL connections that this process opens.
+        #[serde(rename = "connections_max", alias = "sessions_max")]
+        pub sessions_max: usize = 16,
+        /// The kind of connection pooler in front of PostgreSQL.
+        pub pooler: PoolerKind = PoolerKind::None,
+    }
 }
 
 /// The kind of connection pooler in front of PostgreSQL.
@@ -130,44 +130,44 @@ impl From<PoolerKind> for Pooler {
     }
 }
 
-/// The periodic scan for ref updates that no push reported.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ScanConfig {
-    /// The interval between scans, in seconds.
-    pub every_s: u64,
+section! {
+    /// The periodic scan for ref updates that no push reported.
+    pub struct ScanConfig {
+        /// The interval between scans, in seconds.
+        pub every_s: u64 = 60,
+    }
 }
 
-/// Polling of followed repositories.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct FollowConfig {
-    /// The most concurrent polls, including their fetches.
-    pub polls_max: usize,
-    /// Alert when a remote has been unreachable for this many seconds.
-    pub alert_after_s: u64,
+section! {
+    /// Polling of followed repositories.
+    pub struct FollowConfig {
+        /// The most concurrent polls, including their fetches.
+        pub polls_max: usize = 16,
+        /// Alert when a remote has been unreachable for this many seconds.
+        pub alert_after_s: u64 = 300,
+    }
 }
 
-/// Maintenance of hosted repositories.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct MaintenanceConfig {
-    /// The interval between checks of a repository, in seconds.
-    pub every_s: u64,
-    /// Loose refs are packed above this number.
-    pub loose_refs_max: usize,
-    /// Packs are combined above this number.
-    pub packs_max: usize,
-    /// Loose objects are packed above this number.
-    pub loose_objects_max: usize,
-    /// The interval between full repacks of a repository that has changed, in days.
-    #[serde(rename = "full_repack_days", alias = "whole_every_days")]
-    pub whole_every_days: u16,
-    /// How long unreachable objects are kept, in days.
-    pub unreachable_days: u16,
-    /// How long captured reflog entries are kept, in days.
-    #[serde(rename = "reflog_days", alias = "log_days")]
-    pub log_days: u16,
+section! {
+    /// Maintenance of hosted repositories.
+    pub struct MaintenanceConfig {
+        /// The interval between checks of a repository, in seconds.
+        pub every_s: u64 = 60,
+        /// Loose refs are packed above this number.
+        pub loose_refs_max: usize = 1000,
+        /// Packs are combined above this number.
+        pub packs_max: usize = 50,
+        /// Loose objects are packed above this number.
+        pub loose_objects_max: usize = 6700,
+        /// The interval between full repacks of a repository that has changed, in days.
+        #[serde(rename = "full_repack_days", alias = "whole_every_days")]
+        pub whole_every_days: u16 = 7,
+        /// How long unreachable objects are kept, in days.
+        pub unreachable_days: u16 = 14,
+        /// How long captured reflog entries are kept, in days.
+        #[serde(rename = "reflog_days", alias = "log_days")]
+        pub log_days: u16 = 30,
+    }
 }
 
 /// Retention of finished events and deliveries.
@@ -182,88 +182,29 @@ pub struct RetentionConfig {
     pub every_s: u64,
 }
 
-/// Alert thresholds.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct AlertsConfig {
-    /// The interval between checks, in seconds.
-    pub every_s: u64,
-    /// Alert when a delivery has been pending for this many seconds.
-    pub oldest_pending_s: u32,
-    /// Alert when a worker has been stalled or lost for this many seconds.
-    pub worker_stuck_s: u32,
-    /// Resolve a drift alert after this many seconds without further drift.
-    pub drift_quiet_s: u32,
-    /// Alert kinds that are recorded but not sent.
-    pub mute: Vec<String>,
-    /// The URL of the runbook that alerts link to. If empty, they name the section of the manual.
-    pub runbook_url: String,
-}
-
-/// Graceful shutdown.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct StopConfig {
-    /// How long requests and pushes in flight may take to finish, in seconds.
-    pub grace_s: u64,
-}
-
-impl Default for WorkerConfig {
-    fn default() -> Self {
-        Self {
-            count: 1,
-            poll_ms: 1000,
-            lanes_per_claim: 16,
-            deliveries_per_read: 20,
-            lanes_in_flight_max: 2048,
-            window_start: 8,
-            still_after_s: 60,
-            notify: true,
-        }
+section! {
+    /// Alert thresholds.
+    pub struct AlertsConfig {
+        /// The interval between checks, in seconds.
+        pub every_s: u64 = 5,
+        /// Alert when a delivery has been pending for this many seconds.
+        pub oldest_pending_s: u32 = 900,
+        /// Alert when a worker has been stalled or lost for this many seconds.
+        pub worker_stuck_s: u32 = 60,
+        /// Resolve a drift alert after this many seconds without further drift.
+        pub drift_quiet_s: u32 = 3600,
+        /// Alert kinds that are recorded but not sent.
+        pub mute: Vec<String> = Vec::new(),
+        /// The URL of the runbook that alerts link to. If empty, they name the section of the manual.
+        pub runbook_url: String = String::new(),
     }
 }
 
-impl Default for GitConfig {
-    fn default() -> Self {
-        Self {
-            program: "git".into(),
-            fetches_max: 32,
-            pushes_max: 32,
-            pack_bytes_max: 10 * 1024 * 1024 * 1024,
-            hold_max_s: 20,
-        }
-    }
-}
-
-impl Default for DatabaseConfig {
-    fn default() -> Self {
-        Self { url: Hidden::default(), schema: String::new(), sessions_max: 16, pooler: PoolerKind::None }
-    }
-}
-
-impl Default for ScanConfig {
-    fn default() -> Self {
-        Self { every_s: 60 }
-    }
-}
-
-impl Default for FollowConfig {
-    fn default() -> Self {
-        Self { polls_max: 16, alert_after_s: 300 }
-    }
-}
-
-impl Default for MaintenanceConfig {
-    fn default() -> Self {
-        Self {
-            every_s: 60,
-            loose_refs_max: 1000,
-            packs_max: 50,
-            loose_objects_max: 6700,
-            whole_every_days: 7,
-            unreachable_days: 14,
-            log_days: 30,
-        }
+section! {
+    /// Graceful shutdown.
+    pub struct StopConfig {
+        /// How long requests and pushes in flight may take to finish, in seconds.
+        pub grace_s: u64 = 20,
     }
 }
 
@@ -271,25 +212,6 @@ impl Default for RetentionConfig {
     fn default() -> Self {
         let RetentionSettings { published_days, attempt_bodies_days, every } = RetentionSettings::default();
         Self { published_days, attempt_bodies_days, every_s: every.as_secs() }
-    }
-}
-
-impl Default for AlertsConfig {
-    fn default() -> Self {
-        Self {
-            every_s: 5,
-            oldest_pending_s: 900,
-            worker_stuck_s: 60,
-            drift_quiet_s: 3600,
-            mute: Vec::new(),
-            runbook_url: String::new(),
-        }
-    }
-}
-
-impl Default for StopConfig {
-    fn default() -> Self {
-        Self { grace_s: 20 }
     }
 }
 

@@ -2,6 +2,25 @@
 //! command-line options read the environment.
 #![expect(clippy::disallowed_methods, reason = "only this module reads the environment")]
 
+/// Defines a section of the configuration file, with each key's default after its type.
+macro_rules! section {
+    (
+        $(#[$meta:meta])*
+        pub struct $name:ident { $($(#[$key_meta:meta])* pub $key:ident: $type:ty = $default:expr,)+ }
+    ) => {
+        $(#[$meta])*
+        #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+        #[serde(default, deny_unknown_fields)]
+        pub struct $name { $($(#[$key_meta])* pub $key: $type,)+ }
+
+        impl Default for $name {
+            fn default() -> Self {
+                Self { $($key: $default,)+ }
+            }
+        }
+    };
+}
+
 pub(crate) mod document;
 pub mod file;
 pub(crate) mod input;

@@ -12,32 +12,32 @@ pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
 pub(crate) const DEFAULT_CONNECTIONS_MAX: usize = 1024;
 const CONNECTIONS_MIN: usize = 16;
 
-/// The listener for Git, the API and the dashboard.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct HttpConfig {
-    /// The address of `serve`. Workers and the receiver do not use it.
-    pub listen: String,
-    /// A PEM certificate chain, leaf first. Empty: plain HTTP.
-    pub tls_cert_file: String,
-    /// Its PEM private key.
-    pub tls_key_file: String,
-    /// The most open connections.
-    pub connections_max: usize,
-    /// Authentication failures per client and minute after which further ones get 429. With 0 they all get 401.
-    pub auth_failures_per_minute: u32,
-    /// Addresses or ranges of the reverse proxies whose `X-Forwarded-For` header identifies the client.
-    pub trusted_proxies: Vec<String>,
+section! {
+    /// The listener for Git, the API and the dashboard.
+    pub struct HttpConfig {
+        /// The address of `serve`. Workers and the receiver do not use it.
+        pub listen: String = DEFAULT_LISTEN.into(),
+        /// A PEM certificate chain, leaf first. Empty: plain HTTP.
+        pub tls_cert_file: String = String::new(),
+        /// Its PEM private key.
+        pub tls_key_file: String = String::new(),
+        /// The most open connections.
+        pub connections_max: usize = DEFAULT_CONNECTIONS_MAX,
+        /// Authentication failures per client and minute after which further ones get 429. With 0 they all get 401.
+        pub auth_failures_per_minute: u32 = 60,
+        /// Addresses or ranges of the reverse proxies whose `X-Forwarded-For` header identifies the client.
+        pub trusted_proxies: Vec<String> = Vec::new(),
+    }
 }
 
-/// Prometheus metrics.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct MetricsConfig {
-    /// Serves `/metrics` only on this address. Empty: on the main listener.
-    pub listen: String,
-    /// The most endpoints that get their own series.
-    pub endpoints_max: u16,
+section! {
+    /// Prometheus metrics.
+    pub struct MetricsConfig {
+        /// Serves `/metrics` only on this address. Empty: on the main listener.
+        pub listen: String = String::new(),
+        /// The most endpoints that get their own series.
+        pub endpoints_max: u16 = 100,
+    }
 }
 
 /// Outgoing webhook connections.
@@ -48,25 +48,6 @@ pub struct OutboundConfig {
     pub proxy: Hidden,
     /// Domains, addresses and ranges that are reached directly.
     pub no_proxy: Vec<String>,
-}
-
-impl Default for HttpConfig {
-    fn default() -> Self {
-        Self {
-            listen: DEFAULT_LISTEN.into(),
-            tls_cert_file: String::new(),
-            tls_key_file: String::new(),
-            connections_max: DEFAULT_CONNECTIONS_MAX,
-            auth_failures_per_minute: 60,
-            trusted_proxies: Vec::new(),
-        }
-    }
-}
-
-impl Default for MetricsConfig {
-    fn default() -> Self {
-        Self { listen: String::new(), endpoints_max: 100 }
-    }
 }
 
 impl HttpConfig {

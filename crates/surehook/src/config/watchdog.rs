@@ -14,32 +14,32 @@ use crate::model::alert::PAGERDUTY_URL;
 const ROUTING_KEY_CHARS: usize = 32;
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The watchdog's destination and thresholds. It is disabled unless `url` or a secret is set.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct WatchdogConfig {
-    /// The URL that alerts are sent to. The `pagerduty` format defaults to PagerDuty's Events API.
-    pub url: String,
-    /// `native` (a signed webhook) or `pagerduty`.
-    pub format: String,
-    /// The signing secret, or the PagerDuty routing key.
-    pub secret: Hidden,
-    /// A file to read the secret from.
-    pub secret_file: String,
-    /// Allows a loopback or private address.
-    pub allow_private: bool,
-    /// The name of this process in alerts and deduplication keys; the host name by default. Watchdogs on the same host
-    /// need different names.
-    pub name: String,
-    /// The interval between checks, in seconds.
-    pub every_s: u64,
-    /// Alert when the database has been unavailable for this many seconds.
-    #[serde(rename = "database_unavailable_s", alias = "database_away_s")]
-    pub database_away_s: u64,
-    /// Alert when a loop has been stalled for this many seconds.
-    pub worker_stuck_s: u64,
-    /// Alert when a delivery has been pending for this many seconds.
-    pub oldest_pending_s: u32,
+section! {
+    /// The watchdog's destination and thresholds. It is disabled unless `url` or a secret is set.
+    pub struct WatchdogConfig {
+        /// The URL that alerts are sent to. The `pagerduty` format defaults to PagerDuty's Events API.
+        pub url: String = String::new(),
+        /// `native` (a signed webhook) or `pagerduty`.
+        pub format: String = "native".into(),
+        /// The signing secret, or the PagerDuty routing key.
+        pub secret: Hidden = Hidden::default(),
+        /// A file to read the secret from.
+        pub secret_file: String = String::new(),
+        /// Allows a loopback or private address.
+        pub allow_private: bool = false,
+        /// The name of this process in alerts and deduplication keys; the host name by default. Watchdogs on the
+        /// same host need different names.
+        pub name: String = String::new(),
+        /// The interval between checks, in seconds.
+        pub every_s: u64 = 5,
+        /// Alert when the database has been unavailable for this many seconds.
+        #[serde(rename = "database_unavailable_s", alias = "database_away_s")]
+        pub database_away_s: u64 = 30,
+        /// Alert when a loop has been stalled for this many seconds.
+        pub worker_stuck_s: u64 = 60,
+        /// Alert when a delivery has been pending for this many seconds.
+        pub oldest_pending_s: u32 = 3600,
+    }
 }
 
 /// A string that `Debug` output omits.
@@ -50,23 +50,6 @@ pub struct Hidden(pub(crate) String);
 impl std::fmt::Debug for Hidden {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(if self.0.is_empty() { "none" } else { "hidden" })
-    }
-}
-
-impl Default for WatchdogConfig {
-    fn default() -> Self {
-        Self {
-            url: String::new(),
-            format: "native".into(),
-            secret: Hidden::default(),
-            secret_file: String::new(),
-            allow_private: false,
-            name: String::new(),
-            every_s: 5,
-            database_away_s: 30,
-            worker_stuck_s: 60,
-            oldest_pending_s: 3600,
-        }
     }
 }
 
