@@ -3,7 +3,7 @@
 use prometheus::{Encoder as _, IntGaugeVec, Opts, Registry, TextEncoder};
 use surehook_outbox::store::endpoint_gauges::EndpointGauges;
 
-use super::metrics::append_gauges;
+use super::family::append_gauges;
 
 /// Appends the gauges to a metrics page, with the number of endpoints that have none.
 pub(crate) fn append_to(

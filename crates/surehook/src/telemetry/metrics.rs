@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use prometheus::core::{AtomicF64, AtomicI64};
 use prometheus::{
-    Encoder, Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, TextEncoder,
+    Encoder, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
 };
 use surehook_outbox::Liveness;
 use surehook_outbox::store::jobs::JobKind;
@@ -14,7 +14,8 @@ use surehook_outbox::store::maintenance::{Bloat, Gauges};
 use surehook_outbox::worker::ObservedAttempt;
 use surehook_outbox::worker::notifications::ListenerState;
 
-use super::remotes::{PollResult, poll_counter};
+use super::family::{counter_vec, gauge_vec, register, set_gauges};
+use super::remotes::PollResult;
 use crate::model::maintenance::{Ended, Task};
 
 /// Frequently updated tables, whose dead rows are reported.
@@ -82,74 +83,60 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Creates the counters at zero. Loop ages are read from `pulse`.
+    /// Creates the counters at zero. Loop ages are read from `liveness`.
     pub fn new(liveness: Liveness) -> Result<Self, prometheus::Error> {
-        let attempts = IntCounterVec::new(
-            Opts::new("surehook_attempts_total", "Delivery attempts by this process, by outcome."),
-            &["outcome"],
-        )?;
-        // A series must start at zero for `rate()` to see its first increment.
-        for outcome in ["success", "conflict", "strike", "unanswered", "busy", "gone"] {
-            attempts.with_label_values(&[outcome]);
-        }
-        let durations = Histogram::with_opts(
-            HistogramOpts::new("surehook_attempt_duration_seconds", "Duration of delivery attempts by this process.")
-                .buckets(DURATION_BUCKETS_S.to_vec()),
-        )?;
-        let maintenance = IntCounterVec::new(
-            Opts::new("surehook_upkeep_total", "Repository maintenance tasks, by task and result."),
-            &["task", "ended"],
-        )?;
-        for (task, ended) in Task::ALL.iter().flat_map(|task| Ended::ALL.map(|ended| (*task, ended))) {
-            maintenance.with_label_values(&[task.as_str(), ended.as_str()]);
-        }
-        let restarts = IntCounterVec::new(
-            Opts::new("surehook_loop_restarts_total", "Restarts of failed background loops."),
-            &["loop"],
-        )?;
-        for name in LOOP_NAMES {
-            restarts.with_label_values(&[name]);
-        }
+        let registry = Registry::new();
+        let counter = |name: &str, help: &str| register(&registry, IntCounter::new(name, help)?);
+        let counters = |name: &str, help: &str, labels: &[&str]| counter_vec(&registry, name, help, labels);
+        let build = gauge_vec(&registry, "surehook_build_info", "The running version; always 1.", &["version"])?;
+        build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        let durations =
+            HistogramOpts::new("surehook_attempt_duration_seconds", "Duration of delivery attempts by this process.");
         let listening =
             IntGauge::new("surehook_listening", "1 if the LISTEN connection is up; 0 if this process only polls.")?;
-        let reconnects =
-            IntCounter::new("surehook_listener_reconnects_total", "Reconnections of the LISTEN connection.")?;
-        let build = IntGaugeVec::new(Opts::new("surehook_build_info", "The running version; always 1."), &["version"])?;
-        build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
-        let job_items = IntCounterVec::new(
-            Opts::new("surehook_job_items_total", "Job items processed, by job kind and result."),
-            &["kind", "ended"],
-        )?;
-        for (kind, ended) in JobKind::WORDS.iter().flat_map(|kind| ["done", "skipped"].map(|ended| (*kind, ended))) {
-            job_items.with_label_values(&[kind, ended]);
-        }
-        let polls = poll_counter()?;
-        let auth_failures = IntCounter::new("surehook_auth_failures_total", "Requests with invalid credentials.")?;
-        let registry = Registry::new();
-        registry.register(Box::new(auth_failures.clone()))?;
-        registry.register(Box::new(polls.clone()))?;
-        registry.register(Box::new(restarts.clone()))?;
-        registry.register(Box::new(listening.clone()))?;
-        registry.register(Box::new(reconnects.clone()))?;
-        registry.register(Box::new(job_items.clone()))?;
-        registry.register(Box::new(build))?;
-        registry.register(Box::new(maintenance.clone()))?;
-        registry.register(Box::new(attempts.clone()))?;
-        registry.register(Box::new(durations.clone()))?;
-        Ok(Self {
-            registry,
-            attempts,
-            durations,
-            maintenance,
-            job_items,
-            polls,
-            restarts,
-            listening,
-            reconnects,
-            auth_failures,
+        let metrics = Self {
+            attempts: counters(
+                "surehook_attempts_total",
+                "Delivery attempts by this process, by outcome.",
+                &["outcome"],
+            )?,
+            durations: register(&registry, Histogram::with_opts(durations.buckets(DURATION_BUCKETS_S.to_vec()))?)?,
+            maintenance: counters(
+                "surehook_upkeep_total",
+                "Repository maintenance tasks, by task and result.",
+                &["task", "ended"],
+            )?,
+            job_items: counters(
+                "surehook_job_items_total",
+                "Job items processed, by job kind and result.",
+                &["kind", "ended"],
+            )?,
+            polls: counters("surehook_remote_polls_total", "Polls of followed repositories, by result.", &["result"])?,
+            restarts: counters("surehook_loop_restarts_total", "Restarts of failed background loops.", &["loop"])?,
+            listening: register(&registry, listening)?,
+            reconnects: counter("surehook_listener_reconnects_total", "Reconnections of the LISTEN connection.")?,
+            auth_failures: counter("surehook_auth_failures_total", "Requests with invalid credentials.")?,
             liveness,
             watchdog: Counts::default(),
-        })
+            registry,
+        };
+        // A series must start at zero for `rate()` to see its first increment.
+        for outcome in ["success", "conflict", "strike", "unanswered", "busy", "gone"] {
+            metrics.attempts.with_label_values(&[outcome]);
+        }
+        for (task, ended) in Task::ALL.iter().flat_map(|task| Ended::ALL.map(|ended| (*task, ended))) {
+            metrics.maintenance.with_label_values(&[task.as_str(), ended.as_str()]);
+        }
+        for name in LOOP_NAMES {
+            metrics.restarts.with_label_values(&[name]);
+        }
+        for (kind, ended) in JobKind::WORDS.iter().flat_map(|kind| ["done", "skipped"].map(|ended| (*kind, ended))) {
+            metrics.job_items.with_label_values(&[kind, ended]);
+        }
+        for result in <PollResult as strum::VariantNames>::VARIANTS {
+            metrics.polls.with_label_values(&[result]);
+        }
+        Ok(metrics)
     }
 
     /// Counts an attempt.
@@ -222,11 +209,7 @@ impl Metrics {
             ("surehook_outbox_lanes_due", "Lanes of active endpoints that are due but unclaimed.", gauges.lanes_due),
             ("surehook_outbox_lanes_blocked", "Lanes blocked by a dead letter.", gauges.lanes_blocked),
         ];
-        for (name, help, value) in integers {
-            let gauge = IntGauge::new(name, help)?;
-            gauge.set(value);
-            now.register(Box::new(gauge))?;
-        }
+        set_gauges::<AtomicI64>(&now, &integers)?;
         let seconds = [
             (
                 "surehook_outbox_oldest_pending_age_seconds",
@@ -243,70 +226,40 @@ impl Metrics {
                 "Age of the oldest open transaction in the database; 0 if there is none.",
                 bloat.oldest_transaction_s,
             ),
+            (
+                "surehook_retention_lag_seconds",
+                "How long the oldest droppable partition is overdue; 0 if there is none.",
+                retention.lag_s,
+            ),
         ];
-        for (name, help, value) in seconds {
-            let gauge = Gauge::new(name, help)?;
-            gauge.set(value);
-            now.register(Box::new(gauge))?;
-        }
-        let dead = Opts::new("surehook_database_dead_rows", "Dead rows awaiting vacuum, by table.");
-        let dead = IntGaugeVec::new(dead, &["table"])?;
+        set_gauges::<AtomicF64>(&now, &seconds)?;
+        let dead = gauge_vec(&now, "surehook_database_dead_rows", "Dead rows awaiting vacuum, by table.", &["table"])?;
         for (table, rows) in &bloat.dead_rows {
             dead.with_label_values(&[table]).set(*rows);
         }
-        now.register(Box::new(dead))?;
         let ages = Opts::new("surehook_loop_age_seconds", "Time since a background loop last made progress.");
-        let ages = GaugeVec::new(ages, &["loop"])?;
+        let ages = register(&now, GaugeVec::new(ages, &["loop"])?)?;
         for age in self.liveness.ages() {
             ages.with_label_values(&[age.name]).set(age.age.as_secs_f64());
         }
-        now.register(Box::new(ages))?;
-        let messages = IntCounterVec::new(
-            Opts::new("surehook_watchdog_messages_total", "Watchdog messages, by result."),
-            &["result"],
-        )?;
+        let messages =
+            counter_vec(&now, "surehook_watchdog_messages_total", "Watchdog messages, by result.", &["result"])?;
         for (result, count) in [("accepted", &self.watchdog.accepted), ("failed", &self.watchdog.failed)] {
             messages.with_label_values(&[result]).inc_by(count.load(Ordering::Relaxed));
         }
-        now.register(Box::new(messages))?;
-        let alerts = IntGaugeVec::new(Opts::new("surehook_alerts_open", "Open alerts, by kind."), &["kind"])?;
+        let alerts = gauge_vec(&now, "surehook_alerts_open", "Open alerts, by kind.", &["kind"])?;
         for (kind, count) in alerts_open {
             alerts.with_label_values(&[kind]).set(*count);
         }
-        now.register(Box::new(alerts))?;
-        let lag = Gauge::new(
-            "surehook_retention_lag_seconds",
-            "How long the oldest droppable partition is overdue; 0 if there is none.",
-        )?;
-        lag.set(retention.lag_s);
-        now.register(Box::new(lag))?;
-        let held = IntGaugeVec::new(
-            Opts::new(
-                "surehook_retention_held_weeks",
-                "Expired weekly partitions that are kept, by reason and endpoint.",
-            ),
-            &["why", "endpoint"],
-        )?;
-        for (why, endpoint, weeks) in &retention.held {
-            held.with_label_values(&[why, endpoint]).set(*weeks);
+        let help = "Expired weekly partitions that are kept, by reason and endpoint.";
+        let held = gauge_vec(&now, "surehook_retention_held_weeks", help, &["why", "endpoint"])?;
+        for (reason, endpoint, partitions) in &retention.held {
+            held.with_label_values(&[reason, endpoint]).set(*partitions);
         }
-        now.register(Box::new(held))?;
         let mut families = now.gather();
         families.extend(self.registry.gather());
         let mut text = Vec::new();
         TextEncoder::new().encode(&families, &mut text)?;
         Ok(text)
     }
-}
-
-/// Appends gauges, given by name, help and value, to a metrics page.
-pub(super) fn append_gauges(mut page: Vec<u8>, gauges: &[(&str, &str, i64)]) -> Result<Vec<u8>, prometheus::Error> {
-    let registry = Registry::new();
-    for &(name, help, value) in gauges {
-        let gauge = IntGauge::new(name, help)?;
-        gauge.set(value);
-        registry.register(Box::new(gauge))?;
-    }
-    TextEncoder::new().encode(&registry.gather(), &mut page)?;
-    Ok(page)
 }

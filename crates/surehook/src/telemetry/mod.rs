@@ -1,6 +1,7 @@
 //! Logs and metrics.
 
 pub(crate) mod endpoints;
+mod family;
 pub mod logs;
 pub mod metrics;
 pub(crate) mod remotes;

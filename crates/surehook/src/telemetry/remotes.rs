@@ -1,8 +1,6 @@
 //! The metrics of followed repositories.
 
-use prometheus::{IntCounterVec, Opts};
-
-use super::metrics::append_gauges;
+use super::family::append_gauges;
 
 /// Totals over all followed repositories.
 pub(crate) struct RemoteGauges {
@@ -33,13 +31,4 @@ pub(crate) enum PollResult {
     Unchanged,
     Changed,
     Failed,
-}
-
-pub(super) fn poll_counter() -> Result<IntCounterVec, prometheus::Error> {
-    let options = Opts::new("surehook_remote_polls_total", "Polls of followed repositories, by result.");
-    let polls = IntCounterVec::new(options, &["result"])?;
-    for result in <PollResult as strum::VariantNames>::VARIANTS {
-        polls.with_label_values(&[result]);
-    }
-    Ok(polls)
 }

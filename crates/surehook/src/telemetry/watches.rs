@@ -1,6 +1,6 @@
 //! The gauges of watched directories.
 
-use super::metrics::append_gauges;
+use super::family::append_gauges;
 
 /// Totals over all watched directories.
 pub(crate) struct WatchGauges {
