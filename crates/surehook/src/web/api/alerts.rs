@@ -2,18 +2,13 @@
 
 use serde::Deserialize;
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::extract::{Admin, Paged, Path};
 use super::{Reply, ok};
 use crate::app::Page;
 use crate::app::alerts::{self, AlertView};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show))
-}
+define_routes!(list, show);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

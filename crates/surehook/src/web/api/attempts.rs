@@ -1,17 +1,11 @@
 //! `/attempts`: the live feed of delivery attempts.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
 use super::extract::Paged;
 use super::{Reply, ok};
 use crate::app::Caller;
 use crate::app::feed::{Feed, FeedQuery};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(list))
-}
+define_routes!(list);
 
 /// Poll for new attempts
 ///

@@ -1,7 +1,5 @@
 //! `/dead-letters`: deliveries that are no longer retried.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
@@ -11,19 +9,8 @@ use crate::app::causes::{self, CauseGroup};
 use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
 use crate::app::jobs::StartedJob;
 use crate::app::replay::{self, BulkReplay, QueuedReplay, ReplayOptions, ReplayPreview};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(list_causes))
-        .routes(routes!(show))
-        .routes(routes!(replay_one))
-        .routes(routes!(dismiss_one))
-        .routes(routes!(replay_many))
-        .routes(routes!(preview_replay))
-        .routes(routes!(dismiss_many))
-}
+define_routes!(list, list_causes, show, replay_one, dismiss_one, replay_many, preview_replay, dismiss_many);
 
 /// List dead letters, most recently failed first
 #[utoipa::path(get, path = "/dead-letters", params(Paged<DeadLetterQuery>),

@@ -2,8 +2,6 @@
 
 use serde::Deserialize;
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path};
@@ -11,17 +9,8 @@ use super::{Reply, ok};
 use crate::app::deliveries::{self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use crate::app::replay::{self, QueuedRedelivery, ReplayOptions};
 use crate::app::{Caller, Page};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(show))
-        .routes(routes!(explain))
-        .routes(routes!(retry))
-        .routes(routes!(skip))
-        .routes(routes!(redeliver))
-}
+define_routes!(list, show, explain, retry, skip, redeliver);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,8 +2,6 @@
 
 use serde::Deserialize;
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::reply::mask;
@@ -15,22 +13,20 @@ use crate::app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView,
     RemovedEndpoint, SavedEndpoint,
 };
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(create))
-        .routes(routes!(show))
-        .routes(routes!(update))
-        .routes(routes!(remove))
-        .routes(routes!(pause))
-        .routes(routes!(resume))
-        .routes(routes!(rotate_secret))
-        .routes(routes!(send_test))
-        .routes(routes!(start_backfill))
-        .routes(routes!(preview_backfill))
-}
+define_routes!(
+    list,
+    create,
+    show,
+    update,
+    remove,
+    pause,
+    resume,
+    rotate_secret,
+    send_test,
+    start_backfill,
+    preview_backfill
+);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,8 +1,6 @@
 //! `/events`: reads and publishes events.
 
 use axum::http::{HeaderMap, HeaderValue};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, Paged, Path, Query};
@@ -11,15 +9,8 @@ use crate::app::events::{EventDetail, EventQuery, EventView};
 use crate::app::publish::{PublishEvent, PublishedEvent};
 use crate::app::pull::{PullQuery, PulledEvents};
 use crate::app::{Caller, Page};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(show))
-        .routes(routes!(pull_events))
-        .routes(routes!(publish))
-}
+define_routes!(list, show, pull_events, publish);
 
 /// List events, newest first
 ///

@@ -3,8 +3,6 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::Path;
@@ -12,11 +10,8 @@ use super::{Reply, ok};
 use crate::app::Caller;
 use crate::app::access::Actor;
 use crate::app::ids::Kind;
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(show)).routes(routes!(resolve))
-}
+define_routes!(show, resolve);
 
 /// The caller and the server.
 #[derive(Serialize, Deserialize, ToSchema)]

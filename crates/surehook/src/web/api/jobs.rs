@@ -1,18 +1,13 @@
 //! `/jobs`: bulk replays and backfills.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path};
 use super::{Reply, ok};
 use crate::app::Page;
 use crate::app::jobs::{self, JobQuery, JobView};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(show)).routes(routes!(cancel)).routes(routes!(resume))
-}
+define_routes!(list, show, cancel, resume);
 
 /// List jobs, newest first
 #[utoipa::path(get, path = "/jobs", params(Paged<JobQuery>), responses((status = 200, body = Page<JobView>)))]

@@ -2,6 +2,15 @@
 //!
 //! The OpenAPI document is generated from the same routes. No route accepts a path on the server's file system.
 
+/// Defines a module's `routes()` from its handlers, each of which has a `#[utoipa::path]`.
+macro_rules! define_routes {
+    ($($handler:ident),+ $(,)?) => {
+        pub(super) fn routes() -> utoipa_axum::router::OpenApiRouter<super::WebState> {
+            utoipa_axum::router::OpenApiRouter::new()$(.routes(utoipa_axum::routes!($handler)))+
+        }
+    };
+}
+
 mod alerts;
 mod attempts;
 mod audit;

@@ -1,8 +1,5 @@
 //! `/remotes`: followed repositories.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::{Created, Reply, created, ok};
 use crate::app::remotes::{
@@ -10,17 +7,8 @@ use crate::app::remotes::{
 };
 use crate::app::repositories::RepositoryDetails;
 use crate::app::{Page, WithWarnings};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(follow))
-        .routes(routes!(show))
-        .routes(routes!(update))
-        .routes(routes!(fetch))
-        .routes(routes!(unfollow))
-}
+define_routes!(list, follow, show, update, fetch, unfollow);
 
 /// List followed repositories by name
 #[utoipa::path(get, path = "/remotes", params(Paged<RemoteQuery>), responses((status = 200, body = Page<RemoteView>)))]

@@ -4,8 +4,6 @@ use std::cmp::Reverse;
 
 use serde::Deserialize;
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::{Created, Reply, created, ok};
@@ -17,22 +15,8 @@ use crate::app::repositories::{
     self, CreateRepository, RepositoryDetails, RepositorySummary, TrashedRepository, UpdateRepository,
 };
 use crate::app::{Page, WithWarnings};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new()
-        .routes(routes!(list))
-        .routes(routes!(create))
-        .routes(routes!(show))
-        .routes(routes!(update))
-        .routes(routes!(delete))
-        .routes(routes!(preview_deletion))
-        .routes(routes!(rename))
-        .routes(routes!(confirm))
-        .routes(routes!(detach))
-        .routes(routes!(list_deleted))
-        .routes(routes!(restore))
-}
+define_routes!(list, create, show, update, delete, preview_deletion, rename, confirm, detach, list_deleted, restore);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,18 +1,12 @@
 //! `/search`: finds events.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
 use super::extract::Paged;
 use super::{Reply, ok};
 use crate::app::events::EventView;
 use crate::app::search::SearchQuery;
 use crate::app::{Caller, Page};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(events))
-}
+define_routes!(events);
 
 /// Find events by commit, branch, tag or id
 ///

@@ -1,17 +1,11 @@
 //! `/overview` and `/statistics`: the current state and the recent history.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
 use super::extract::{Admin, Query};
 use super::{Reply, ok};
 use crate::app::overview::{self, Overview};
 use crate::app::statistics::{self, Statistics, StatisticsQuery};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(summarize)).routes(routes!(show))
-}
+define_routes!(summarize, show);
 
 /// Show the open alerts, the backlog and each endpoint's health
 #[utoipa::path(get, path = "/overview", responses((status = 200, body = Overview)))]

@@ -4,19 +4,14 @@ use std::cmp::Reverse;
 
 use serde::Deserialize;
 use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
 use super::{Created, Reply, created, ok};
 use crate::app::Page;
 use crate::app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(create)).routes(routes!(revoke))
-}
+define_routes!(list, create, revoke);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -1,18 +1,13 @@
 //! `/watches`: watched directories. Only the local CLI adds one, because that names a path on the server.
 
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use uuid::Uuid;
 
 use super::extract::{Admin, NoFilter, Paged, Path, Query};
 use super::{Reply, ok};
 use crate::app::watches::{self, UnwatchDirectory, UnwatchedDirectory, WatchView};
 use crate::app::{Page, WithWarnings};
-use crate::web::WebState;
 
-pub(super) fn routes() -> OpenApiRouter<WebState> {
-    OpenApiRouter::new().routes(routes!(list)).routes(routes!(delete))
-}
+define_routes!(list, delete);
 
 /// List watched directories
 #[utoipa::path(get, path = "/watches", params(Paged<NoFilter>), responses((status = 200, body = Page<WatchView>)))]
