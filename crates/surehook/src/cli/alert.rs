@@ -1,11 +1,9 @@
 //! `surehook alert`: lists and shows alerts.
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
 
 use super::client::with_client;
-use super::output::{Out, cell, properties, table, when, when_or};
+use super::output::{Out, cell, properties, when, when_or};
 use super::{CliError, Globals};
 use crate::app::alerts::AlertView;
 use crate::app::{Page, PageRequest};
@@ -36,7 +34,7 @@ pub enum AlertCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         AlertCommand::List { all, limit, cursor } => {
             print_list(&client.list_alerts(all, PageRequest { limit, cursor }).await?, all, out)
@@ -46,23 +44,18 @@ pub(super) async fn run(globals: &Globals, command: AlertCommand, out: Out) -> R
             out.one(&alert, || describe(&alert))
         }
     })
-    .await?;
-    Ok(ExitCode::SUCCESS)
+    .await
 }
 
 fn print_list(page: &Page<AlertView>, all: bool, out: Out) -> Result<(), CliError> {
-    out.page(page, if all { "There are no alerts." } else { "There are no open alerts." }, |alerts| {
-        let mut table = table(&["ID", "KIND", "OPENED", "RESOLVED", "DETAILS"]);
-        for alert in alerts {
-            table.add_row([
-                format!("{:.8}", alert.alert_id.to_string()),
-                alert.kind.clone(),
-                when(alert.opened_at, alert.as_of),
-                when_or(alert.resolved_at, alert.as_of, "-"),
-                cell(&alert.details, 120),
-            ]);
-        }
-        table
+    out.page(page, if all { "There are no alerts." } else { "There are no open alerts." }, |alert| {
+        vec![
+            ("ID", format!("{:.8}", alert.alert_id.to_string())),
+            ("KIND", alert.kind.clone()),
+            ("OPENED", when(alert.opened_at, alert.as_of)),
+            ("RESOLVED", when_or(alert.resolved_at, alert.as_of, "-")),
+            ("DETAILS", cell(&alert.details, 120)),
+        ]
     })
 }
 

@@ -1,13 +1,10 @@
 //! `surehook audit`: lists administrative actions.
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
-use comfy_table::Table;
 use jiff::Timestamp;
 
 use super::client::with_client;
-use super::output::{Out, cell, page_request, table, when};
+use super::output::{Out, Row, cell, page_request, when};
 use super::values::{Since, parse_since};
 use super::{CliError, Globals};
 use crate::app::audit::{AuditEntry, AuditQuery};
@@ -38,31 +35,26 @@ pub enum AuditCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: AuditCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: AuditCommand, out: Out) -> Result<(), CliError> {
     let AuditCommand::List { action, target, since, limit, cursor } = command;
     let query = AuditQuery { action, target, since: since.map(Into::into) };
     with_client(globals, async |client| {
         let (page, now) = (client.list_audit(query, page_request(limit, cursor)).await?, client.now().await?);
-        out.page(&page, "No actions found.", |entries| list_table(entries, now))
+        out.page(&page, "No actions found.", |entry| list_row(entry, now))
     })
-    .await?;
-    Ok(ExitCode::SUCCESS)
+    .await
 }
 
-fn list_table(entries: &[AuditEntry], now: Timestamp) -> Table {
-    let mut table = table(&["TIME", "ACTOR", "VIA", "ACTION", "TARGET", "OUTCOME", "DETAILS"]);
-    for entry in entries {
-        let details = entry.details.as_object().into_iter().flatten();
-        let details: Vec<String> = details.map(|(name, value)| format!("{name}={value}")).collect();
-        table.add_row([
-            when(entry.occurred_at, now),
-            cell(&entry.actor, 42),
-            entry.channel.clone(),
-            entry.action.clone(),
-            cell(&entry.target, 40),
-            entry.outcome.clone(),
-            cell(&details.join(" "), 80),
-        ]);
-    }
-    table
+fn list_row(entry: &AuditEntry, now: Timestamp) -> Row {
+    let details = entry.details.as_object().into_iter().flatten();
+    let details: Vec<String> = details.map(|(name, value)| format!("{name}={value}")).collect();
+    vec![
+        ("TIME", when(entry.occurred_at, now)),
+        ("ACTOR", cell(&entry.actor, 42)),
+        ("VIA", entry.channel.clone()),
+        ("ACTION", entry.action.clone()),
+        ("TARGET", cell(&entry.target, 40)),
+        ("OUTCOME", entry.outcome.clone()),
+        ("DETAILS", cell(&details.join(" "), 80)),
+    ]
 }

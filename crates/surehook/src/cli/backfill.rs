@@ -1,14 +1,12 @@
 //! `surehook endpoint backfill`: delivers past events to an endpoint.
 
 use clap::Args;
-use surehook_outbox::store::jobs::BackfillError;
 
 use super::CliError;
 use super::client::Client;
 use super::job::{detached_text, follow};
 use super::output::{Out, count, table, trimmed, warn, when};
 use super::values::{Since, parse_since};
-use crate::app::AppError;
 use crate::app::endpoints::backfill::{BackfillPreview, BackfillRequest};
 use crate::app::jobs::DEFAULT_RATE;
 
@@ -73,10 +71,4 @@ fn describe_preview(name: &str, preview: &BackfillPreview) -> String {
         text += &format!("\n{} of them would arrive after a newer event of the same repository.", preview.late);
     }
     text
-}
-
-impl From<BackfillError> for CliError {
-    fn from(error: BackfillError) -> Self {
-        AppError::from(error).into()
-    }
 }

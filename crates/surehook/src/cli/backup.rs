@@ -1,7 +1,6 @@
 //! `surehook backup` and `surehook restore`.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use clap::Args;
 
@@ -25,7 +24,7 @@ pub struct BackupArgs {
     partial: bool,
 }
 
-pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Result<(), CliError> {
     let request = request(globals, &args)?;
     let connected = connect_existing(globals).await?;
     let app = App::new(connected.database.clone()).with_data_directory(data_dir(globals));
@@ -43,11 +42,10 @@ pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
             manifest.bytes,
             args.directory.display()
         )
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
-pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Result<(), CliError> {
     let restore = Restore::prepare(request(globals, &args)?, &data_dir(globals), globals.schema.as_ref())?;
     let connected = connect_unmigrated(globals, Role::Surehook).await?;
     let restored = restore.run(&connected.database).await;
@@ -59,8 +57,7 @@ pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Re
             "Restored the database and {repositories} from the backup of {:.0}.\nThe data belongs to {account}. As that account, start the server with: surehook serve",
             manifest.database_time
         )
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// Rejects a pooler before anything is connected or created.

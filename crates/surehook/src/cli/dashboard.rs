@@ -1,7 +1,5 @@
 //! `surehook dashboard`: prints a one-time sign-in link, or signs out every browser.
 
-use std::process::ExitCode;
-
 use clap::Args;
 
 use super::connect::with_app;
@@ -22,7 +20,7 @@ pub struct DashboardArgs {
     sign_out_all: bool,
 }
 
-pub(super) async fn run(globals: &Globals, args: DashboardArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, args: DashboardArgs, out: Out) -> Result<(), CliError> {
     with_app(globals, async |app| {
         if args.sign_out_all {
             let result = sessions::end_all(app).await?;
@@ -32,8 +30,7 @@ pub(super) async fn run(globals: &Globals, args: DashboardArgs, out: Out) -> Res
         let link = sessions::create_link(app, args.url.or_else(configured)).await?;
         out.verbatim(&link, || invitation(&link))
     })
-    .await?;
-    Ok(ExitCode::SUCCESS)
+    .await
 }
 
 pub(super) fn invitation(link: &SignInLink) -> String {

@@ -1,9 +1,6 @@
 //! `surehook delivery`: inspects, retries, skips and redelivers deliveries.
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
-use comfy_table::Table;
 use jiff::Timestamp;
 use surehook_outbox::store::operate::DeliveryStatus;
 use uuid::Uuid;
@@ -13,7 +10,7 @@ use super::event::{OfArgs, no_matches};
 use super::explain::{
     LINE_CHARS_MAX, attempts_text, commit_cell, error_cell, last_response, ref_cell, report, source_text,
 };
-use super::output::{Out, cell, page_request, properties, table, when, when_or};
+use super::output::{Out, Row, cell, page_request, properties, when, when_or};
 use super::replay::queued_text;
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
@@ -106,7 +103,7 @@ pub enum DeliveryCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -> Result<(), CliError> {
     let mask = globals.mask();
     with_client(globals, async |client| match command {
         DeliveryCommand::List { state, endpoint, of, event, commit, since, limit, cursor } => {
@@ -122,7 +119,7 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
             };
             let page = client.list_deliveries(query, page_request(limit, cursor)).await?;
             let now = client.now().await?;
-            out.page(&page, &if_empty, |deliveries| list_table(deliveries, now, mask))
+            out.page(&page, &if_empty, |delivery| list_row(delivery, now, mask))
         }
         DeliveryCommand::Show { delivery_id } => {
             let (detail, now) = (client.show_delivery(delivery_id).await?, client.now().await?);
@@ -142,38 +139,22 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
             out.one(&queued, || queued_text(delivery_id, queued.delivery_id, queued.ahead))
         }
     })
-    .await?;
-    Ok(ExitCode::SUCCESS)
+    .await
 }
 
-fn list_table(deliveries: &[DeliveryView], now: Timestamp, mask: Mask) -> Table {
-    let mut table = table(&[
-        "DELIVERY",
-        "STATE",
-        "SOURCE",
-        "REF",
-        "COMMIT",
-        "ENDPOINT",
-        "ATTEMPTS",
-        "CREATED",
-        "NEXT",
-        "LAST ERROR",
-    ]);
-    for delivery in deliveries {
-        table.add_row([
-            delivery.delivery_id.to_string(),
-            delivery.status.to_string(),
-            cell(delivery.source(), 40),
-            ref_cell(&delivery.push),
-            commit_cell(&delivery.push),
-            delivery.endpoint_name.clone(),
-            delivery.attempts.to_string(),
-            when(delivery.created_at, now),
-            next_attempt(delivery, now),
-            error_cell(delivery.last_error.as_deref(), mask, 60),
-        ]);
-    }
-    table
+fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {
+    vec![
+        ("DELIVERY", delivery.delivery_id.to_string()),
+        ("STATE", delivery.status.to_string()),
+        ("SOURCE", cell(delivery.source(), 40)),
+        ("REF", ref_cell(&delivery.push)),
+        ("COMMIT", commit_cell(&delivery.push)),
+        ("ENDPOINT", delivery.endpoint_name.clone()),
+        ("ATTEMPTS", delivery.attempts.to_string()),
+        ("CREATED", when(delivery.created_at, now)),
+        ("NEXT", next_attempt(delivery, now)),
+        ("LAST ERROR", error_cell(delivery.last_error.as_deref(), mask, 60)),
+    ]
 }
 
 fn next_attempt(delivery: &DeliveryView, now: Timestamp) -> String {

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use comfy_table::Table;
 use jiff::Timestamp;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState};
 use uuid::Uuid;
@@ -11,7 +10,7 @@ use uuid::Uuid;
 use super::client::with_client;
 use super::event::OfArgs;
 use super::explain::{commit_cell, error_cell, ref_cell, report, source_text};
-use super::output::{Out, cell, count, page_request, table, when};
+use super::output::{Out, Row, cell, count, page_request, when};
 use super::replay::{self, ReplayArgs};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
@@ -132,7 +131,7 @@ pub(super) async fn run(globals: &Globals, command: DlqCommand, out: Out) -> Res
             let page =
                 client.list_dead_letters(which.into_query(state.as_deref()), page_request(limit, cursor)).await?;
             let now = client.now().await?;
-            out.page(&page, "No dead letters found.", |letters| list_table(letters, now, mask))?;
+            out.page(&page, "No dead letters found.", |letter| list_row(letter, now, mask))?;
             Ok(ExitCode::SUCCESS)
         }
         DlqCommand::Show { delivery_id } => {
@@ -164,34 +163,19 @@ fn dismissal_text(dismissal: &Dismissal) -> String {
     }
 }
 
-fn list_table(letters: &[DeadLetterView], now: Timestamp, mask: Mask) -> Table {
-    let mut table = table(&[
-        "DELIVERY",
-        "STATE",
-        "SOURCE",
-        "REF",
-        "COMMIT",
-        "ENDPOINT",
-        "REASON",
-        "ATTEMPTS",
-        "FAILED",
-        "LAST ERROR",
-    ]);
-    for letter in letters {
-        table.add_row([
-            letter.delivery_id.to_string(),
-            letter.state.to_string(),
-            cell(&letter.aggregate_name, 40),
-            ref_cell(&letter.push),
-            commit_cell(&letter.push),
-            letter.endpoint_name.clone(),
-            letter.reason.to_string(),
-            letter.attempts.to_string(),
-            when(letter.failed_at, now),
-            error_cell(letter.last_error.as_deref(), mask, 60),
-        ]);
-    }
-    table
+fn list_row(letter: &DeadLetterView, now: Timestamp, mask: Mask) -> Row {
+    vec![
+        ("DELIVERY", letter.delivery_id.to_string()),
+        ("STATE", letter.state.to_string()),
+        ("SOURCE", cell(&letter.aggregate_name, 40)),
+        ("REF", ref_cell(&letter.push)),
+        ("COMMIT", commit_cell(&letter.push)),
+        ("ENDPOINT", letter.endpoint_name.clone()),
+        ("REASON", letter.reason.to_string()),
+        ("ATTEMPTS", letter.attempts.to_string()),
+        ("FAILED", when(letter.failed_at, now)),
+        ("LAST ERROR", error_cell(letter.last_error.as_deref(), mask, 60)),
+    ]
 }
 
 /// The body comes first, so that a long one does not push the diagnosis off the screen.

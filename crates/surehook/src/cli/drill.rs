@@ -42,6 +42,6 @@ pub(super) fn run(globals: &Globals, args: &DrillArgs) -> Result<ExitCode, CliEr
 fn find() -> Option<PathBuf> {
     let beside = std::env::current_exe().ok()?.with_file_name(PROGRAM);
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).map(|folder| folder.join(PROGRAM));
+    let on_path = std::env::split_paths(&path).map(|directory| directory.join(PROGRAM));
     std::iter::once(beside).chain(on_path).find(|file| file.is_file())
 }

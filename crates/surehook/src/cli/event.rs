@@ -1,16 +1,13 @@
 //! `surehook event`: inspects recorded events.
 
-use std::process::ExitCode;
-
 use clap::{Args, Subcommand};
-use comfy_table::Table;
 use jiff::Timestamp;
 use surehook_outbox::store::operate::SCANNED_MAX;
 use uuid::Uuid;
 
 use super::client::with_client;
 use super::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
-use super::output::{Out, cell, page_request, properties, table, trimmed, when};
+use super::output::{Out, Row, cell, page_request, properties, table, trimmed, when};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
 use crate::app::events::{EventDetail, EventOutcome, EventQuery, EventView};
@@ -67,7 +64,7 @@ pub struct OfArgs {
     pub(super) aggregate: Option<String>,
 }
 
-pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> Result<(), CliError> {
     match command {
         EventCommand::List { of, commit, ref_name, since, limit, cursor } => {
             let if_empty = no_matches("events", commit.is_some() || ref_name.is_some());
@@ -84,7 +81,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             let (page, now) =
                 with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))
                     .await?;
-            out.page(&page, &if_empty, |events| list_table(events, now))?;
+            out.page(&page, &if_empty, |event| list_row(event, now))?;
         }
         EventCommand::Show { event_id } => {
             let (detail, now) =
@@ -97,7 +94,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             out.verbatim(&schema, || format!("{:#}", schema.as_value()))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// The message for an empty list, with the limit of a payload search if there was one.
@@ -106,21 +103,17 @@ pub(super) fn no_matches(plural: &str, is_search: bool) -> String {
     format!("No {plural} found.{limit}")
 }
 
-fn list_table(events: &[EventView], now: Timestamp) -> Table {
-    let mut table = table(&["EVENT", "TYPE", "SOURCE", "REF", "COMMIT", "CREATED", "BYTES", "DELIVERIES"]);
-    for event in events {
-        table.add_row([
-            event.event_id.to_string(),
-            cell(&event.event_type, 30),
-            cell(&event.aggregate_name, 40),
-            ref_cell(&event.push),
-            commit_cell(&event.push),
-            when(event.created_at, now),
-            event.payload_bytes.to_string(),
-            event.deliveries.to_string(),
-        ]);
-    }
-    table
+fn list_row(event: &EventView, now: Timestamp) -> Row {
+    vec![
+        ("EVENT", event.event_id.to_string()),
+        ("TYPE", cell(&event.event_type, 30)),
+        ("SOURCE", cell(&event.aggregate_name, 40)),
+        ("REF", ref_cell(&event.push)),
+        ("COMMIT", commit_cell(&event.push)),
+        ("CREATED", when(event.created_at, now)),
+        ("BYTES", event.payload_bytes.to_string()),
+        ("DELIVERIES", event.deliveries.to_string()),
+    ]
 }
 
 fn detail_text(EventDetail { event, endpoints, payload }: &EventDetail, now: Timestamp) -> String {

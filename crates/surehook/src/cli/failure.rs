@@ -6,8 +6,11 @@ use std::process::ExitCode;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::SettingsError;
 use surehook_outbox::store::endpoints::EndpointError;
+use surehook_outbox::store::jobs::BackfillError;
 
 use crate::app::AppError;
+use crate::repository::hosted::HostingError;
+use crate::repository::imported::ImportError;
 
 /// A failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,11 +48,17 @@ impl From<AppError> for CliError {
     }
 }
 
-impl From<DatabaseError> for CliError {
-    fn from(error: DatabaseError) -> Self {
-        AppError::from(error).into()
-    }
+/// Reports these errors in the same words as the API and the dashboard.
+macro_rules! from_app_error {
+    ($($error:ty),+) => {$(
+        impl From<$error> for CliError {
+            fn from(error: $error) -> Self {
+                AppError::from(error).into()
+            }
+        }
+    )+};
 }
+from_app_error!(BackfillError, DatabaseError, EndpointError, HostingError, ImportError);
 
 impl From<SettingsError> for CliError {
     fn from(error: SettingsError) -> Self {
@@ -57,12 +66,6 @@ impl From<SettingsError> for CliError {
             format!("Invalid database connection settings: {error}."),
             "Correct --database-url, SUREHOOK_DATABASE_URL, database.url or the PG* variables. See docs/guides/databases.md.",
         )
-    }
-}
-
-impl From<EndpointError> for CliError {
-    fn from(error: EndpointError) -> Self {
-        AppError::from(error).into()
     }
 }
 

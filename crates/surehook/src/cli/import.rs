@@ -9,10 +9,9 @@ use uuid::Uuid;
 use super::CliError;
 use super::client::Client;
 use super::output::Out;
+use crate::app::App;
 use crate::app::repositories::import::{self, DetachRepository, HookStatus, ImportReport, ImportRepository};
 use crate::app::wording::count;
-use crate::app::{App, AppError};
-use crate::repository::imported::ImportError;
 
 /// Options of `repo import`.
 #[derive(Clone, Debug, Args)]
@@ -82,10 +81,4 @@ fn report_text(report: &ImportReport) -> String {
         );
     }
     text
-}
-
-impl From<ImportError> for CliError {
-    fn from(error: ImportError) -> Self {
-        AppError::from(error).into()
-    }
 }

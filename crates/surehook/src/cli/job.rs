@@ -1,17 +1,15 @@
 //! `surehook job`: manages background jobs, and follows those that other commands start.
 
 use std::io::IsTerminal;
-use std::process::ExitCode;
 
 use clap::Subcommand;
-use comfy_table::Table;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
 use surehook_outbox::store::jobs::{JobKind, JobState};
 use uuid::Uuid;
 
 use super::client::{Client, with_client};
-use super::output::{Out, cell, count, page_request, properties, table, warn, when, when_or};
+use super::output::{Out, Row, cell, count, page_request, properties, warn, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals, suggestions};
 use crate::app::jobs::{JobQuery, JobView, StartedJob};
@@ -55,13 +53,13 @@ pub enum JobCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| {
         let job = match command {
             JobCommand::List { state, limit, cursor } => {
                 let query = JobQuery { state: state.as_deref().and_then(JobState::from_word) };
                 let (page, now) = (client.list_jobs(query, page_request(limit, cursor)).await?, client.now().await?);
-                return out.page(&page, "No jobs found.", |jobs| list_table(jobs, now));
+                return out.page(&page, "No jobs found.", |job| list_row(job, now));
             }
             JobCommand::Show { job_id } => client.show_job(job_id).await?,
             JobCommand::Cancel { job_id } => client.cancel_job(job_id).await?,
@@ -70,8 +68,7 @@ pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Res
         let now = client.now().await?;
         out.one(&job, || detail_text(&job, now))
     })
-    .await?;
-    Ok(ExitCode::SUCCESS)
+    .await
 }
 
 /// Describes a job that continues after the command exits.
@@ -128,22 +125,18 @@ fn progress_bar(job: &JobView, out: Out) -> ProgressBar {
     bar
 }
 
-fn list_table(jobs: &[JobView], now: Timestamp) -> Table {
-    let mut table = table(&["JOB", "KIND", "STATE", "ENDPOINT", "ITEMS", "DONE", "SKIPPED", "CREATED", "LAST ERROR"]);
-    for job in jobs {
-        table.add_row([
-            job.job_id.to_string(),
-            job.kind.to_string(),
-            job.state.to_string(),
-            job.endpoint_name.clone().unwrap_or_else(|| "-".into()),
-            job.items_total.to_string(),
-            job.items_done.to_string(),
-            job.items_skipped().to_string(),
-            when(job.created_at, now),
-            cell(job.last_error.as_deref().unwrap_or("-"), 60),
-        ]);
-    }
-    table
+fn list_row(job: &JobView, now: Timestamp) -> Row {
+    vec![
+        ("JOB", job.job_id.to_string()),
+        ("KIND", job.kind.to_string()),
+        ("STATE", job.state.to_string()),
+        ("ENDPOINT", job.endpoint_name.clone().unwrap_or_else(|| "-".into())),
+        ("ITEMS", job.items_total.to_string()),
+        ("DONE", job.items_done.to_string()),
+        ("SKIPPED", job.items_skipped().to_string()),
+        ("CREATED", when(job.created_at, now)),
+        ("LAST ERROR", cell(job.last_error.as_deref().unwrap_or("-"), 60)),
+    ]
 }
 
 fn detail_text(job: &JobView, now: Timestamp) -> String {

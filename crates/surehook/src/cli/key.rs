@@ -4,7 +4,6 @@ use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
@@ -59,7 +58,7 @@ pub enum KeyCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: KeyCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: KeyCommand, out: Out) -> Result<(), CliError> {
     let change = match command {
         KeyCommand::Generate { file, add } => return generate(globals, &file, add, out),
         KeyCommand::Status => None,
@@ -75,8 +74,7 @@ pub(super) async fn run(globals: &Globals, command: KeyCommand, out: Out) -> Res
         None => encryption::status(&app).await,
     };
     connected.close().await;
-    out.with_warnings(&status?, status_text)?;
-    Ok(ExitCode::SUCCESS)
+    out.with_warnings(&status?, status_text)
 }
 
 fn status_text(status: &EncryptionStatus) -> String {
@@ -89,7 +87,7 @@ fn status_text(status: &EncryptionStatus) -> String {
     }
 }
 
-fn generate(globals: &Globals, file: &Path, add: bool, out: Out) -> Result<ExitCode, CliError> {
+fn generate(globals: &Globals, file: &Path, add: bool, out: Out) -> Result<(), CliError> {
     let owner = data_directory::account_of(&data_dir(globals)).filter(|_| !add);
     let key_id = write_key(file, add, owner).map_err(|error| {
         let advice = match error.kind() {
@@ -106,8 +104,7 @@ fn generate(globals: &Globals, file: &Path, add: bool, out: Out) -> Result<ExitC
     out.one(&json!({ "key_id": key_id }), || {
         let account = owner.map(|owner| format!(" for the account {}", owner.name())).unwrap_or_default();
         format!("Wrote key {key_id} to {}{account}. Keep a copy: backups do not include it.\n{next}", file.display())
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// Returns the key's id once it is durable. Appending keeps the file's owner, and cannot damage the keys in use.

@@ -1,7 +1,5 @@
 //! `surehook migrate`: applies pending migrations, or prints them as SQL.
 
-use std::process::ExitCode;
-
 use clap::Args;
 
 use super::connect;
@@ -26,12 +24,11 @@ pub struct MigrateArgs {
     pub(super) receiver: bool,
 }
 
-pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Result<(), CliError> {
     let role = if args.receiver { Role::Receive } else { Role::Surehook };
     if args.print {
         let script = script(globals, role).await?;
-        out.one(&script, || script.sql.trim_end().to_owned())?;
-        return Ok(ExitCode::SUCCESS);
+        return out.one(&script, || script.sql.trim_end().to_owned());
     }
     let connected = connect::connect_to_migrate(globals, role).await?;
     let location = connected.database.settings().to_string();
@@ -40,8 +37,7 @@ pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Resul
     out.one(&migrated, || match migrated.applied {
         0 => format!("No migrations are pending in {location}."),
         applied => format!("Applied {} in {location}.", count(applied, "migration", "migrations")),
-    })?;
-    Ok(ExitCode::SUCCESS)
+    })
 }
 
 async fn script(globals: &Globals, role: Role) -> Result<MigrationScript, CliError> {

@@ -255,8 +255,12 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     let cli = match cli.command {
         Command::ReceiveRunner(args) => return runner::main(args),
         Command::Ring(args) => return import::notify(&args),
-        Command::Completions(args) => return exit_code(reference::completions(&args, Out::new(cli.globals.json))),
-        Command::ManPages(args) => return exit_code(reference::man_pages(&args, Out::new(cli.globals.json))),
+        Command::Completions(args) => {
+            return exit_code(reference::completions(&args, Out::new(cli.globals.json)).map(|()| ExitCode::SUCCESS));
+        }
+        Command::ManPages(args) => {
+            return exit_code(reference::man_pages(&args, Out::new(cli.globals.json)).map(|()| ExitCode::SUCCESS));
+        }
         command => Cli { command, ..cli },
     };
     raise_open_files();
@@ -336,31 +340,32 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
     let Cli { globals, command } = cli;
     let out = Out::new(globals.json);
     match command {
-        Command::Serve(args) => services::serve(globals, args).await,
-        Command::Worker(args) => services::worker(globals, args).await,
-        Command::Receive(args) => receive::run(globals, *args, out).await,
-        Command::Demo(args) => services::demo(globals, args).await,
-        Command::Dashboard(args) => dashboard::run(&globals, args, out).await,
-        Command::Doctor => doctor::run(&globals, out).await,
-        Command::Config(command) => config::run(&globals, command, out).await,
-        Command::Migrate(args) => migrate::run(&globals, args, out).await,
-        Command::Drill(args) => drill::run(&globals, &args),
-        Command::Backup(args) => backup::backup(&globals, args, out).await,
-        Command::Restore(args) => backup::restore(&globals, args, out).await,
-        Command::Repo(command) => repo::run(&globals, command, out).await,
-        Command::Key(command) => key::run(&globals, command, out).await,
-        Command::Token(command) => token::run(&globals, command, out).await,
-        Command::Endpoint(command) => endpoint::run(&globals, *command, out).await,
-        Command::Event(command) => event::run(&globals, command, out).await,
-        Command::Alert(command) => alert::run(&globals, command, out).await,
-        Command::Delivery(command) => delivery::run(&globals, command, out).await,
-        Command::Dlq(command) => dlq::run(&globals, command, out).await,
-        Command::Job(command) => job::run(&globals, command, out).await,
-        Command::Tail(args) => tail::run(&globals, args, out).await,
-        Command::Audit(command) => audit::run(&globals, command, out).await,
-        Command::ReceiveRunner(args) => Ok(runner::main(args)),
-        Command::Ring(args) => Ok(import::notify(&args)),
-        Command::Completions(args) => reference::completions(&args, out),
-        Command::ManPages(args) => reference::man_pages(&args, out),
+        Command::Serve(args) => return services::serve(globals, args).await,
+        Command::Worker(args) => return services::worker(globals, args).await,
+        Command::Receive(args) => return receive::run(globals, *args, out).await,
+        Command::Demo(args) => return services::demo(globals, args).await,
+        Command::Dashboard(args) => dashboard::run(&globals, args, out).await?,
+        Command::Doctor => return doctor::run(&globals, out).await,
+        Command::Config(command) => return config::run(&globals, command, out).await,
+        Command::Migrate(args) => migrate::run(&globals, args, out).await?,
+        Command::Drill(args) => return drill::run(&globals, &args),
+        Command::Backup(args) => backup::backup(&globals, args, out).await?,
+        Command::Restore(args) => backup::restore(&globals, args, out).await?,
+        Command::Repo(command) => repo::run(&globals, command, out).await?,
+        Command::Key(command) => key::run(&globals, command, out).await?,
+        Command::Token(command) => token::run(&globals, command, out).await?,
+        Command::Endpoint(command) => return endpoint::run(&globals, *command, out).await,
+        Command::Event(command) => event::run(&globals, command, out).await?,
+        Command::Alert(command) => alert::run(&globals, command, out).await?,
+        Command::Delivery(command) => delivery::run(&globals, command, out).await?,
+        Command::Dlq(command) => return dlq::run(&globals, command, out).await,
+        Command::Job(command) => job::run(&globals, command, out).await?,
+        Command::Tail(args) => return tail::run(&globals, args, out).await,
+        Command::Audit(command) => audit::run(&globals, command, out).await?,
+        Command::ReceiveRunner(args) => return Ok(runner::main(args)),
+        Command::Ring(args) => return Ok(import::notify(&args)),
+        Command::Completions(args) => reference::completions(&args, out)?,
+        Command::ManPages(args) => reference::man_pages(&args, out)?,
     }
+    Ok(ExitCode::SUCCESS)
 }

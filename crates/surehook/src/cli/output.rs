@@ -16,6 +16,9 @@ use crate::telemetry::terminal;
 /// A longer line of a log is printed in pieces.
 const LINE_BYTES_MAX: u64 = 1024 * 1024;
 
+/// The cells of a table row, each with its column's heading.
+pub(super) type Row = Vec<(&'static str, String)>;
+
 /// How results are printed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Out {
@@ -63,7 +66,7 @@ impl Out {
         self,
         page: &Page<T>,
         if_empty: &str,
-        table: impl FnOnce(&[T]) -> Table,
+        row: impl Fn(&T) -> Row,
     ) -> Result<(), CliError> {
         #[derive(Serialize)]
         struct Item<'a, T> {
@@ -76,7 +79,7 @@ impl Out {
         if let Some(last) = items.last_mut() {
             last.next_cursor = page.next_cursor.as_deref();
         }
-        self.list(&items, if_empty, || table(&page.items))?;
+        self.list(&items, if_empty, || tabulate(&page.items, row))?;
         match &page.next_cursor {
             Some(cursor) if !self.json => {
                 print(&format!("\nFor the next page, repeat the command with --cursor {cursor}"))
@@ -155,6 +158,17 @@ fn write_line(text: &str) -> Result<ControlFlow<()>, CliError> {
 pub(super) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
+    table
+}
+
+/// A table with one row for each item. Its header comes from the first row.
+pub(super) fn tabulate<T>(items: &[T], row: impl Fn(&T) -> Row) -> Table {
+    let rows: Vec<Row> = items.iter().map(row).collect();
+    let header: Vec<&str> = rows.iter().take(1).flatten().map(|(heading, _)| *heading).collect();
+    let mut table = table(&header);
+    for row in rows {
+        table.add_row(row.into_iter().map(|(_, text)| text).collect::<Vec<_>>());
+    }
     table
 }
 

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use jiff::Timestamp;
 use secrecy::{ExposeSecret, SecretString};
 use surehook_outbox::error_chain;
 use surehook_webhook::secret::{Secret, Secrets};
@@ -15,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::connect::{connect_with, data_dir, with_receiver_app};
 use super::filter::RefFilterArgs;
-use super::output::{Out, cell, span_words, table, warn, when};
+use super::output::{Out, Row, cell, span_words, tabulate, warn, when};
 use super::services::{Signals, start_logs};
 use super::values::{SecretArgs, parse_duration_ms, read_secret_file};
 use super::{CliError, Globals};
@@ -28,7 +29,7 @@ use crate::receiver::store::Build;
 use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverSettings};
 
 /// The size of the receiver's connection pool.
-const SESSIONS_MAX: usize = 8;
+const CONNECTIONS_MAX: usize = 8;
 
 /// Options of `receive`.
 #[derive(Clone, Debug, Args)]
@@ -145,7 +146,7 @@ async fn receive(globals: Globals, args: ReceiveArgs) -> Result<ExitCode, CliErr
             "Choose another address with --listen; port 0 picks a free port.",
         )
     })?;
-    let connected = connect_with(&globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX).await?;
+    let connected = connect_with(&globals, Role::Receive, &DatabaseConfig::default(), CONNECTIONS_MAX).await?;
     let settings = ReceiverSettings {
         listener,
         database: connected.database.clone(),
@@ -230,28 +231,25 @@ async fn prune(globals: &Globals, age: Duration, out: Out) -> Result<ExitCode, C
 async fn list(app: &App, limit: i64, out: Out) -> Result<(), CliError> {
     let builds = builds::list(app, PageRequest::first(u32::try_from(limit).unwrap_or_default())).await?.items;
     let now = time::now(app).await?;
-    out.list(&builds, "There are no builds yet.", || {
-        let mut table =
-            table(&["BUILD", "STATE", "EXIT", "REPOSITORY", "REF", "COMMIT", "RECEIVED", "DURATION", "ATTEMPT"]);
-        for build in &builds {
-            let duration = build.duration_ms.map_or("-".into(), |ms| match ms {
-                0..1_000 => format!("{ms} ms"),
-                _ => span_words(ms.unsigned_abs() / 1_000),
-            });
-            table.add_row([
-                build.build_id.to_string(),
-                build.state.clone(),
-                exit_status(build),
-                cell(build.repository.as_deref().unwrap_or("-"), 40),
-                cell(&build.ref_name, 40),
-                cell(build.commit.as_deref().unwrap_or("-"), 12),
-                when(build.received_at, now),
-                duration,
-                build.attempt.to_string(),
-            ]);
-        }
-        table
-    })
+    out.list(&builds, "There are no builds yet.", || tabulate(&builds, |build| list_row(build, now)))
+}
+
+fn list_row(build: &Build, now: Timestamp) -> Row {
+    let duration = build.duration_ms.map_or("-".into(), |ms| match ms {
+        0..1_000 => format!("{ms} ms"),
+        _ => span_words(ms.unsigned_abs() / 1_000),
+    });
+    vec![
+        ("BUILD", build.build_id.to_string()),
+        ("STATE", build.state.clone()),
+        ("EXIT", exit_status(build)),
+        ("REPOSITORY", cell(build.repository.as_deref().unwrap_or("-"), 40)),
+        ("REF", cell(&build.ref_name, 40)),
+        ("COMMIT", cell(build.commit.as_deref().unwrap_or("-"), 12)),
+        ("RECEIVED", when(build.received_at, now)),
+        ("DURATION", duration),
+        ("ATTEMPT", build.attempt.to_string()),
+    ]
 }
 
 fn exit_status(build: &Build) -> String {

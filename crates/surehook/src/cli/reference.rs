@@ -2,7 +2,6 @@
 //! database.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
@@ -30,24 +29,22 @@ pub struct ManPagesArgs {
     directory: PathBuf,
 }
 
-pub(super) fn completions(args: &CompletionsArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) fn completions(args: &CompletionsArgs, out: Out) -> Result<(), CliError> {
     // The generator panics if a write fails, so it gets a buffer instead of standard output.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut without_hidden_commands(), "surehook", &mut script);
     let script = String::from_utf8_lossy(&script);
-    out.verbatim(&json!({ "script": script }), || script.trim_end().to_owned())?;
-    Ok(ExitCode::SUCCESS)
+    out.verbatim(&json!({ "script": script }), || script.trim_end().to_owned())
 }
 
-pub(super) fn man_pages(args: &ManPagesArgs, out: Out) -> Result<ExitCode, CliError> {
+pub(super) fn man_pages(args: &ManPagesArgs, out: Out) -> Result<(), CliError> {
     let directory = args.directory.to_string_lossy();
     std::fs::create_dir_all(&args.directory)
         .and_then(|()| clap_mangen::generate_to(naming_variables(Cli::command()), &args.directory))
         .map_err(|error| {
             CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
         })?;
-    out.verbatim(&json!({ "directory": directory }), || format!("Wrote man pages to {directory}."))?;
-    Ok(ExitCode::SUCCESS)
+    out.verbatim(&json!({ "directory": directory }), || format!("Wrote man pages to {directory}."))
 }
 
 /// Adds each option's environment variable to its description, as `--help` does.

@@ -3,22 +3,20 @@
 mod text;
 
 use std::io::{BufRead as _, IsTerminal as _};
-use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::client::{Client, all_pages, with_client};
 use super::follow::{self, FollowCommand};
 use super::import::{self, ImportArgs};
-use super::output::Out;
+use super::output::{Out, tabulate};
 use super::values::read_input;
 use super::watch::{self, UnwatchArgs, WatchArgs};
 use super::{CliError, Globals};
-use crate::app::AppError;
 use crate::app::repositories::lifecycle::DeleteRepository;
 use crate::app::repositories::{CreateRepository, UpdateRepository};
 use crate::config::urls;
-use crate::repository::hosted::{HostingError, TRASH_DAYS};
+use crate::repository::hosted::TRASH_DAYS;
 
 /// The subcommands of `repo`.
 #[derive(Debug, Subcommand)]
@@ -168,9 +166,8 @@ fn parse_forge_id(text: &str) -> Result<i64, &'static str> {
     }
 }
 
-pub(super) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_client(globals, async |client| execute(client, command, out).await).await?;
-    Ok(ExitCode::SUCCESS)
+pub(super) async fn run(globals: &Globals, command: RepoCommand, out: Out) -> Result<(), CliError> {
+    with_client(globals, async |client| execute(client, command, out).await).await
 }
 
 async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(), CliError> {
@@ -188,7 +185,9 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
         RepoCommand::List => list(client, out).await,
         RepoCommand::Trash => {
             let (trash, now) = (client.list_trash().await?, client.now().await?);
-            out.list(&trash, "There are no deleted repositories to restore.", || text::trash(&trash, now))
+            out.list(&trash, "There are no deleted repositories to restore.", || {
+                tabulate(&trash, |repository| text::trash_row(repository, now))
+            })
         }
         RepoCommand::Show { name } => {
             let (details, now) = (client.show_repository(&name).await?, client.now().await?);
@@ -234,7 +233,9 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
 async fn list(client: Client<'_>, out: Out) -> Result<(), CliError> {
     let all = all_pages(async |page| client.list_repositories(page).await).await?;
     let now = client.now().await?;
-    out.list(&all, "There are no repositories. Create one with: surehook repo create my-app", || text::list(&all, now))
+    out.list(&all, "There are no repositories. Create one with: surehook repo create my-app", || {
+        tabulate(&all, |repository| text::list_row(repository, now))
+    })
 }
 
 async fn confirm_deletion(name: &str, purge: bool) -> Result<(), CliError> {
@@ -245,11 +246,5 @@ async fn confirm_deletion(name: &str, purge: bool) -> Result<(), CliError> {
         Ok(())
     } else {
         Err(CliError::new("Nothing was deleted.", "Type the name, or pass --yes."))
-    }
-}
-
-impl From<HostingError> for CliError {
-    fn from(error: HostingError) -> Self {
-        AppError::from(error).into()
     }
 }

@@ -1,12 +1,10 @@
 //! `surehook token`: creates, lists and revokes access tokens.
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
 use uuid::Uuid;
 
 use super::client::with_client;
-use super::output::{Out, cell, properties, table, warn, when, when_or};
+use super::output::{Out, Row, cell, properties, tabulate, warn, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
 use crate::app::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
@@ -53,7 +51,7 @@ pub enum TokenCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<ExitCode, CliError> {
+pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         TokenCommand::Create { push, read, admin, note, expires } => {
             let expires_at = match expires {
@@ -68,8 +66,7 @@ pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> R
             out.one(&client.revoke_token(token_id).await?, || format!("Revoked token {token_id}."))
         }
     })
-    .await?;
-    Ok(ExitCode::SUCCESS)
+    .await
 }
 
 fn print_created(created: &CreatedToken, out: Out) -> Result<(), CliError> {
@@ -91,20 +88,20 @@ fn print_created(created: &CreatedToken, out: Out) -> Result<(), CliError> {
 
 fn print_list(tokens: &[TokenView], out: Out) -> Result<(), CliError> {
     out.list(tokens, "There are no tokens. To create one, see: surehook token create --help", || {
-        let mut table = table(&["ID", "PERMISSIONS", "NOTE", "CREATED", "LAST USED", "EXPIRES", "REVOKED"]);
-        for token in tokens {
-            table.add_row([
-                token.token_id.to_string(),
-                permissions(token),
-                cell(token.note.as_deref().unwrap_or("-"), 40),
-                when(token.created_at, token.as_of),
-                when_or(token.last_used_at, token.as_of, "never"),
-                expiry(token),
-                when_or(token.revoked_at, token.as_of, "-"),
-            ]);
-        }
-        table
+        tabulate(tokens, list_row)
     })
+}
+
+fn list_row(token: &TokenView) -> Row {
+    vec![
+        ("ID", token.token_id.to_string()),
+        ("PERMISSIONS", permissions(token)),
+        ("NOTE", cell(token.note.as_deref().unwrap_or("-"), 40)),
+        ("CREATED", when(token.created_at, token.as_of)),
+        ("LAST USED", when_or(token.last_used_at, token.as_of, "never")),
+        ("EXPIRES", expiry(token)),
+        ("REVOKED", when_or(token.revoked_at, token.as_of, "-")),
+    ]
 }
 
 fn expiry(token: &TokenView) -> String {

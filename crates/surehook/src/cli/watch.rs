@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use comfy_table::Table;
 
 use super::CliError;
 use super::client::Client;
-use super::output::{Out, cell, table};
+use super::output::{Out, Row, cell, tabulate};
 use crate::app::App;
 use crate::app::watches::{self, UnwatchDirectory, WatchDirectory, WatchView};
 use crate::app::wording::count;
@@ -71,7 +70,7 @@ pub(super) async fn unwatch(app: &App, args: UnwatchArgs, out: Out) -> Result<()
 
 pub(super) async fn list(client: Client<'_>, out: Out) -> Result<(), CliError> {
     let all = client.list_watches().await?;
-    out.list(&all, "No directory is watched. Add one with: surehook repo watch DIR", || list_table(&all))
+    out.list(&all, "No directory is watched. Add one with: surehook repo watch DIR", || tabulate(&all, list_row))
 }
 
 fn watched_text(watch: &WatchView) -> String {
@@ -85,17 +84,13 @@ fn watched_text(watch: &WatchView) -> String {
     )
 }
 
-fn list_table(watches: &[WatchView]) -> Table {
-    let mut table = table(&["DIRECTORY", "STATE", "REPOSITORIES", "SKIPPED", "URL", "EXCLUDE"]);
-    for watch in watches {
-        table.add_row([
-            cell(&watch.path, 300),
-            if watch.unavailable_reason.is_some() { "unavailable" } else { "active" }.into(),
-            watch.repositories.to_string(),
-            watch.skipped.len().to_string(),
-            watch.url.clone().unwrap_or_else(|| "-".into()),
-            cell(&watch.exclude.join(" "), 300),
-        ]);
-    }
-    table
+fn list_row(watch: &WatchView) -> Row {
+    vec![
+        ("DIRECTORY", cell(&watch.path, 300)),
+        ("STATE", if watch.unavailable_reason.is_some() { "unavailable" } else { "active" }.into()),
+        ("REPOSITORIES", watch.repositories.to_string()),
+        ("SKIPPED", watch.skipped.len().to_string()),
+        ("URL", watch.url.clone().unwrap_or_else(|| "-".into())),
+        ("EXCLUDE", cell(&watch.exclude.join(" "), 300)),
+    ]
 }

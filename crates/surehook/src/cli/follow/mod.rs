@@ -122,7 +122,7 @@ pub(super) async fn execute(client: Client<'_>, command: FollowCommand, out: Out
         }
         FollowCommand::Remotes(RemotesArgs { name: None, failing, limit, cursor }) => {
             let page = client.list_remotes(RemoteQuery { failing }, page_request(limit, cursor)).await?;
-            out.page(&page, text::empty_list(failing), text::list)
+            out.page(&page, text::empty_list(failing), text::list_row)
         }
         FollowCommand::SetRemote(SetRemoteArgs {
             name,

@@ -1,11 +1,9 @@
 //! Renders followed repositories as text.
 
-use comfy_table::Table;
-
 use crate::app::remotes::{FetchedRemote, RemoteView, SavedRemote};
 use crate::app::repositories::RepositoryDetails;
 use crate::app::wording::count;
-use crate::cli::output::{cell, properties, table, when, when_or};
+use crate::cli::output::{Row, cell, properties, when, when_or};
 
 pub(super) fn followed(saved: &SavedRemote) -> String {
     let RemoteView { name, remote_url, interval_s, .. } = &saved.remote;
@@ -44,19 +42,15 @@ pub(super) fn empty_list(only_failing: bool) -> &'static str {
     }
 }
 
-pub(super) fn list(remotes: &[RemoteView]) -> Table {
-    let mut table = table(&["NAME", "STATUS", "URL", "INTERVAL", "LAST SUCCESS", "LAST ERROR"]);
-    for remote in remotes {
-        table.add_row([
-            remote.name.clone(),
-            remote.status.clone(),
-            cell(&remote.remote_url, 70),
-            format!("{} s", remote.interval_s),
-            when(remote.last_success_at, remote.as_of),
-            cell(remote.last_error.as_deref().unwrap_or("-"), 60),
-        ]);
-    }
-    table
+pub(super) fn list_row(remote: &RemoteView) -> Row {
+    vec![
+        ("NAME", remote.name.clone()),
+        ("STATUS", remote.status.clone()),
+        ("URL", cell(&remote.remote_url, 70)),
+        ("INTERVAL", format!("{} s", remote.interval_s)),
+        ("LAST SUCCESS", when(remote.last_success_at, remote.as_of)),
+        ("LAST ERROR", cell(remote.last_error.as_deref().unwrap_or("-"), 60)),
+    ]
 }
 
 pub(super) fn details(remote: &RemoteView) -> String {

@@ -1,12 +1,11 @@
 //! Renders the results of `surehook repo` as text.
 
-use comfy_table::Table;
 use jiff::Timestamp;
 
 use crate::app::repositories::lifecycle::{ConfirmedRepository, DeletedRepository};
 use crate::app::repositories::{RepositoryDetails, RepositorySummary, TrashedRepository};
 use crate::app::wording::count;
-use crate::cli::output::{cell, properties, table, when, when_or};
+use crate::cli::output::{Row, cell, properties, when, when_or};
 use crate::repository::hosted::TRASH_DAYS;
 
 pub(super) fn created(details: &RepositoryDetails) -> String {
@@ -35,28 +34,26 @@ pub(super) fn deleted(DeletedRepository { name, purge_after, .. }: &DeletedRepos
     }
 }
 
-pub(super) fn list(repositories: &[RepositorySummary], now: Timestamp) -> Table {
-    let mut table = table(&["NAME", "ORIGIN", "STATE", "LAST PUSH", "LAST COMMIT", "EVENTS", "CREATED"]);
-    for repository in repositories {
-        table.add_row([
-            repository.name.clone(),
-            repository.origin.clone(),
-            repository.state.clone(),
-            when_or(repository.last_pushed_at, now, "never"),
-            repository.last_commit_sha.as_deref().map_or("-".into(), |sha| cell(sha, 13)),
-            repository.last_sequence.to_string(),
-            when(repository.created_at, now),
-        ]);
-    }
-    table
+pub(super) fn list_row(repository: &RepositorySummary, now: Timestamp) -> Row {
+    vec![
+        ("NAME", repository.name.clone()),
+        ("ORIGIN", repository.origin.clone()),
+        ("STATE", repository.state.clone()),
+        ("LAST PUSH", when_or(repository.last_pushed_at, now, "never")),
+        ("LAST COMMIT", repository.last_commit_sha.as_deref().map_or("-".into(), |sha| cell(sha, 13))),
+        ("EVENTS", repository.last_sequence.to_string()),
+        ("CREATED", when(repository.created_at, now)),
+    ]
 }
 
-pub(super) fn trash(repositories: &[TrashedRepository], now: Timestamp) -> Table {
-    let mut table = table(&["NAME", "ID", "DELETED", "KEPT UNTIL"]);
-    for TrashedRepository { name, repository_id, deleted_at, purge_after, .. } in repositories {
-        table.add_row([name.clone(), repository_id.to_string(), when(*deleted_at, now), when(*purge_after, now)]);
-    }
-    table
+pub(super) fn trash_row(repository: &TrashedRepository, now: Timestamp) -> Row {
+    let TrashedRepository { name, repository_id, deleted_at, purge_after, .. } = repository;
+    vec![
+        ("NAME", name.clone()),
+        ("ID", repository_id.to_string()),
+        ("DELETED", when(*deleted_at, now)),
+        ("KEPT UNTIL", when(*purge_after, now)),
+    ]
 }
 
 pub(super) fn details(details: &RepositoryDetails, now: Timestamp) -> String {
