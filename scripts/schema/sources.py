@@ -6,16 +6,16 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 FUNCTION_SETTINGS = ROOT / "crates/surehook-outbox/src/store/migrate/functions.sql"
-MIGRATION_LIST = re.compile(r"const (\w+): &\[Migration\] =\s*&\[(.*?)\];", re.DOTALL)
+MIGRATION_LIST = re.compile(r"const (\w+): &\[Migration\] =\s*migrations!\[(.*?)\];", re.DOTALL)
 
 
 def read_components() -> dict[str, list[Path]]:
     """Returns the migration files of each component. Exits unless each file is listed exactly once."""
     components: dict[str, list[Path]] = {"outbox": [], "repositories": [], "surehook_server": [], "inbox": []}
     for source in sorted(ROOT.glob("crates/*/src/**/*.rs")):
+        directory = ROOT / "crates" / source.relative_to(ROOT).parts[1] / "migrations"
         for name, entries in MIGRATION_LIST.findall(source.read_text("utf-8")):
-            paths = re.findall(r'include_str!\(\s*"([^"]+)"', entries)
-            components[name.lower()] = [(source.parent / path).resolve() for path in paths]
+            components[name.lower()] = [directory / f"{entry}.sql" for entry in re.findall(r'"(\w+)"', entries)]
     listed = [path for paths in components.values() for path in paths]
     for path in [*listed, *ROOT.glob("crates/*/migrations/*.sql")]:
         if not path.is_file():

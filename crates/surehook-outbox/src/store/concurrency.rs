@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{DatabaseError, Session, column};
+use super::{DatabaseError, Session, column, read_row};
 pub use crate::compat::in_concurrency::*;
 
 /// One endpoint as one worker sees it.
@@ -111,19 +111,12 @@ pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<Sto
             &[&endpoint_id],
         )
         .await?;
-    Ok(rows
-        .iter()
-        .map(|row| StoredConcurrency {
-            node: row.get("node"),
-            in_flight: row.get("in_flight"),
-            in_flight_limit: row.get("in_flight_limit"),
-            silences_in_a_row: row.get("silences_in_a_row"),
-            circuit: row.get("circuit"),
-            opened_at: row.get("opened_at"),
-            next_probe_at: row.get("next_probe_at"),
-            updated_at: row.get("updated_at"),
-        })
-        .collect())
+    let read = |row: &tokio_postgres::Row| {
+        Ok(read_row!(row => StoredConcurrency {
+            node, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at,
+        }))
+    };
+    rows.iter().map(read).collect()
 }
 
 /// Deletes the states of workers that are no longer registered.

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{Database, DatabaseError};
+use super::{Database, DatabaseError, read_row};
 
 /// A snapshot of the outbox and its database.
 #[derive(Clone, Debug)]
@@ -57,19 +57,10 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
             &[],
         )
         .await?;
-    Ok(Health {
-        server_version: row.try_get("server_version")?,
-        schema_version: row.try_get("schema_version")?,
-        endpoints_paused: row.try_get("endpoints_paused")?,
-        dead_letters: row.try_get("dead_letters")?,
-        pending: row.try_get("pending")?,
-        oldest_pending_at: row.try_get("oldest_pending_at")?,
-        lanes_blocked: row.try_get("lanes_blocked")?,
-        weeks_ahead: row.try_get("weeks_ahead")?,
-        workers: row.try_get("workers")?,
-        oldest_transaction_s: row.try_get("oldest_transaction_s")?,
-        now: row.try_get("now")?,
-    })
+    Ok(read_row!(row => Health {
+        server_version, schema_version, endpoints_paused, dead_letters, pending, oldest_pending_at, lanes_blocked,
+        weeks_ahead, workers, oldest_transaction_s, now,
+    }))
 }
 
 /// Whether the outbox has no endpoints and no recorded events.

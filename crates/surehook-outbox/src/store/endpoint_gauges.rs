@@ -1,6 +1,6 @@
 //! The measurements behind per-endpoint metrics.
 
-use super::{DatabaseError, Sql};
+use super::{DatabaseError, Sql, read_row};
 
 /// The current state of one endpoint.
 #[derive(Clone, Debug)]
@@ -31,9 +31,9 @@ const GAUGES: &str = "
                     (SELECT lane_id, done_seq FROM outbox_lanes
                       WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100)) AS l
              CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d
-                                  WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS h) AS oldest,
-           (SELECT count(*) FROM outbox_dlq AS q WHERE q.endpoint_id = e.endpoint_id AND q.state = 'dead') AS dead,
-           coalesce(extract(epoch FROM s.last_success_at), 0)::bigint AS last_success
+                                  WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS h) AS oldest_pending_age_s,
+           (SELECT count(*) FROM outbox_dlq AS q WHERE q.endpoint_id = e.endpoint_id AND q.state = 'dead') AS dead_letters,
+           coalesce(extract(epoch FROM s.last_success_at), 0)::bigint AS last_success_s
       FROM (SELECT endpoint_id, name, state FROM endpoints
              WHERE state <> 'removed' ORDER BY created_at, endpoint_id LIMIT $1) AS e
       LEFT JOIN endpoint_successes AS s USING (endpoint_id)";
@@ -43,14 +43,9 @@ pub async fn read(client: &impl Sql, limit: u16) -> Result<(Vec<EndpointGauges>,
     let limit = i64::from(limit);
     let mut endpoints = Vec::new();
     for row in client.query(GAUGES, &[&limit]).await? {
-        endpoints.push(EndpointGauges {
-            name: row.try_get("name")?,
-            is_paused: row.try_get("is_paused")?,
-            pending: row.try_get("pending")?,
-            oldest_pending_age_s: row.try_get("oldest")?,
-            dead_letters: row.try_get("dead")?,
-            last_success_s: row.try_get("last_success")?,
-        });
+        endpoints.push(read_row!(row => EndpointGauges {
+            name, is_paused, pending, oldest_pending_age_s, dead_letters, last_success_s,
+        }));
     }
     let omitted = "SELECT greatest(count(*) - $1, 0) FROM endpoints WHERE state <> 'removed'";
     Ok((endpoints, client.query_one(omitted, &[&limit]).await?.try_get(0)?))

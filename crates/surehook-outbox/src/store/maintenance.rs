@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{DatabaseError, Session};
+use super::{DatabaseError, Session, read_row};
 pub use crate::compat::in_store_maintenance::*;
 use crate::model::retry::RETRY_AFTER_MAX;
 
@@ -114,7 +114,7 @@ pub struct Gauges {
 pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
     let row = session
         .query_one(
-            "SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint + (SELECT count(*) FROM outbox_staged_events) AS pending, count(*) AS lanes,
+            "SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint + (SELECT count(*) FROM outbox_staged_events) AS pending, count(*) AS lanes_with_work,
                     coalesce(extract(epoch FROM clock_timestamp() - (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1)), 0)::float8 AS oldest_staged,
                     (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.created_at)), 0)::float8 FROM endpoints AS w
                       CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
@@ -124,37 +124,30 @@ pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
                                             WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at DESC LIMIT 100)) AS o
                       CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d
                                            WHERE d.lane_id = o.lane_id AND d.seq = o.done_seq + 1 LIMIT 1) AS h) AS oldest,
-                    count(*) FILTER (WHERE l.ready_at <= clock_timestamp() AND e.state = 'active') AS due,
+                    count(*) FILTER (WHERE l.ready_at <= clock_timestamp() AND e.state = 'active') AS lanes_due,
                     coalesce(extract(epoch FROM clock_timestamp() - min(l.ready_at) FILTER (WHERE e.state = 'active' AND l.ready_at <= clock_timestamp())), 0)::float8 AS oldest_due,
-                    count(*) FILTER (WHERE l.ready_at = 'infinity') AS blocked,
-                    (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead,
-                    (SELECT count(*) FROM endpoints WHERE state = 'paused') AS paused,
-                    (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds') AS workers,
+                    count(*) FILTER (WHERE l.ready_at = 'infinity') AS lanes_blocked,
+                    (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead_letters,
+                    (SELECT count(*) FROM endpoints WHERE state = 'paused') AS endpoints_paused,
+                    (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds') AS workers_alive,
                     (SELECT count(*) FROM outbox_workers WHERE stalled IS NOT NULL)
                       + (SELECT count(*) FROM outbox_workers_lost AS l
                           WHERE NOT EXISTS (SELECT FROM outbox_workers AS w
                                              WHERE w.worker_id = l.worker_id
-                                                OR (split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1) AND w.started_at >= l.heartbeat_at))) AS stuck,
-                    (SELECT count(*) FROM outbox_jobs WHERE state = 'running') AS jobs
+                                                OR (split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1) AND w.started_at >= l.heartbeat_at))) AS workers_stuck,
+                    (SELECT count(*) FROM outbox_jobs WHERE state = 'running') AS jobs_running
                FROM outbox_lanes AS l
                LEFT JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
               WHERE l.ready_at IS NOT NULL",
             &[],
         )
         .await?;
-    Ok(Gauges {
-        pending: row.get("pending"),
-        lanes_with_work: row.get("lanes"),
+    Ok(read_row!(row => Gauges {
+        pending, lanes_with_work, dead_letters, endpoints_paused, workers_alive, workers_stuck, lanes_due,
+        lanes_blocked, jobs_running;
         oldest_pending_age_s: row.get::<_, f64>("oldest").max(row.get("oldest_staged")).max(0.0),
-        dead_letters: row.get("dead"),
-        endpoints_paused: row.get("paused"),
-        workers_alive: row.get("workers"),
-        workers_stuck: row.get("stuck"),
-        lanes_due: row.get("due"),
         oldest_due_age_s: row.get::<_, f64>("oldest_due").max(0.0),
-        lanes_blocked: row.get("blocked"),
-        jobs_running: row.get("jobs"),
-    })
+    }))
 }
 
 /// Indicators of whether vacuum is keeping up.

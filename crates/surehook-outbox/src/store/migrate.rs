@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 
 use self::plan::Plan;
 pub use self::script::{pending_script, script};
-use super::{Database, DatabaseError};
+use super::{Database, DatabaseError, migrations};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
 #[derive(Clone, Copy, Debug)]
@@ -21,66 +21,39 @@ pub struct Migration {
 }
 
 /// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
-pub const OUTBOX: &[Migration] = &[
-    Migration { name: "20261202_outbox", sql: include_str!("../../migrations/20261202_outbox.sql") },
-    Migration { name: "20261202_windows", sql: include_str!("../../migrations/20261202_windows.sql") },
-    Migration { name: "20261202_retention", sql: include_str!("../../migrations/20261202_retention.sql") },
-    Migration { name: "20261202_workers_lost", sql: include_str!("../../migrations/20261202_workers_lost.sql") },
-    Migration { name: "20261202_jobs", sql: include_str!("../../migrations/20261202_jobs.sql") },
-    Migration { name: "20261202_subscribers", sql: include_str!("../../migrations/20261202_subscribers.sql") },
-    Migration { name: "20261203_backfill", sql: include_str!("../../migrations/20261203_backfill.sql") },
-    Migration { name: "20261203_enqueue", sql: include_str!("../../migrations/20261203_enqueue.sql") },
-    Migration {
-        name: "20261203_events_by_aggregate",
-        sql: include_str!("../../migrations/20261203_events_by_aggregate.sql"),
-    },
-    Migration {
-        name: "20261221_attempts_by_place",
-        sql: include_str!("../../migrations/20261221_attempts_by_place.sql"),
-    },
-    Migration {
-        name: "20261221_enqueue_and_claim",
-        sql: include_str!("../../migrations/20261221_enqueue_and_claim.sql"),
-    },
-    Migration { name: "20261221_enqueue", sql: include_str!("../../migrations/20261221_enqueue.sql") },
-    Migration { name: "20261221_replays_wait", sql: include_str!("../../migrations/20261221_replays_wait.sql") },
-    Migration { name: "20261221_lanes_by_turn", sql: include_str!("../../migrations/20261221_lanes_by_turn.sql") },
-    Migration {
-        name: "20261222_weeks_unvacuumed",
-        sql: include_str!("../../migrations/20261222_weeks_unvacuumed.sql"),
-    },
-    Migration { name: "20261222_event_places", sql: include_str!("../../migrations/20261222_event_places.sql") },
-    Migration {
-        name: "20261222_cheap_under_old_snapshots",
-        sql: include_str!("../../migrations/20261222_cheap_under_old_snapshots.sql"),
-    },
-    Migration { name: "20261222_letters_rest", sql: include_str!("../../migrations/20261222_letters_rest.sql") },
-    Migration {
-        name: "20261223_letters_by_endpoint",
-        sql: include_str!("../../migrations/20261223_letters_by_endpoint.sql"),
-    },
-    Migration { name: "20261223_claims_the_last", sql: include_str!("../../migrations/20261223_claims_the_last.sql") },
-    Migration {
-        name: "20261225_lanes_replica_identity",
-        sql: include_str!("../../migrations/20261225_lanes_replica_identity.sql"),
-    },
-    Migration {
-        name: "20261225_delivery_options",
-        sql: include_str!("../../migrations/20261225_delivery_options.sql"),
-    },
-    Migration { name: "20261225_routing", sql: include_str!("../../migrations/20261225_routing.sql") },
-    Migration { name: "20261225_linear_fan_out", sql: include_str!("../../migrations/20261225_linear_fan_out.sql") },
-    Migration { name: PUBLISH, sql: include_str!("../../migrations/20261225_publish.sql") },
-    Migration { name: "20261226_comments", sql: include_str!("../../migrations/20261226_comments.sql") },
-    Migration { name: "20261226_decisions", sql: include_str!("../../migrations/20261226_decisions.sql") },
-    Migration { name: "20261226_history", sql: include_str!("../../migrations/20261226_history.sql") },
-    Migration { name: "20261226_encryption", sql: include_str!("../../migrations/20261226_encryption.sql") },
-    Migration { name: "20261226_allowed_ranges", sql: include_str!("../../migrations/20261226_allowed_ranges.sql") },
-    Migration {
-        name: "20261227_template_encryption",
-        sql: include_str!("../../migrations/20261227_template_encryption.sql"),
-    },
-    Migration { name: "20261228_failure_causes", sql: include_str!("../../migrations/20261228_failure_causes.sql") },
+pub const OUTBOX: &[Migration] = migrations![
+    "20261202_outbox",
+    "20261202_windows",
+    "20261202_retention",
+    "20261202_workers_lost",
+    "20261202_jobs",
+    "20261202_subscribers",
+    "20261203_backfill",
+    "20261203_enqueue",
+    "20261203_events_by_aggregate",
+    "20261221_attempts_by_place",
+    "20261221_enqueue_and_claim",
+    "20261221_enqueue",
+    "20261221_replays_wait",
+    "20261221_lanes_by_turn",
+    "20261222_weeks_unvacuumed",
+    "20261222_event_places",
+    "20261222_cheap_under_old_snapshots",
+    "20261222_letters_rest",
+    "20261223_letters_by_endpoint",
+    "20261223_claims_the_last",
+    "20261225_lanes_replica_identity",
+    "20261225_delivery_options",
+    "20261225_routing",
+    "20261225_linear_fan_out",
+    "20261225_publish",
+    "20261226_comments",
+    "20261226_decisions",
+    "20261226_history",
+    "20261226_encryption",
+    "20261226_allowed_ranges",
+    "20261227_template_encryption",
+    "20261228_failure_causes",
 ];
 
 /// From this migration on, `functions.sql` applies.

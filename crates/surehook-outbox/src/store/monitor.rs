@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Database, DatabaseError, Plan, Sql};
+use super::{Database, DatabaseError, Plan, Sql, read_row};
 
 /// A condition that needs an operator's attention.
 #[derive(Clone, Debug)]
@@ -82,28 +82,13 @@ pub async fn problems(
     lost_max: Duration,
 ) -> Result<Vec<Problem>, DatabaseError> {
     let rows = client.query(PROBLEMS, &[&pending_max.as_secs_f64(), &lost_max.as_secs_f64()]).await?;
-    rows.iter()
-        .map(|row| {
-            Ok(Problem {
-                kind: row.try_get("kind")?,
-                subject: row.try_get("subject")?,
-                name: row.try_get("name")?,
-                details: row.try_get("details")?,
-                is_recovering: row.try_get("is_recovering")?,
-            })
-        })
-        .collect()
+    rows.iter().map(|row| Ok(read_row!(row => Problem { kind, subject, name, details, is_recovering }))).collect()
 }
 
 /// Reads the overall progress in one statement.
 pub async fn progress(client: &impl Sql) -> Result<Progress, DatabaseError> {
     let row = client.query_one(PROGRESS, &[]).await?;
-    Ok(Progress {
-        now: row.try_get("now")?,
-        pending: row.try_get("pending")?,
-        oldest_pending_age_s: row.try_get("oldest_pending_age_s")?,
-        is_work_without_workers: row.try_get("is_work_without_workers")?,
-    })
+    Ok(read_row!(row => Progress { now, pending, oldest_pending_age_s, is_work_without_workers }))
 }
 
 /// Reads the backlog of an endpoint in one statement.
@@ -117,20 +102,10 @@ pub async fn backlogs(database: &Database, endpoint_ids: &[Uuid]) -> Result<Vec<
 }
 
 fn backlog_from_row(row: &tokio_postgres::Row) -> Result<Backlog, DatabaseError> {
-    Ok(Backlog {
-        pending: row.try_get("pending")?,
-        oldest_pending_at: row.try_get("oldest_pending_at")?,
-        lanes_with_work: row.try_get("lanes_with_work")?,
-        lanes_blocked: row.try_get("lanes_blocked")?,
-        lanes_failing: row.try_get("lanes_failing")?,
-        lanes_held: row.try_get("lanes_held")?,
-        last_error: row.try_get("last_error")?,
-        last_error_at: row.try_get("last_error_at")?,
-        next_try_at: row.try_get("next_try_at")?,
-        dead_letters: row.try_get("dead_letters")?,
-        last_dead_error: row.try_get("last_dead_error")?,
-        last_dead_at: row.try_get("last_dead_at")?,
-    })
+    Ok(read_row!(row => Backlog {
+        pending, oldest_pending_at, lanes_with_work, lanes_blocked, lanes_failing, lanes_held, last_error,
+        last_error_at, next_try_at, dead_letters, last_dead_error, last_dead_at,
+    }))
 }
 
 /// Runs every few seconds, so it reads a bounded sample per endpoint: 1,000 dead letters, the 100 lanes due first, and the

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::encryption::Cipher;
 use super::encryption::template::{self, TemplateSecrets};
 use super::enqueue::{Enqueued, NewEvent, Rendering, fan_out};
-use super::{DatabaseError, Sql, Transaction};
+use super::{DatabaseError, Sql, Transaction, read_row};
 use crate::model::routing::{Decision, Event, Subscription, storable};
 use crate::model::target::NATIVE;
 
@@ -163,11 +163,9 @@ fn summary(decision: &Decision) -> Value {
 
 fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscription, DatabaseError> {
     let secrets = TemplateSecrets::from_row(client, row)?;
-    Ok(Subscription {
-        endpoint_id: row.try_get("endpoint_id")?,
-        format: row.try_get("format")?,
-        event_types: row.try_get("event_types")?,
+    Ok(read_row!(row => Subscription {
+        endpoint_id, format, event_types;
         routing: secrets.reveal(row.try_get("routing")?)?,
         path_keys: secrets.into_active_keys(),
-    })
+    }))
 }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{DatabaseError, Sql};
+use super::{DatabaseError, Sql, read_row};
 use crate::model::routing::{Subscription, Webhook};
 
 /// A dead letter or a pending delivery.
@@ -20,7 +20,7 @@ pub struct Undelivered {
 
 /// The dead letters and pending deliveries of an endpoint.
 pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<Undelivered>, DatabaseError> {
-    let sql = "SELECT delivery_id, event_id, event_created_at, bool_or(is_dead) FROM (
+    let sql = "SELECT delivery_id, event_id, event_created_at, bool_or(is_dead) AS is_dead FROM (
                    SELECT delivery_id, event_id, event_created_at, true AS is_dead FROM outbox_dlq
                     WHERE endpoint_id = $1 AND state IN ('dead', 'dismissed')
                    UNION ALL
@@ -30,14 +30,7 @@ pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<Undelivere
                ) AS u GROUP BY 1, 2, 3 ORDER BY 3";
     let rows = client.query(sql, &[&endpoint_id]).await?;
     rows.iter()
-        .map(|row| {
-            Ok(Undelivered {
-                delivery_id: row.try_get(0)?,
-                event_id: row.try_get(1)?,
-                event_created_at: row.try_get(2)?,
-                is_dead: row.try_get(3)?,
-            })
-        })
+        .map(|row| Ok(read_row!(row => Undelivered { delivery_id, event_id, event_created_at, is_dead })))
         .collect()
 }
 

@@ -6,6 +6,13 @@ use uuid::Uuid;
 use super::{Database, DatabaseError, Session, column};
 pub use crate::compat::in_workers::*;
 
+/// Makes the leased lanes of worker `$1` due, except those that are locked.
+const EXPIRE_LEASES: &str = "
+    UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp()
+     WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lanes
+                                 WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp()
+                                 ORDER BY lane_id FOR UPDATE SKIP LOCKED))";
+
 /// Another worker's counter, as read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
@@ -72,15 +79,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
             &[&dead.worker_id],
         )
         .await?;
-    let freed = transaction
-        .execute(
-            "UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp()
-              WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lanes
-                                          WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp()
-                                          ORDER BY lane_id FOR UPDATE SKIP LOCKED))",
-            &[&dead.worker_id],
-        )
-        .await?;
+    let freed = transaction.execute(EXPIRE_LEASES, &[&dead.worker_id]).await?;
     transaction
         .execute(
             "DELETE FROM outbox_workers WHERE worker_id = $1
@@ -98,15 +97,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
 /// A locked lane is skipped, and becomes due when its lease expires.
 pub async fn free(session: &mut Session, worker: Uuid) -> Result<u64, DatabaseError> {
     let transaction = session.transaction().await?;
-    let freed = transaction
-        .execute(
-            "UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp()
-              WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lanes
-                                          WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp()
-                                          ORDER BY lane_id FOR UPDATE SKIP LOCKED))",
-            &[&worker],
-        )
-        .await?;
+    let freed = transaction.execute(EXPIRE_LEASES, &[&worker]).await?;
     transaction.execute("DELETE FROM outbox_workers WHERE worker_id = $1", &[&worker]).await?;
     transaction.commit().await?;
     Ok(freed)

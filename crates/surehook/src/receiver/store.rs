@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_outbox::internal::{migrations, read_row};
 use surehook_outbox::store::migrate::Migration;
+use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError};
 use surehook_webhook::BodyHash;
 use tokio_postgres::Row;
@@ -16,11 +18,7 @@ use uuid::Uuid;
 pub use crate::compat::in_receiver_store::*;
 
 /// The receiver's migrations.
-pub const INBOX: &[Migration] = &[
-    Migration { name: "20261202_inbox", sql: include_str!("../../migrations/20261202_inbox.sql") },
-    Migration { name: "20261226_inbox_comments", sql: include_str!("../../migrations/20261226_inbox_comments.sql") },
-    Migration { name: "20261226_inbox_pruning", sql: include_str!("../../migrations/20261226_inbox_pruning.sql") },
-];
+pub const INBOX: &[Migration] = migrations!["20261202_inbox", "20261226_inbox_comments", "20261226_inbox_pruning"];
 
 /// A verified delivery. Text fields must not contain NUL.
 #[derive(Clone, Copy, Debug)]
@@ -115,14 +113,8 @@ pub struct RunningBuild {
 }
 
 impl RunningBuild {
-    fn read(row: &Row) -> Self {
-        Self {
-            build_id: row.get(0),
-            run_key: row.get(1),
-            attempt: row.get(2),
-            webhook_id: row.get(3),
-            payload: row.get(4),
-        }
+    fn read(row: &Row) -> Result<Self, DatabaseError> {
+        Ok(read_row!(row => Self { build_id, run_key, attempt, webhook_id, payload }))
     }
 }
 
@@ -136,7 +128,7 @@ pub async fn claim(
     let session = database.session().await?;
     let directory = builds.join("").into_os_string().into_vec();
     let row = session.query_opt(CLAIM, &[&receiver_id, &directory]).await?;
-    Ok(row.as_ref().map(RunningBuild::read))
+    row.as_ref().map(RunningBuild::read).transpose()
 }
 
 /// A loose index scan finds each repository's first build, so queue length does not affect the cost.
@@ -172,7 +164,7 @@ pub async fn running(database: &Database, receiver_id: Uuid) -> Result<Vec<Runni
             &[&receiver_id],
         )
         .await?;
-    Ok(rows.iter().map(RunningBuild::read).collect())
+    rows.iter().map(RunningBuild::read).collect()
 }
 
 /// The result of updating a running build.
@@ -186,15 +178,9 @@ pub enum Changed {
 
 /// Records another attempt after a runner exited without a result. `attempt` is the new number. Idempotent.
 pub async fn run_again(database: &Database, build_id: i64, attempt: i32) -> Result<Changed, DatabaseError> {
-    let session = database.session().await?;
-    let changed = session
-        .execute(
-            "UPDATE inbox_builds SET attempt = $2, started_at = CASE WHEN attempt = $2 THEN started_at ELSE now() END
-              WHERE build_id = $1 AND state = 'running' AND attempt IN ($2 - 1, $2)",
-            &[&build_id, &attempt],
-        )
-        .await?;
-    Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
+    let sql = "UPDATE inbox_builds SET attempt = $2, started_at = CASE WHEN attempt = $2 THEN started_at ELSE now() END
+                WHERE build_id = $1 AND state = 'running' AND attempt IN ($2 - 1, $2)";
+    change_running(database, sql, &[&build_id, &attempt]).await
 }
 
 /// How the command of a build ended.
@@ -228,38 +214,19 @@ pub async fn finish(database: &Database, build_id: i64, outcome: &BuildOutcome) 
         Exit::Signal(signal) => (None, Some(signal)),
     };
     let duration_ms = i64::try_from(outcome.duration.as_millis()).unwrap_or(i64::MAX);
-    let session = database.session().await?;
-    let changed = session
-        .execute(
-            "UPDATE inbox_builds
-                SET state = 'finished', exit_code = $2, exit_signal = $3, timed_out = $4, duration_ms = $5, note = $6,
-                    finished_at = greatest(started_at, now() - make_interval(secs => $7))
-              WHERE build_id = $1 AND state = 'running'",
-            &[
-                &build_id,
-                &code,
-                &signal,
-                &outcome.timed_out,
-                &duration_ms,
-                &outcome.note,
-                &outcome.ended_ago.as_secs_f64(),
-            ],
-        )
-        .await?;
-    Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
+    let (timed_out, note, ended_ago_s) = (outcome.timed_out, &outcome.note, outcome.ended_ago.as_secs_f64());
+    let sql = "UPDATE inbox_builds
+                  SET state = 'finished', exit_code = $2, exit_signal = $3, timed_out = $4, duration_ms = $5, note = $6,
+                      finished_at = greatest(started_at, now() - make_interval(secs => $7))
+                WHERE build_id = $1 AND state = 'running'";
+    change_running(database, sql, &[&build_id, &code, &signal, &timed_out, &duration_ms, note, &ended_ago_s]).await
 }
 
 /// Marks a build as lost, with the reason. Idempotent.
 pub async fn lose(database: &Database, build_id: i64, note: &str) -> Result<Changed, DatabaseError> {
-    let session = database.session().await?;
-    let changed = session
-        .execute(
-            "UPDATE inbox_builds SET state = 'lost', finished_at = greatest(started_at, now()), note = $2
-              WHERE build_id = $1 AND state = 'running'",
-            &[&build_id, &note],
-        )
-        .await?;
-    Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
+    let sql = "UPDATE inbox_builds SET state = 'lost', finished_at = greatest(started_at, now()), note = $2
+                WHERE build_id = $1 AND state = 'running'";
+    change_running(database, sql, &[&build_id, &note]).await
 }
 
 /// Up to 100 builds that are recorded as running on other receivers, oldest first.
@@ -273,16 +240,10 @@ pub async fn elsewhere(database: &Database, receiver_id: Uuid) -> Result<Vec<i64
 /// Requeues a build that is recorded as running on a receiver other than `here`. Use this only if that receiver's data
 /// directory is lost. Idempotent.
 pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<Changed, DatabaseError> {
-    let session = database.session().await?;
-    let changed = session
-        .execute(
-            "UPDATE inbox_builds
-                SET state = 'queued', attempt = 0, receiver_id = NULL, folder = NULL, started_at = NULL, run_key = gen_random_uuid()
-              WHERE build_id = $1 AND state = 'running' AND receiver_id <> $2",
-            &[&build_id, &here],
-        )
-        .await?;
-    Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
+    let sql = "UPDATE inbox_builds
+                  SET state = 'queued', attempt = 0, receiver_id = NULL, folder = NULL, started_at = NULL, run_key = gen_random_uuid()
+                WHERE build_id = $1 AND state = 'running' AND receiver_id <> $2";
+    change_running(database, sql, &[&build_id, &here]).await
 }
 
 /// The receiver's first build above `after` that ended at least `age` ago and is not pruned.
@@ -351,32 +312,20 @@ pub struct Build {
 
 const BUILD_COLUMNS: &str = "build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref, \
      before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note, \
-     CASE WHEN pruned_at IS NULL THEN folder END";
+     CASE WHEN pruned_at IS NULL THEN folder END AS folder";
 
 impl Build {
-    fn read(row: &Row) -> Self {
-        let directory: Option<Vec<u8>> = row.get(18);
-        Self {
-            build_id: row.get(0),
-            state: row.get(1),
-            exit_code: row.get(2),
-            exit_signal: row.get(3),
-            timed_out: row.get(4),
-            attempt: row.get(5),
-            webhook_id: row.get(6),
-            event_id: row.get(7),
-            repository: row.get(8),
-            ref_name: row.get(9),
-            before: row.get(10),
-            after: row.get(11),
-            commit: row.get(12),
-            received_at: row.get(13),
-            started_at: row.get(14),
-            finished_at: row.get(15),
-            duration_ms: row.get(16),
-            note: row.get(17),
+    fn read(row: &Row) -> Result<Self, DatabaseError> {
+        let directory: Option<Vec<u8>> = row.try_get("folder")?;
+        Ok(read_row!(row => Self {
+            build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, received_at,
+            started_at, finished_at, duration_ms, note;
+            ref_name: row.try_get("ref")?,
+            before: row.try_get("before_sha")?,
+            after: row.try_get("after_sha")?,
+            commit: row.try_get("commit_sha")?,
             log: directory.map(|directory| PathBuf::from(OsString::from_vec(directory)).join("log")),
-        }
+        }))
     }
 }
 
@@ -390,14 +339,20 @@ pub(crate) async fn list_before(database: &Database, before: i64, limit: i64) ->
     let session = database.session().await?;
     let statement =
         format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id < $2 ORDER BY build_id DESC LIMIT $1");
-    Ok(session.query(&statement, &[&limit, &before]).await?.iter().map(Build::read).collect())
+    session.query(&statement, &[&limit, &before]).await?.iter().map(Build::read).collect()
 }
 
 /// One build by its number.
 pub async fn find(database: &Database, build_id: i64) -> Result<Option<Build>, DatabaseError> {
     let session = database.session().await?;
     let statement = format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id = $1");
-    Ok(session.query_opt(&statement, &[&build_id]).await?.as_ref().map(Build::read))
+    session.query_opt(&statement, &[&build_id]).await?.as_ref().map(Build::read).transpose()
+}
+
+/// Runs an update that matches one build if it is still running.
+async fn change_running(database: &Database, sql: &str, params: Params<'_>) -> Result<Changed, DatabaseError> {
+    let changed = database.session().await?.execute(sql, params).await?;
+    Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The `alerts` table.
 
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::monitor::Problem;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
@@ -20,15 +21,7 @@ pub enum AlertChange {
 
 impl Alert {
     fn read(row: &tokio_postgres::Row) -> Result<Self, DatabaseError> {
-        Ok(Self {
-            alert_id: row.try_get("alert_id")?,
-            kind: row.try_get("kind")?,
-            subject: row.try_get("subject")?,
-            name: row.try_get("name")?,
-            details: row.try_get("details")?,
-            opened_at: row.try_get("opened_at")?,
-            resolved_at: row.try_get("resolved_at")?,
-        })
+        Ok(read_row!(row => Self { alert_id, kind, subject, name, details, opened_at, resolved_at }))
     }
 }
 

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
 use utoipa::ToSchema;
@@ -98,15 +99,8 @@ pub(crate) async fn list(database: &Database, filter: Filter) -> Result<Vec<Audi
 }
 
 fn from_row(row: &Row) -> Result<AuditEntry, DatabaseError> {
-    Ok(AuditEntry {
-        audit_id: row.try_get("audit_id")?,
-        occurred_at: row.try_get("occurred_at")?,
-        actor: row.try_get("actor")?,
-        token_id: row.try_get("token_id")?,
-        channel: row.try_get("channel")?,
-        action: row.try_get("action")?,
-        target: row.try_get("target")?,
+    Ok(read_row!(row => AuditEntry {
+        audit_id, occurred_at, actor, token_id, channel, action, target, outcome;
         details: serde_json::from_str(row.try_get("details")?).unwrap_or_default(),
-        outcome: row.try_get("outcome")?,
-    })
+    }))
 }

@@ -114,7 +114,7 @@ pub(crate) async fn advance_refs(
     let before: Vec<&[u8]> = first.values().map(|update| update.before.as_slice()).collect();
     let values: Vec<&[u8]> = last.values().map(|update| update.after.as_slice()).collect();
     let seqs: Vec<i64> = last.values().map(|update| update.seq).collect();
-    let PositionColumns { offsets, hashes, births } = positions(last.values().map(|update| update.position));
+    let (offsets, hashes, births) = positions(last.values().map(|update| update.position));
     // An upsert always probes the primary key. A join may scan all refs of the repository once per update, because the
     // statistics are stale during a large push.
     let rows = transaction
@@ -139,22 +139,14 @@ pub(crate) async fn advance_refs(
     Ok(if rows.len() == names.len() { Advanced::All } else { Advanced::Raced })
 }
 
-/// Places as columns.
-#[derive(Default)]
-struct PositionColumns {
-    offsets: Vec<i64>,
-    hashes: Vec<Option<Vec<u8>>>,
-    births: Vec<Option<Vec<u8>>>,
-}
+type Hashes = Vec<Option<Vec<u8>>>;
 
-fn positions(positions: impl Iterator<Item = Position>) -> PositionColumns {
-    let mut columns = PositionColumns::default();
-    for position in positions {
-        columns.offsets.push(i64::try_from(position.offset).unwrap_or(i64::MAX));
-        columns.hashes.push(position.line_hash.map(|hash| hash.to_vec()));
-        columns.births.push(position.birth_hash.map(|hash| hash.to_vec()));
-    }
-    columns
+/// Positions as columns: offsets, line hashes and birth hashes.
+fn positions(positions: impl Iterator<Item = Position>) -> (Vec<i64>, Hashes, Hashes) {
+    let values = positions.map(|Position { offset, line_hash, birth_hash }| {
+        (i64::try_from(offset).unwrap_or(i64::MAX), line_hash.map(Vec::<u8>::from), birth_hash.map(Vec::<u8>::from))
+    });
+    values.collect()
 }
 
 /// Saves the cursor positions in rewritten reflogs. Skips cursors that have advanced meanwhile.
@@ -165,7 +157,7 @@ pub async fn move_positions(
 ) -> Result<(), DatabaseError> {
     let names: Vec<&[u8]> = moved.iter().map(|(name, _, _)| *name).collect();
     let seqs: Vec<i64> = moved.iter().map(|(_, seq, _)| *seq).collect();
-    let PositionColumns { offsets, hashes, births } = positions(moved.iter().map(|(_, _, position)| *position));
+    let (offsets, hashes, births) = positions(moved.iter().map(|(_, _, position)| *position));
     client
         .execute(
             "UPDATE repository_refs AS r SET log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash
@@ -203,7 +195,7 @@ pub async fn insert_baseline(
 ) -> Result<u64, DatabaseError> {
     let names: Vec<&[u8]> = baseline.keys().map(Vec::as_slice).collect();
     let values: Vec<&[u8]> = baseline.values().map(|(value, _)| value.as_slice()).collect();
-    let PositionColumns { offsets, hashes, births } = positions(baseline.values().map(|(_, position)| *position));
+    let (offsets, hashes, births) = positions(baseline.values().map(|(_, position)| *position));
     let inserted = client
         .execute(
             "INSERT INTO repository_refs (repository_id, ref, value, log_offset, log_line_hash, log_birth_hash)

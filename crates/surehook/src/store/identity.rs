@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -84,14 +85,7 @@ pub(crate) async fn resolve(
 }
 
 pub(super) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
-    Ok(RepositoryIdentity {
-        name: row.try_get("name")?,
-        web_url: row.try_get("web_url")?,
-        clone_url: row.try_get("clone_url")?,
-        ssh_url: row.try_get("ssh_url")?,
-        forge_id: row.try_get("forge_id")?,
-        created_at: row.try_get("created_at")?,
-    })
+    Ok(read_row!(row => RepositoryIdentity { name, web_url, clone_url, ssh_url, forge_id, created_at }))
 }
 
 /// Saves overrides. They apply to payloads rendered afterwards.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use gix::ObjectId;
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
@@ -125,19 +126,12 @@ pub(crate) async fn mark_purged(client: &impl Sql, deleted: &Deleted) -> Result<
 
 /// Lists deleted repositories that have not been purged, the most recent first.
 pub(crate) async fn list_deleted(database: &Database) -> Result<Vec<Deleted>, DatabaseError> {
-    let sql = "SELECT repository_id, name, storage_id, updated_at, purge_after, purge_after <= now() AS is_expired
+    let sql = "SELECT repository_id, name, storage_id, updated_at AS deleted_at, purge_after, purge_after <= now() AS is_expired
                  FROM repositories WHERE state = 'deleted' AND purge_after IS NOT NULL ORDER BY updated_at DESC";
     let rows = database.session().await?.query(sql, &[]).await?;
     rows.iter()
         .map(|row| {
-            Ok(Deleted {
-                repository_id: row.try_get("repository_id")?,
-                name: row.try_get("name")?,
-                storage_id: row.try_get("storage_id")?,
-                deleted_at: row.try_get("updated_at")?,
-                purge_after: row.try_get("purge_after")?,
-                is_expired: row.try_get("is_expired")?,
-            })
+            Ok(read_row!(row => Deleted { repository_id, name, storage_id, deleted_at, purge_after, is_expired }))
         })
         .collect()
 }

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -86,21 +87,12 @@ pub async fn storages(database: &Database) -> Result<Vec<Storage>, DatabaseError
     let rows = session
         .query(
             "SELECT s.storage_id, s.node, s.root,
-                    (SELECT count(*) FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached'))
+                    (SELECT count(*) FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS repositories
                FROM storages AS s ORDER BY s.node, s.storage_id LIMIT 1000",
             &[],
         )
         .await?;
-    rows.iter()
-        .map(|row| {
-            Ok(Storage {
-                storage_id: row.try_get(0)?,
-                node: row.try_get(1)?,
-                root: row.try_get(2)?,
-                repositories: row.try_get(3)?,
-            })
-        })
-        .collect()
+    rows.iter().map(|row| Ok(read_row!(row => Storage { storage_id, node, root, repositories }))).collect()
 }
 
 /// The state of the database, as `doctor` checks it.

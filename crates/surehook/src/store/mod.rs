@@ -23,44 +23,30 @@ pub(crate) mod sessions;
 pub mod tokens;
 pub(crate) mod watches;
 
+use surehook_outbox::internal::migrations;
 use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
 use surehook_outbox::store::{Database, DatabaseError};
 
 pub use crate::compat::in_store::*;
 
 /// The migrations for repositories, ref cursors, tokens and alerts.
-pub const REPOSITORIES: &[Migration] = &[
-    Migration { name: "20261202_repositories", sql: include_str!("../../migrations/20261202_repositories.sql") },
-    Migration { name: "20261202_alerts", sql: include_str!("../../migrations/20261202_alerts.sql") },
-    Migration { name: "20261222_alerts_muted", sql: include_str!("../../migrations/20261222_alerts_muted.sql") },
-    Migration { name: "20261222_pushes", sql: include_str!("../../migrations/20261222_pushes.sql") },
-    Migration {
-        name: "20261225_repository_settings",
-        sql: include_str!("../../migrations/20261225_repository_settings.sql"),
-    },
-    Migration {
-        name: "20261226_repository_comments",
-        sql: include_str!("../../migrations/20261226_repository_comments.sql"),
-    },
-    Migration { name: "20261226_watches", sql: include_str!("../../migrations/20261226_watches.sql") },
-    Migration { name: "20261226_audit_log", sql: include_str!("../../migrations/20261226_audit_log.sql") },
-    Migration { name: "20261226_remotes", sql: include_str!("../../migrations/20261226_remotes.sql") },
-    Migration {
-        name: "20261226_dashboard_sessions",
-        sql: include_str!("../../migrations/20261226_dashboard_sessions.sql"),
-    },
-    Migration { name: "20261226_access", sql: include_str!("../../migrations/20261226_access.sql") },
-    Migration { name: "20261227_remote_holds", sql: include_str!("../../migrations/20261227_remote_holds.sql") },
+pub const REPOSITORIES: &[Migration] = migrations![
+    "20261202_repositories",
+    "20261202_alerts",
+    "20261222_alerts_muted",
+    "20261222_pushes",
+    "20261225_repository_settings",
+    "20261226_repository_comments",
+    "20261226_watches",
+    "20261226_audit_log",
+    "20261226_remotes",
+    "20261226_dashboard_sessions",
+    "20261226_access",
+    "20261227_remote_holds",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
-const SUREHOOK_SERVER: &[Migration] = &[
-    Migration { name: "20261226_search", sql: include_str!("../../migrations/20261226_search.sql") },
-    Migration {
-        name: "20261226_remote_encryption",
-        sql: include_str!("../../migrations/20261226_remote_encryption.sql"),
-    },
-];
+const SUREHOOK_SERVER: &[Migration] = migrations!["20261226_search", "20261226_remote_encryption"];
 
 /// The tables of a server or worker.
 pub(crate) const COMPONENTS: &[Component<'_>] =

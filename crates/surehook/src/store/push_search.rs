@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::history::{EventKey, EventSelection};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
@@ -103,8 +104,8 @@ pub(crate) async fn in_sequence(
     bytes_max: i64,
 ) -> Result<Vec<NumberedPush>, DatabaseError> {
     let sql = format!(
-        "SELECT padded_sequence::bigint, event_id, created_at,
-                CASE WHEN sum(octet_length(payload)) OVER (ORDER BY padded_sequence) - octet_length(payload) < $5 THEN payload END
+        "SELECT padded_sequence::bigint AS sequence, event_id, created_at,
+                CASE WHEN sum(octet_length(payload)) OVER (ORDER BY padded_sequence) - octet_length(payload) < $5 THEN payload END AS payload
            FROM (SELECT DISTINCT ON (padded_sequence) padded_sequence, event_id, created_at, payload FROM surehook_push_events
                   WHERE event_type = '{EVENT_TYPE}' AND aggregate_id = $1 AND padded_sequence BETWEEN $2 AND $3 AND padded_sequence !~ '[^0-9]'
                   ORDER BY padded_sequence LIMIT $4) AS p
@@ -112,15 +113,8 @@ pub(crate) async fn in_sequence(
     );
     let (first, last) = (padded(*sequences.start()), padded(*sequences.end()));
     let params: Params<'_> = &[&repository_id.to_string(), &first, &last, &limit, &bytes_max];
-    let push = |row: &tokio_postgres::Row| {
-        Ok(NumberedPush {
-            sequence: row.try_get(0)?,
-            event_id: row.try_get(1)?,
-            created_at: row.try_get(2)?,
-            payload: row.try_get(3)?,
-        })
-    };
-    Plan::Indexed.query(database, &sql, params).await?.iter().map(push).collect()
+    let rows = Plan::Indexed.query(database, &sql, params).await?;
+    rows.iter().map(|row| Ok(read_row!(row => NumberedPush { sequence, event_id, created_at, payload }))).collect()
 }
 
 /// Sequence numbers are indexed as text, because casting a malformed payload's value would fail its insert.

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use gix::ObjectId;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -73,14 +74,9 @@ pub async fn noted(client: &impl Sql, repository_id: Uuid, known: &[Uuid]) -> Re
         .await?;
     let mut pushes = Vec::new();
     for row in rows {
-        let (refs, ids): (Vec<Vec<u8>>, Vec<&[u8]>) = (row.try_get(3)?, row.try_get(4)?);
+        let (refs, ids): (Vec<Vec<u8>>, Vec<&[u8]>) = (row.try_get("refs")?, row.try_get("ids")?);
         let updates = refs.into_iter().zip(ids).filter_map(|(name, id)| Some((name, ObjectId::try_from(id).ok()?)));
-        pushes.push(NotedPush {
-            push_id: row.try_get(0)?,
-            pusher: row.try_get(1)?,
-            push_options: row.try_get(2)?,
-            updates: updates.collect(),
-        });
+        pushes.push(read_row!(row => NotedPush { push_id, pusher, push_options; updates: updates.collect() }));
     }
     Ok(pushes)
 }

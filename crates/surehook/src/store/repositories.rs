@@ -1,6 +1,7 @@
 //! The tables `storages` and `repositories`: the location and state of each repository.
 
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
@@ -381,21 +382,11 @@ pub async fn list_of_storage(database: &Database, storage_id: Uuid) -> Result<Ve
 pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
     let state: &str = row.try_get("state")?;
     let origin: &str = row.try_get("origin")?;
-    Ok(Repository {
-        repository_id: row.try_get("repository_id")?,
-        name: row.try_get("name")?,
-        storage_id: row.try_get("storage_id")?,
-        path: row.try_get("path")?,
+    Ok(read_row!(row => Repository {
+        repository_id, name, storage_id, path, state_reason, object_format, last_sequence, sequence_epoch,
+        last_commit_sha, last_pushed_at, created_at, updated_at;
         origin: if origin == "imported" { Origin::Imported } else { Origin::Hosted },
         state: RepositoryState::parse(state)
             .ok_or_else(|| DatabaseError::Unsuitable(format!("unknown repository state: {state}")))?,
-        state_reason: row.try_get("state_reason")?,
-        object_format: row.try_get("object_format")?,
-        last_sequence: row.try_get("last_sequence")?,
-        sequence_epoch: row.try_get("sequence_epoch")?,
-        last_commit_sha: row.try_get("last_commit_sha")?,
-        last_pushed_at: row.try_get("last_pushed_at")?,
-        created_at: row.try_get("created_at")?,
-        updated_at: row.try_get("updated_at")?,
-    })
+    }))
 }

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -165,16 +166,9 @@ pub(crate) async fn list_with_expiry(
         .await?;
     rows.iter()
         .map(|row| {
-            let token = Token {
-                token_id: row.try_get("token_id")?,
-                note: row.try_get("note")?,
-                is_admin: row.try_get("is_admin")?,
-                push: row.try_get("push")?,
-                read: row.try_get("read")?,
-                created_at: row.try_get("created_at")?,
-                last_used_at: row.try_get("last_used_at")?,
-                revoked_at: row.try_get("revoked_at")?,
-            };
+            let token = read_row!(row => Token {
+                token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at,
+            });
             Ok((token, row.try_get("expires_at")?))
         })
         .collect()

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -204,28 +205,15 @@ pub(crate) async fn leave(client: &impl Sql, repository_id: Uuid) -> Result<(), 
 
 fn watch_from_row(row: &Row) -> Result<Watch, DatabaseError> {
     let skipped = serde_json::from_str(row.try_get("skipped")?).unwrap_or_default();
-    Ok(Watch {
-        watch_id: row.try_get("watch_id")?,
-        storage_id: row.try_get("storage_id")?,
+    Ok(read_row!(row => Watch {
+        watch_id, storage_id, prefix, exclude, all_refs, url, ssh_url, detected_url, created_at;
         path: path_from_row(row)?,
-        prefix: row.try_get("prefix")?,
-        exclude: row.try_get("exclude")?,
-        all_refs: row.try_get("all_refs")?,
-        url: row.try_get("url")?,
-        ssh_url: row.try_get("ssh_url")?,
-        detected_url: row.try_get("detected_url")?,
         status: Status { unavailable_reason: row.try_get("unavailable_reason")?, skipped },
-        created_at: row.try_get("created_at")?,
-    })
+    }))
 }
 
 fn member_from_row(row: &Row) -> Result<Member, DatabaseError> {
-    Ok(Member {
-        repository_id: row.try_get("repository_id")?,
-        path: path_from_row(row)?,
-        directory_ids: row.try_get("directory_ids")?,
-        is_unavailable: row.try_get("is_unavailable")?,
-    })
+    Ok(read_row!(row => Member { repository_id, directory_ids, is_unavailable; path: path_from_row(row)? }))
 }
 
 fn path_from_row(row: &Row) -> Result<PathBuf, DatabaseError> {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::cipher::{Cipher, NO_KEY, damaged};
 use crate::model::mask::{self, HIDDEN};
-use crate::store::{DatabaseError, Sql};
+use crate::store::{DatabaseError, Sql, read_row};
 
 pub(super) const COLUMNS: &str =
     "endpoint_id, key_id, ciphertext, url, url_credentials, headers::text AS headers, secret, secret_next";
@@ -26,13 +26,7 @@ impl EndpointSecrets {
     /// Reads a row that includes [`COLUMNS`], and decrypts it if necessary.
     pub(in crate::store) fn from_row(client: &impl Sql, row: &Row) -> Result<Self, DatabaseError> {
         let Some(ciphertext) = row.try_get::<_, Option<&str>>("ciphertext")? else {
-            return Ok(Self {
-                url: row.try_get("url")?,
-                url_credentials: row.try_get("url_credentials")?,
-                headers: row.try_get("headers")?,
-                secret: row.try_get("secret")?,
-                secret_next: row.try_get("secret_next")?,
-            });
+            return Ok(read_row!(row => Self { url, url_credentials, headers, secret, secret_next }));
         };
         let owner = owner(row.try_get("endpoint_id")?);
         let json = Cipher::with_key(client, row.try_get("key_id")?)?.decrypt(&owner, ciphertext)?;

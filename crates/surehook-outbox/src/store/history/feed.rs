@@ -9,7 +9,7 @@ use super::horizon;
 use crate::store::operate::deliveries::attempt_from_row;
 use crate::store::operate::{Attempt, database_time};
 use crate::store::session::Params;
-use crate::store::{Database, DatabaseError, Plan};
+use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The attempts that one call examines, which bounds its cost if few of them match.
 const EXAMINED_MAX: i64 = 2_000;
@@ -104,15 +104,12 @@ pub async fn feed(
 }
 
 fn from_row(row: &Row) -> Result<RecordedAttempt, DatabaseError> {
-    Ok(RecordedAttempt {
+    Ok(read_row!(row => RecordedAttempt {
+        delivery_id, endpoint_id, endpoint_name, aggregate_name;
         attempt: attempt_from_row(row)?,
         recorded_at: row.try_get("created_at")?,
-        delivery_id: row.try_get("delivery_id")?,
-        endpoint_id: row.try_get("endpoint_id")?,
-        endpoint_name: row.try_get("endpoint_name")?,
         event_id: row.try_get::<_, Option<Uuid>>("event_id")?.unwrap_or_default(),
         aggregate_id: row.try_get::<_, Option<String>>("aggregate_id")?.unwrap_or_default(),
-        aggregate_name: row.try_get("aggregate_name")?,
         webhook_name: row.try_get::<_, Option<String>>("webhook_name")?.unwrap_or_default(),
-    })
+    }))
 }

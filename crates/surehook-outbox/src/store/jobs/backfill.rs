@@ -9,7 +9,7 @@ use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::store::endpoint_rows;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 use crate::store::routing::Router;
-use crate::store::{Database, DatabaseError, Sql, Transaction};
+use crate::store::{Database, DatabaseError, Sql, Transaction, read_row};
 
 /// The time range and rate of a backfill.
 #[derive(Clone, Copy, Debug)]
@@ -117,15 +117,7 @@ pub async fn count_backfill_routed(
     let rows =
         transaction.query(COUNT, &[&endpoint.endpoint_id, &endpoint.format, &since, &endpoint.aggregate_id]).await?;
     rows.iter()
-        .map(|row| {
-            Ok(BackfillCount {
-                event_type: row.try_get("event_type")?,
-                items: row.try_get("items")?,
-                aggregates: row.try_get("aggregates")?,
-                late: row.try_get("late")?,
-                oldest_at: row.try_get("oldest_at")?,
-            })
-        })
+        .map(|row| Ok(read_row!(row => BackfillCount { event_type, items, aggregates, late, oldest_at })))
         .collect()
 }
 

@@ -14,7 +14,7 @@ use super::scan::Scanner;
 use super::step::Progress;
 use super::{Job, JobState, fragments, hold, routed};
 use crate::store::routing::{Router, is_unreadable};
-use crate::store::{Database, DatabaseError, Transaction};
+use crate::store::{Database, DatabaseError, Transaction, read_row};
 
 /// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.
 const LIVE_MAX: i64 = 500;
@@ -69,11 +69,7 @@ pub(super) async fn work(
 /// Runs once all transactions older than the job have ended. Holds the lanes in which they left events, and restarts
 /// the scan of all held lanes.
 async fn settle(transaction: &Transaction<'_>, job: &Job, status: &Row) -> Result<Progress, DatabaseError> {
-    let of = hold::Selection {
-        endpoint_id: status.try_get("endpoint_id")?,
-        format: status.try_get("format")?,
-        aggregate_id: status.try_get("aggregate_id")?,
-    };
+    let of = read_row!(status => hold::Selection { endpoint_id, format, aggregate_id });
     let missing = hold::missing(transaction, &of, job.since.unwrap_or_default(), job.until).await?;
     hold::hold(transaction, of.endpoint_id, &missing.keys).await?;
     let sql = "UPDATE outbox_jobs SET settled = true, after_lane_id = NULL, after_event_at = NULL, items_total = items_done + $2
@@ -91,12 +87,7 @@ pub(super) struct Lane {
 }
 
 fn read_lane(row: &Row) -> Result<Lane, DatabaseError> {
-    Ok(Lane {
-        lane_id: row.try_get("lane_id")?,
-        ordering_key: row.try_get("ordering_key")?,
-        last_seq: row.try_get("last_seq")?,
-        held_since: row.try_get("held_since")?,
-    })
+    Ok(read_row!(row => Lane { lane_id, ordering_key, last_seq, held_since }))
 }
 
 /// Locks a held lane, preferring the current one (`at`). Blocks on a producer only if all held lanes are locked.
@@ -181,11 +172,7 @@ async fn fill(
     let values: [&(dyn tokio_postgres::types::ToSql + Sync); 8] =
         [&endpoint_id, &format, &lane.ordering_key, &from, &before, &events_max, &lane.lane_id, &last_seq];
     let row = transaction.query_one(FILL, &values).await?;
-    Ok(Filled {
-        all: row.try_get::<_, i64>("events")? < events_max,
-        deliveries: row.try_get("deliveries")?,
-        last_at: row.try_get("last_at")?,
-    })
+    Ok(read_row!(row => Filled { deliveries, last_at; all: row.try_get::<_, i64>("events")? < events_max }))
 }
 
 /// Advances `last_seq` by `$2`. Releases the lane if `$3`; otherwise moves `held_since` to `$4`, if that is given.

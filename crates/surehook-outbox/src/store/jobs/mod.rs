@@ -32,7 +32,7 @@ pub use record::{NewReplay, cancel, create_replay, create_replay_of_cause, find,
 pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
-use super::{Database, DatabaseError};
+use super::{Database, DatabaseError, read_row};
 use crate::model::sql_enum::impl_sql_enum;
 
 /// The type of a job.
@@ -130,32 +130,13 @@ const COLUMNS: &str = "j.job_id, j.kind, j.state, j.endpoint_id, (SELECT p.name 
     j.next_at, j.failures, j.last_error, j.worked_by, j.created_at, j.updated_at, j.ended_at";
 
 fn from_row(row: &Row) -> Result<Job, DatabaseError> {
-    Ok(Job {
-        job_id: row.try_get("job_id")?,
-        kind: row.try_get("kind")?,
-        state: row.try_get("state")?,
-        endpoint_id: row.try_get("endpoint_id")?,
-        endpoint_name: row.try_get("endpoint_name")?,
-        aggregate_id: row.try_get("aggregate_id")?,
-        reason: row.try_get("reason")?,
-        since: row.try_get("since")?,
-        until: row.try_get("until")?,
-        anyway: row.try_get("anyway")?,
-        new_ids: row.try_get("new_ids")?,
-        rate: row.try_get("rate")?,
-        items_total: row.try_get("items_total")?,
-        items_done: row.try_get("items_done")?,
-        items_taken_up: row.try_get("items_taken_up")?,
+    Ok(read_row!(row => Job {
+        job_id, kind, state, endpoint_id, endpoint_name, aggregate_id, reason, since, until, anyway, new_ids, rate,
+        items_total, items_done, items_taken_up, next_at, failures, last_error, worked_by, created_at, updated_at,
+        ended_at;
         skipped: serde_json::from_str(row.try_get("skipped")?)
             .map_err(|error| DatabaseError::Unsuitable(format!("cannot parse the job's skip counts: {error}")))?,
-        next_at: row.try_get("next_at")?,
-        failures: row.try_get("failures")?,
-        last_error: row.try_get("last_error")?,
-        worked_by: row.try_get("worked_by")?,
-        created_at: row.try_get("created_at")?,
-        updated_at: row.try_get("updated_at")?,
-        ended_at: row.try_get("ended_at")?,
-    })
+    }))
 }
 
 /// Counts the running jobs.

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::fragments;
 use crate::model::routing::{Decision, Event, Subscription, Webhook};
 use crate::store::routing::Router;
-use crate::store::{DatabaseError, Transaction, routing};
+use crate::store::{DatabaseError, Transaction, read_row, routing};
 
 /// Events per page. It bounds memory and the time for which a lane stays locked.
 pub(super) const PAGE_EVENTS: usize = 50;
@@ -106,12 +106,7 @@ impl<'a> Scanner<'a> {
 }
 
 fn read_event(row: &Row) -> Result<Event<'_>, DatabaseError> {
-    Ok(Event {
-        event_type: row.try_get("event_type")?,
-        aggregate_id: row.try_get("aggregate_id")?,
-        payload: row.try_get("payload")?,
-        created_at: row.try_get("created_at")?,
-    })
+    Ok(read_row!(row => Event { event_type, aggregate_id, payload, created_at }))
 }
 
 fn read_scanned(row: &Row, decision: Decision) -> Result<Scanned, DatabaseError> {
@@ -120,15 +115,7 @@ fn read_scanned(row: &Row, decision: Decision) -> Result<Scanned, DatabaseError>
         Decision::Send(webhooks) => webhooks.into_iter().filter(|webhook| !enqueued.contains(&webhook.name)).collect(),
         Decision::Skip(_) => Vec::new(),
     };
-    Ok(Scanned {
-        cursor: Cursor {
-            created_at: row.try_get("created_at")?,
-            position: row.try_get("position_in_call")?,
-            event_id: row.try_get("event_id")?,
-        },
-        event_type: row.try_get("event_type")?,
-        aggregate_id: row.try_get("aggregate_id")?,
-        is_filtered: missing.is_empty() && enqueued.is_empty(),
-        missing,
-    })
+    let cursor = read_row!(row => Cursor { created_at, event_id; position: row.try_get("position_in_call")? });
+    let is_filtered = missing.is_empty() && enqueued.is_empty();
+    Ok(read_row!(row => Scanned { event_type, aggregate_id; cursor, is_filtered, missing }))
 }

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::store::{Database, DatabaseError, Sql};
+use crate::store::{Database, DatabaseError, Sql, read_row};
 
 /// The row's `xmax` is the locker. If that is a released savepoint, PostgreSQL does not show its parent, so the nearest older
 /// transaction that has written lanes is taken. `pg_xact_status` needs the 64-bit id, and rejects one from the future.
@@ -50,13 +50,6 @@ pub async fn lane_blocker(database: &Database, lane_id: i64) -> Result<Option<Bl
 }
 
 pub(crate) async fn find_blocker(sql: &impl Sql, lane_id: i64) -> Result<Option<Blocker>, DatabaseError> {
-    Ok(sql.query_opt(BLOCKER, &[&lane_id]).await?.map(|row| Blocker {
-        pid: row.get("pid"),
-        gid: row.get("gid"),
-        application_name: row.get("application_name"),
-        role: row.get("role"),
-        state: row.get("state"),
-        since: row.get("since"),
-        is_certain: row.get("is_certain"),
-    }))
+    let Some(row) = sql.query_opt(BLOCKER, &[&lane_id]).await? else { return Ok(None) };
+    Ok(Some(read_row!(row => Blocker { pid, gid, application_name, role, state, since, is_certain })))
 }

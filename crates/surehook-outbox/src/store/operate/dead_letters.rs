@@ -8,7 +8,7 @@ use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
-use crate::store::{Database, DatabaseError, Sql};
+use crate::store::{Database, DatabaseError, Sql, read_row};
 
 /// Why a delivery was dead-lettered.
 #[derive(
@@ -169,14 +169,7 @@ pub async fn count_selected(
           GROUP BY endpoint_id, reason ORDER BY endpoint_name, endpoint_id, reason"
     );
     let rows = client.query(&sql, &selection.unresolved().params()).await?;
-    let counted = |row: &Row| {
-        Ok(DeadLetterCount {
-            endpoint_id: row.try_get("endpoint_id")?,
-            endpoint_name: row.try_get("endpoint_name")?,
-            reason: row.try_get("reason")?,
-            letters: row.try_get("letters")?,
-        })
-    };
+    let counted = |row: &Row| Ok(read_row!(row => DeadLetterCount { endpoint_id, endpoint_name, reason, letters }));
     rows.iter().map(counted).collect()
 }
 
@@ -199,30 +192,9 @@ pub(in crate::store) async fn find_dead_letter(
 }
 
 pub(super) fn from_row(row: &Row) -> Result<DeadLetter, DatabaseError> {
-    Ok(DeadLetter {
-        delivery_id: row.try_get("delivery_id")?,
-        endpoint_id: row.try_get("endpoint_id")?,
-        endpoint_name: row.try_get("endpoint_name")?,
-        url: row.try_get("url")?,
-        ordering_key: row.try_get("ordering_key")?,
-        event_id: row.try_get("event_id")?,
-        event_type: row.try_get("event_type")?,
-        aggregate_id: row.try_get("aggregate_id")?,
-        aggregate_name: row.try_get("aggregate_name")?,
-        webhook_name: row.try_get("webhook_name")?,
-        format: row.try_get("format")?,
-        reason: row.try_get("reason")?,
-        attempts: row.try_get("attempts")?,
-        last_status_code: row.try_get("last_status_code")?,
-        last_error: row.try_get("last_error")?,
-        lane_id: row.try_get("lane_id")?,
-        seq: row.try_get("seq")?,
-        event_created_at: row.try_get("event_created_at")?,
-        failed_at: row.try_get("failed_at")?,
-        state: row.try_get("state")?,
-        replays: row.try_get("replays")?,
-        replaced_by: row.try_get("replaced_by")?,
-        updated_at: row.try_get("updated_at")?,
-        body_bytes: row.try_get("body_bytes")?,
-    })
+    Ok(read_row!(row => DeadLetter {
+        delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
+        webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at,
+        state, replays, replaced_by, updated_at, body_bytes,
+    }))
 }

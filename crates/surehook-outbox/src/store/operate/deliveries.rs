@@ -7,7 +7,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
-use crate::store::{Database, DatabaseError};
+use crate::store::{Database, DatabaseError, read_row};
 
 /// The `status` column of `outbox_status`.
 #[derive(
@@ -123,41 +123,16 @@ pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Atte
 
 pub(in crate::store) fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {
     let body: Option<Vec<u8>> = row.try_get("response_body")?;
-    Ok(Attempt {
-        attempt: row.try_get("attempt")?,
-        outcome: row.try_get("outcome")?,
-        ends: row.try_get("ends")?,
-        status_code: row.try_get("status_code")?,
-        error: row.try_get("error")?,
+    Ok(read_row!(row => Attempt {
+        attempt, outcome, ends, status_code, error, started_at, duration_ms, worker, lane_id, seq;
         response_body: body.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
-        started_at: row.try_get("started_at")?,
-        duration_ms: row.try_get("duration_ms")?,
-        worker: row.try_get("worker")?,
-        lane_id: row.try_get("lane_id")?,
-        seq: row.try_get("seq")?,
-    })
+    }))
 }
 
 pub(in crate::store) fn from_row(row: &Row) -> Result<Delivery, DatabaseError> {
-    Ok(Delivery {
-        delivery_id: row.try_get("delivery_id")?,
-        event_id: row.try_get("event_id")?,
-        aggregate_id: row.try_get("aggregate_id")?,
-        aggregate_name: row.try_get("aggregate_name")?,
-        event_type: row.try_get("event_type")?,
-        webhook_name: row.try_get("webhook_name")?,
-        endpoint_id: row.try_get("endpoint_id")?,
-        endpoint_name: row.try_get("endpoint_name")?,
-        webhook_url: row.try_get("webhook_url")?,
-        status: row.try_get("status")?,
-        attempts: row.try_get("attempts")?,
-        last_error: row.try_get("last_error")?,
-        created_at: row.try_get("created_at")?,
-        published_at: row.try_get("published_at")?,
-        next_attempt_at: row.try_get("next_attempt_at")?,
-        is_head: row.try_get("is_head")?,
-        replay: row.try_get("replay")?,
-        lane_id: row.try_get("lane_id")?,
-        seq: row.try_get("seq")?,
-    })
+    Ok(read_row!(row => Delivery {
+        delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name, endpoint_id, endpoint_name,
+        webhook_url, status, attempts, last_error, created_at, published_at, next_attempt_at, is_head, replay, lane_id,
+        seq,
+    }))
 }

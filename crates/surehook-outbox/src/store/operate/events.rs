@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use crate::store::{Database, DatabaseError, Plan};
+use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// A row of `outbox_events`, without the payload.
 #[derive(Clone, Debug, serde::Serialize)]
@@ -67,14 +67,7 @@ pub async fn event_payloads(database: &Database, event_ids: &[Uuid]) -> Result<V
 }
 
 pub(in crate::store) fn from_row(row: &Row) -> Result<Event, DatabaseError> {
-    Ok(Event {
-        event_id: row.try_get("event_id")?,
-        event_type: row.try_get("event_type")?,
-        aggregate_id: row.try_get("aggregate_id")?,
-        aggregate_name: row.try_get("aggregate_name")?,
-        ordering_key: row.try_get("ordering_key")?,
-        created_at: row.try_get("created_at")?,
-        payload_bytes: row.try_get("payload_bytes")?,
-        deliveries: row.try_get("deliveries")?,
-    })
+    Ok(read_row!(row => Event {
+        event_id, event_type, aggregate_id, aggregate_name, ordering_key, created_at, payload_bytes, deliveries,
+    }))
 }

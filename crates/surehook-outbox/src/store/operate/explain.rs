@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::deliveries::{Attempt, Delivery, attempts, show_delivery};
 use crate::model::endpoint::EndpointState;
-use crate::store::{Database, DatabaseError};
+use crate::store::{Database, DatabaseError, read_row};
 
 /// The state of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -82,7 +82,8 @@ pub async fn explain(database: &Database, delivery_id: Uuid) -> Result<Option<Ex
     let session = database.session().await?;
     let row = session
         .query_one(
-            "SELECT ep.state, ep.state_reason, ep.max_attempts, l.owner, l.leased_until, w.node, l.attempts, l.strikes, l.last_error,
+            "SELECT ep.state AS endpoint_state, ep.state_reason AS endpoint_state_reason, ep.max_attempts, l.owner, l.leased_until, w.node,
+                    l.attempts AS head_attempts, l.strikes AS head_strikes, l.last_error AS head_last_error,
                     l.ready_at IS NULL AS idle, coalesce(l.ready_at = 'infinity', false) AS blocked,
                     nullif(l.ready_at, 'infinity') AS ready_at, greatest($2 - l.done_seq - 1, 0) AS ahead,
                     (SELECT d.delivery_id FROM outbox_deliveries AS d
@@ -106,18 +107,9 @@ pub async fn explain(database: &Database, delivery_id: Uuid) -> Result<Option<Ex
         (None, None) => LaneStatus::Blocked,
     };
     let head: Option<Uuid> = row.try_get("head_delivery_id")?;
-    Ok(Some(Explanation {
-        endpoint_state: row.try_get("state")?,
-        endpoint_state_reason: row.try_get("state_reason")?,
-        lane,
-        ahead: row.try_get("ahead")?,
-        head_delivery_id: head.filter(|head| *head != delivery.delivery_id),
-        head_attempts: row.try_get("attempts")?,
-        head_strikes: row.try_get("strikes")?,
-        max_attempts: row.try_get("max_attempts")?,
-        head_last_error: row.try_get("last_error")?,
-        attempts,
-        as_of,
-        delivery,
-    }))
+    let head_delivery_id = head.filter(|head| *head != delivery.delivery_id);
+    Ok(Some(read_row!(row => Explanation {
+        endpoint_state, endpoint_state_reason, ahead, head_attempts, head_strikes, max_attempts, head_last_error;
+        delivery, lane, head_delivery_id, attempts, as_of,
+    })))
 }

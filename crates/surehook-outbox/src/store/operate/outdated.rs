@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::dead_letters::DeadLetter;
 use super::replay::{Replayed, SubjectOf};
-use crate::store::{DatabaseError, Sql};
+use crate::store::{DatabaseError, Sql, column};
 
 /// A replay is compared with at most this many of the lane's newest deliveries.
 pub const COMPARED_MAX: i64 = 1_000;
@@ -91,14 +91,10 @@ impl Topic {
                 ],
             )
             .await?;
-        let later: Vec<(Uuid, Uuid, jiff::Timestamp)> = later
-            .iter()
-            .map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)))
-            .collect::<Result<_, tokio_postgres::Error>>()?;
         for page in later.chunks(PAGE) {
-            let deliveries: Vec<Uuid> = page.iter().map(|(delivery_id, ..)| *delivery_id).collect();
-            let events: Vec<Uuid> = page.iter().map(|(_, event_id, _)| *event_id).collect();
-            let created: Vec<jiff::Timestamp> = page.iter().map(|(.., created_at)| *created_at).collect();
+            let deliveries: Vec<Uuid> = column(page, |row| row.get("delivery_id"));
+            let events: Vec<Uuid> = column(page, |row| row.get("event_id"));
+            let created: Vec<jiff::Timestamp> = column(page, |row| row.get("event_created_at"));
             let rows = client
                 .query(
                     "SELECT u.delivery_id, e.payload, s.status = 'published'

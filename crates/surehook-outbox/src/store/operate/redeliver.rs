@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
 use super::replay::{ReplaySettings, Replayed, replay_in};
-use crate::store::{Database, DatabaseError, Transaction};
+use crate::store::{Database, DatabaseError, Transaction, read_row};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
@@ -58,20 +58,8 @@ async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Resul
                  JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
                 WHERE d.delivery_id = $1 ORDER BY d.lane_id DESC, d.seq DESC LIMIT 1";
     let Some(row) = transaction.query_opt(sql, &[&delivery_id]).await? else { return Ok(None) };
-    Ok(Some(Entry {
-        original: Original {
-            delivery_id,
-            endpoint_id: row.try_get("endpoint_id")?,
-            ordering_key: row.try_get("ordering_key")?,
-            event_id: row.try_get("event_id")?,
-            event_created_at: row.try_get("event_created_at")?,
-        },
-        lane_id: row.try_get("lane_id")?,
-        seq: row.try_get("seq")?,
-        last_seq: row.try_get("last_seq")?,
-        pending: row.try_get("pending")?,
-        endpoint_removed: row.try_get("endpoint_removed")?,
-    }))
+    let original = read_row!(row => Original { endpoint_id, ordering_key, event_id, event_created_at; delivery_id });
+    Ok(Some(read_row!(row => Entry { lane_id, seq, last_seq, pending, endpoint_removed; original })))
 }
 
 async fn append(

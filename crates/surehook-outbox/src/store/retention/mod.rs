@@ -8,9 +8,9 @@ pub mod rows;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{DatabaseError, Session};
+use super::{DatabaseError, Session, read_row};
 pub use crate::compat::in_retention::*;
-use pins::{Pin, PinReason};
+use pins::Pin;
 
 /// The lease duration of a retention run.
 const LEASE_S: i32 = 300;
@@ -98,11 +98,7 @@ pub async fn horizons(session: &Session, published_days: u16, responses_days: u1
             &[&f64::from(published_days), &f64::from(responses_days)],
         )
         .await?;
-    Ok(Horizons {
-        published: row.try_get("published")?,
-        weeks: row.try_get("weeks")?,
-        answers: row.try_get("answers")?,
-    })
+    Ok(read_row!(row => Horizons { published, weeks, answers }))
 }
 
 /// The partitions that are attached and end by `until`, oldest week first.
@@ -116,7 +112,7 @@ pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Parti
         .await?;
     rows.iter()
         .map(|row| {
-            let week = PartitionRange { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
+            let week = read_row!(row => PartitionRange { starts_at, ends_at });
             Ok(Partition { parent: row.try_get("parent")?, name: row.try_get("partition")?, week })
         })
         .collect()
@@ -151,13 +147,10 @@ pub async fn read_status(session: &Session) -> Result<RetentionStatus, DatabaseE
             &[],
         )
         .await?;
-    Ok(RetentionStatus {
+    Ok(read_row!(row => RetentionStatus {
+        published_days, succeeded_at, error, weeks_pinned;
         lag_s: row.try_get::<_, Option<f64>>("lag_s")?.unwrap_or(0.0),
-        published_days: row.try_get("published_days")?,
-        succeeded_at: row.try_get("succeeded_at")?,
-        error: row.try_get("error")?,
-        weeks_pinned: row.try_get("weeks_pinned")?,
-    })
+    }))
 }
 
 /// Counts pinned weeks. Returns the reason, the endpoint name and the count.
@@ -182,12 +175,5 @@ pub async fn pinned(session: &Session, limit: i64) -> Result<Vec<(Pin, String)>,
             &[&limit],
         )
         .await?;
-    rows.iter()
-        .map(|row| {
-            let why: PinReason = row.try_get("why")?;
-            let week = PartitionRange { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
-            let pin = Pin { week, why, endpoint_id: row.try_get("endpoint_id")?, found: row.try_get("found")? };
-            Ok((pin, row.try_get("name")?))
-        })
-        .collect()
+    rows.iter().map(|row| Ok((pins::from_row(row)?, row.try_get("name")?))).collect()
 }

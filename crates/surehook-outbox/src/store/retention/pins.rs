@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::PartitionRange;
 pub use crate::compat::in_pins::*;
 use crate::model::sql_enum::impl_sql_enum;
-use crate::store::{DatabaseError, Session, Sql, column};
+use crate::store::{DatabaseError, Session, Sql, column, read_row};
 
 /// Why a week is pinned.
 #[derive(
@@ -224,15 +224,10 @@ fn bounds(weeks: &[PartitionRange]) -> (Vec<Timestamp>, Vec<Timestamp>) {
 }
 
 fn read(rows: Vec<tokio_postgres::Row>) -> Result<Vec<Pin>, DatabaseError> {
-    rows.iter()
-        .map(|row| {
-            let week = PartitionRange { starts_at: row.try_get("starts_at")?, ends_at: row.try_get("ends_at")? };
-            Ok(Pin {
-                week,
-                why: row.try_get("why")?,
-                endpoint_id: row.try_get("endpoint_id")?,
-                found: row.try_get("found")?,
-            })
-        })
-        .collect()
+    rows.iter().map(from_row).collect()
+}
+
+pub(super) fn from_row(row: &tokio_postgres::Row) -> Result<Pin, DatabaseError> {
+    let week = read_row!(row => PartitionRange { starts_at, ends_at });
+    Ok(read_row!(row => Pin { why, endpoint_id, found; week }))
 }

@@ -6,6 +6,7 @@ pub(crate) mod secrets;
 use std::collections::HashSet;
 
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -122,26 +123,14 @@ async fn resolve_alerts(client: &impl Sql, id: Uuid, except: Option<RemoteProble
 fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
     let invalid = |reason| DatabaseError::Unsuitable(format!("invalid URL in the table remotes: {reason}"));
     let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());
-    Ok(Remote {
+    Ok(read_row!(row => Remote {
+        signals, failures, deletions_held, last_hook_at, last_poll_at, last_success_at, next_poll_at, as_of;
         repository: repositories::from_row(row)?,
-        settings: RemoteSettings {
+        settings: read_row!(row => RemoteSettings {
+            username, known_hosts, ca_certificates, allow_private, interval_s, paused;
             url: RemoteUrl::parse(row.try_get("url")?).map_err(invalid)?,
-            username: row.try_get("username")?,
-            known_hosts: row.try_get("known_hosts")?,
-            ca_certificates: row.try_get("ca_certificates")?,
-            allow_private: row.try_get("allow_private")?,
-            interval_s: row.try_get("interval_s")?,
-            paused: row.try_get("paused")?,
-        },
+        }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
-        signals: row.try_get("signals")?,
-        failures: row.try_get("failures")?,
         last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { problem, message }),
-        deletions_held: row.try_get("deletions_held")?,
-        last_hook_at: row.try_get("last_hook_at")?,
-        last_poll_at: row.try_get("last_poll_at")?,
-        last_success_at: row.try_get("last_success_at")?,
-        next_poll_at: row.try_get("next_poll_at")?,
-        as_of: row.try_get("as_of")?,
-    })
+    }))
 }

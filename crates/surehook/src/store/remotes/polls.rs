@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -89,15 +90,10 @@ pub(crate) async fn record(
 
 pub(crate) async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
     let sql = format!(
-        "SELECT count(*), count(*) FILTER (WHERE paused), count(*) FILTER (WHERE failures > 0 AND NOT paused),
-                greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (WHERE NOT paused)), 0)::bigint
+        "SELECT count(*) AS followed, count(*) FILTER (WHERE paused) AS paused, count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
+                greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (WHERE NOT paused)), 0)::bigint AS lag_s
            FROM {LIVE}"
     );
     let row = client.query_one(&sql, &[]).await?;
-    Ok(RemoteGauges {
-        followed: row.try_get(0)?,
-        paused: row.try_get(1)?,
-        failing: row.try_get(2)?,
-        lag_s: row.try_get(3)?,
-    })
+    Ok(read_row!(row => RemoteGauges { followed, paused, failing, lag_s }))
 }
