@@ -98,10 +98,7 @@ impl Service {
     }
 
     fn command(self) -> &'static str {
-        match self {
-            Self::UploadPack => "upload-pack",
-            Self::ReceivePack => "receive-pack",
-        }
+        self.as_str().trim_start_matches("git-")
     }
 }
 
@@ -184,12 +181,7 @@ impl Git {
     /// # Errors
     /// The file cannot be read.
     pub async fn config_value(&self, repository: &Path, key: &'static str) -> Result<Option<String>, GitError> {
-        let file = joined("--file=", &repository.join("config"));
-        match self.output("config", &[&file, OsStr::new("--get"), OsStr::new(key)], Some(repository)).await {
-            Ok(value) => Ok(Some(String::from_utf8_lossy(&value).trim_end_matches('\n').to_owned())),
-            Err(GitError::Failed { status, .. }) if status.code() == Some(1) => Ok(None),
-            Err(error) => Err(error),
-        }
+        optional_value(self.config(repository, &["--get", key]).await)
     }
 
     /// Reads the effective value in a repository, following includes and ignoring personal settings.
@@ -199,11 +191,7 @@ impl Git {
     pub async fn effective_value(&self, repository: &Path, key: &'static str) -> Result<Option<String>, GitError> {
         let mut command = self.command(Some(repository), &[]);
         command.env("GIT_DIR", repository).args(["config", "--get", key]).stdin(Stdio::null());
-        match Self::finish("config", command).await {
-            Ok(value) => Ok(Some(String::from_utf8_lossy(&value).trim_end_matches('\n').to_owned())),
-            Err(GitError::Failed { status, .. }) if status.code() == Some(1) => Ok(None),
-            Err(error) => Err(error),
-        }
+        optional_value(Self::finish("config", command).await)
     }
 
     /// Sets a value in the repository's config file. Idempotent.
@@ -211,8 +199,7 @@ impl Git {
     /// # Errors
     /// The file is missing, read-only or locked.
     pub async fn set_config_value(&self, repository: &Path, key: &'static str, value: &str) -> Result<(), GitError> {
-        let file = joined("--file=", &repository.join("config"));
-        self.output("config", &[&file, OsStr::new(key), OsStr::new(value)], Some(repository)).await.map(drop)
+        self.config(repository, &[key, value]).await.map(drop)
     }
 
     /// Adds a line that sets this value to a repository's own config; the last line of a key counts.
@@ -220,9 +207,7 @@ impl Git {
     /// # Errors
     /// As [`Self::set_config_value`].
     pub async fn add_config_value(&self, repository: &Path, key: &'static str, value: &str) -> Result<(), GitError> {
-        let file = joined("--file=", &repository.join("config"));
-        let arguments = [&file, OsStr::new("--add"), OsStr::new(key), OsStr::new(value)];
-        self.output("config", &arguments, Some(repository)).await.map(drop)
+        self.config(repository, &["--add", key, value]).await.map(drop)
     }
 
     /// Removes the values of a key that match a regular expression from the repository's config file.
@@ -235,12 +220,7 @@ impl Git {
         key: &'static str,
         pattern: &'static str,
     ) -> Result<(), GitError> {
-        let file = joined("--file=", &repository.join("config"));
-        let arguments = [&file, OsStr::new("--unset-all"), OsStr::new(key), OsStr::new(pattern)];
-        match self.output("config", &arguments, Some(repository)).await {
-            Err(GitError::Failed { status, .. }) if status.code() == Some(5) => Ok(()),
-            other => other.map(drop),
-        }
+        self.unset_all(repository, &[key, pattern]).await
     }
 
     /// Removes one key from a repository's own config, if it is there.
@@ -248,11 +228,21 @@ impl Git {
     /// # Errors
     /// As [`Self::set_config_value`].
     pub async fn unset_config_value(&self, repository: &Path, key: &'static str) -> Result<(), GitError> {
-        let file = joined("--file=", &repository.join("config"));
-        match self.output("config", &[&file, OsStr::new("--unset-all"), OsStr::new(key)], Some(repository)).await {
+        self.unset_all(repository, &[key]).await
+    }
+
+    async fn unset_all(&self, repository: &Path, arguments: &[&str]) -> Result<(), GitError> {
+        match self.config(repository, &[&["--unset-all"][..], arguments].concat()).await {
             Err(GitError::Failed { status, .. }) if status.code() == Some(5) => Ok(()),
             other => other.map(drop),
         }
+    }
+
+    /// Runs `git config` on the repository's own file.
+    async fn config(&self, repository: &Path, arguments: &[&str]) -> Result<Vec<u8>, GitError> {
+        let mut command = self.command(Some(repository), &[]);
+        command.arg("config").arg(joined("--file=", &repository.join("config"))).args(arguments).stdin(Stdio::null());
+        Self::finish("config", command).await
     }
 
     /// Starts a service. Dropping the handle kills a fetch, but not a push.
@@ -436,4 +426,13 @@ fn joined(flag: &str, path: &Path) -> OsString {
     let mut argument = OsString::from(flag);
     argument.push(path);
     argument
+}
+
+/// The output of `git config --get`, which exits with 1 if the key is not set.
+fn optional_value(output: Result<Vec<u8>, GitError>) -> Result<Option<String>, GitError> {
+    match output {
+        Ok(value) => Ok(Some(String::from_utf8_lossy(&value).trim_end_matches('\n').to_owned())),
+        Err(GitError::Failed { status, .. }) if status.code() == Some(1) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

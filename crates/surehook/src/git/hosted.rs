@@ -131,26 +131,20 @@ impl HostedRepositories {
     pub async fn create(&self, id: Uuid, object_format: ObjectFormat) -> Result<NewRepository, HostedError> {
         let directory = self.root.join(NEW_DIRECTORY);
         let path = directory.join(format!("{id}.git"));
-        blocking::run({
-            let path = path.clone();
-            move || {
-                create_directories(&directory)?;
-                remove_all(&path)
-            }
+        let new = path.clone();
+        on_storage(move || {
+            create_directories(&directory)?;
+            remove_all(&new)
         })
-        .await
-        .map_err(interrupted)??;
+        .await?;
         self.git.init_bare(&path, object_format.as_str()).await?;
-        blocking::run({
-            let path = path.clone();
-            move || {
-                write_settings(&path, id)?;
-                hand_over(&path).map_err(failed("changing the owner of", &path))?;
-                sync_all(&path)
-            }
+        let new = path.clone();
+        on_storage(move || {
+            write_settings(&new, id)?;
+            hand_over(&new).map_err(failed("changing the owner of", &new))?;
+            sync_all(&new)
         })
-        .await
-        .map_err(interrupted)??;
+        .await?;
         Ok(NewRepository { id, path })
     }
 
@@ -164,12 +158,11 @@ impl HostedRepositories {
             return Ok(target);
         }
         let (from, to) = (new.path.clone(), target.clone());
-        blocking::run(move || {
+        on_storage(move || {
             create_directories(parent(&to))?;
             move_to(&from, &to)
         })
-        .await
-        .map_err(interrupted)??;
+        .await?;
         Ok(target)
     }
 
@@ -178,7 +171,7 @@ impl HostedRepositories {
     /// # Errors
     /// The file system fails.
     pub async fn discard(&self, new: NewRepository) -> Result<(), HostedError> {
-        blocking::run(move || remove_all(&new.path)).await.map_err(interrupted)?
+        on_storage(move || remove_all(&new.path)).await
     }
 
     /// Starts a deletion by moving the repository out of the served tree.
@@ -195,12 +188,11 @@ impl HostedRepositories {
             return Err(HostedError::Foreign { path: source, expected: id });
         }
         let to = path.clone();
-        blocking::run(move || {
+        on_storage(move || {
             create_directories(&directory)?;
             move_to(&source, &to)
         })
-        .await
-        .map_err(interrupted)??;
+        .await?;
         Ok(GoneRepository { id, path })
     }
 
@@ -220,7 +212,7 @@ impl HostedRepositories {
     /// The file system fails. The call can be retried.
     pub async fn erase(&self, gone: &GoneRepository) -> Result<(), HostedError> {
         let path = gone.path.clone();
-        blocking::run(move || remove_all(&path)).await.map_err(interrupted)?
+        on_storage(move || remove_all(&path)).await
     }
 
     /// Lists interrupted creations and deletions. Call it only while no others are in progress.
@@ -229,14 +221,13 @@ impl HostedRepositories {
     /// The storage root cannot be read.
     pub async fn leftovers(&self) -> Result<Leftovers, HostedError> {
         let (new, gone) = (self.root.join(NEW_DIRECTORY), self.root.join(GONE_DIRECTORY));
-        blocking::run(move || {
+        on_storage(move || {
             Ok(Leftovers {
                 new: list(&new)?.into_iter().map(|(id, path)| NewRepository { id, path }).collect(),
                 gone: list(&gone)?.into_iter().map(|(id, path)| GoneRepository { id, path }).collect(),
             })
         })
         .await
-        .map_err(interrupted)?
     }
 
     /// Reads the id of the repository at `path`; `None` if it has no valid id.
@@ -332,8 +323,11 @@ pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
     move |source| HostedError::Io { action, path, source }
 }
 
-fn interrupted(error: io::Error) -> HostedError {
-    failed("working on", Path::new("the storage"))(error)
+/// Runs file operations on a blocking thread.
+async fn on_storage<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, HostedError> + Send + 'static,
+) -> Result<T, HostedError> {
+    blocking::run(work).await.map_err(failed("working on", Path::new("the storage")))?
 }
 
 #[cfg(test)]
