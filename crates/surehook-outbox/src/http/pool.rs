@@ -20,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::timeout_at;
-use tower::Service;
+use tower::{BoxError, Service};
 
 use super::connect;
 use super::traffic::{Observed, Traffic};
@@ -40,7 +40,6 @@ const HEADERS_MAX: usize = 200;
 
 type Body = Full<Bytes>;
 type Stream = TokioIo<Observed<TokioIo<MaybeHttpsStream<TokioIo<TcpStream>>>>>;
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why there was no response.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use crate::supervision::loops::{Fault, LoopProgress};
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The progress of a worker's loops, and the first fault.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct WorkerProgress {
     pub(super) poller: LoopProgress,
     pub(super) claims: LoopProgress,
@@ -19,13 +19,6 @@ pub(super) struct WorkerProgress {
     pub(super) recorder: LoopProgress,
     pub(super) heartbeat: LoopProgress,
     fault_sender: Arc<watch::Sender<Option<(&'static str, Fault)>>>,
-}
-
-impl Default for WorkerProgress {
-    fn default() -> Self {
-        let (poller, claims, feed, recorder, heartbeat) = Default::default();
-        Self { poller, claims, feed, recorder, heartbeat, fault_sender: Arc::new(watch::Sender::new(None)) }
-    }
 }
 
 impl WorkerProgress {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::{self, Read};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -112,9 +112,7 @@ impl Refs {
                     return;
                 }
             };
-            let mut child = name.clone();
-            child.push(b'/');
-            child.extend_from_slice(&entry.file_name().into_vec());
+            let child = [name.as_slice(), b"/", entry.file_name().as_bytes()].concat();
             let is_directory =
                 entry.file_type().map(|kind| if kind.is_symlink() { entry.path().is_dir() } else { kind.is_dir() });
             match is_directory {
@@ -194,16 +192,11 @@ fn read_loose_file(path: &Path, kind: gix::hash::Kind) -> RefState {
         return RefState::Symbolic;
     }
     let mut text = Vec::new();
-    match open_file(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut text)) {
-        Ok(_) => {}
-        Err(error) => {
-            return match error.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::IsADirectory => {
-                    RefState::Absent
-                }
-                _ => unknown(&error),
-            };
-        }
+    if let Err(error) = open_file(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut text)) {
+        return match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::NotADirectory | io::ErrorKind::IsADirectory => RefState::Absent,
+            _ => unknown(&error),
+        };
     }
     if text.starts_with(b"ref:") {
         return RefState::Symbolic;

@@ -120,7 +120,6 @@ impl Fingerprinter {
     fn add(&mut self, name: &[u8], found: &Metadata) {
         self.hasher.update((name.len() as u64).to_le_bytes());
         self.hasher.update(name);
-        let mut bytes = [0; 56];
         let fields = [
             found.dev(),
             found.ino(),
@@ -130,10 +129,7 @@ impl Fingerprinter {
             found.ctime().cast_unsigned(),
             found.ctime_nsec().cast_unsigned(),
         ];
-        for (chunk, field) in bytes.chunks_exact_mut(8).zip(fields) {
-            chunk.copy_from_slice(&field.to_le_bytes());
-        }
-        self.hasher.update(bytes);
+        self.hasher.update(fields.map(u64::to_le_bytes).as_flattened());
         for (seconds, nanos) in [(found.mtime(), found.mtime_nsec()), (found.ctime(), found.ctime_nsec())] {
             let since = Duration::new(u64::try_from(seconds).unwrap_or(0), u32::try_from(nanos).unwrap_or(0));
             self.newest = self.newest.max(SystemTime::UNIX_EPOCH + since);

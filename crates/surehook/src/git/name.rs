@@ -60,8 +60,7 @@ impl RepoName {
         for segment in name.split('/') {
             check_segment(segment)?;
         }
-        let mut segments = name.split('/');
-        let first = segments.next().unwrap_or_default();
+        let first = name.split('/').next().unwrap_or_default();
         if RESERVED_FIRST_SEGMENTS.contains(&first) {
             return Err(NameError::Reserved);
         }

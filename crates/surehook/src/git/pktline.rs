@@ -109,10 +109,7 @@ impl Decoder {
 #[must_use]
 pub fn packet(payload: &[u8]) -> Bytes {
     let payload = &payload[..payload.len().min(PACKET_BYTES_MAX - HEADER_BYTES)];
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + payload.len());
-    bytes.extend_from_slice(format!("{:04x}", HEADER_BYTES + payload.len()).as_bytes());
-    bytes.extend_from_slice(payload);
-    bytes.into()
+    [format!("{:04x}", HEADER_BYTES + payload.len()).as_bytes(), payload].concat().into()
 }
 
 /// A progress message (band 2).

@@ -24,21 +24,14 @@ pub struct Link {
 }
 
 /// Why an object cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum Unreadable {
     /// It does not exist.
+    #[strum(to_string = "is missing")]
     Missing,
     /// It is corrupt, is too large or has an unexpected type.
+    #[strum(to_string = "cannot be read")]
     Damaged,
-}
-
-impl std::fmt::Display for Unreadable {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(match self {
-            Self::Missing => "is missing",
-            Self::Damaged => "cannot be read",
-        })
-    }
 }
 
 /// The objects of a repository.

@@ -66,8 +66,7 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
                 Err(error) => {
                     // The affected build is unknown, so adopt all of them again.
                     tracing::error!(%error, "a build monitor panicked; adopting running builds again");
-                    tasks.abort_all();
-                    while tasks.join_next().await.is_some() {}
+                    tasks.shutdown().await;
                     monitored.clear();
                     adoption_due = true;
                 }
