@@ -46,6 +46,7 @@
 --  29. crates/surehook-outbox/migrations/20261226_encryption.sql
 --  30. crates/surehook-outbox/migrations/20261226_allowed_ranges.sql
 --  31. crates/surehook-outbox/migrations/20261227_template_encryption.sql
+--  32. crates/surehook-outbox/migrations/20261228_failure_causes.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -209,6 +210,9 @@ CREATE TABLE outbox_attempts (
     worker uuid,
     -- When it was recorded; the storage partition.
     created_at timestamp with time zone NOT NULL,
+    -- Why there was no HTTP response: unreachable, dns, certificate, private_address, timeout, not_sent or other. NULL
+    -- if there was one, and in rows that releases before 0.3.0 wrote.
+    cause text,
     CONSTRAINT outbox_attempts_pkey PRIMARY KEY (lane_id, seq, attempt, created_at),
     CONSTRAINT outbox_attempts_attempt_check CHECK (attempt >= 0),
     CONSTRAINT outbox_attempts_duration_ms_check CHECK (duration_ms >= 0),
@@ -877,17 +881,11 @@ CREATE OR REPLACE FUNCTION outbox_describe_dead_letter()
  SET enable_seqscan TO 'off'
 AS $function$
 BEGIN
-    -- The phrases include those that earlier releases recorded.
-    NEW.cause := CASE
-        WHEN NEW.reason IN ('row_missing', 'crashed_worker') THEN NEW.reason
-        WHEN NEW.last_status_code IS NOT NULL THEN 'http_' || NEW.last_status_code
-        WHEN NEW.headers ? ':error' THEN 'not_sent'
-        WHEN NEW.last_error ~ 'not a public address' THEN 'private_address'
-        WHEN NEW.last_error ~ 'no (response|answer) within' THEN 'timeout'
-        WHEN NEW.last_error ~ 'cannot resolve|looked up|has no address' THEN 'dns'
-        WHEN NEW.last_error ~ 'certificate' THEN 'certificate'
-        WHEN NEW.last_error ~ 'connect|os error|not read within' THEN 'unreachable'
-        ELSE 'other' END;
+    -- The final attempt is written first, in the same transaction.
+    NEW.cause := CASE WHEN NEW.reason IN ('row_missing', 'crashed_worker') THEN NEW.reason ELSE outbox_failure_cause(
+        (SELECT a.cause FROM outbox_attempts AS a WHERE a.lane_id = NEW.lane_id AND a.seq = NEW.seq AND a.ends = 'failed'
+          ORDER BY a.attempt DESC LIMIT 1),
+        NEW.last_status_code, NOT NEW.headers ? ':error', NEW.last_error) END;
     NEW.queued_at := (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = NEW.lane_id AND d.seq = NEW.seq LIMIT 1);
     RETURN NEW;
 END $function$;
@@ -994,6 +992,25 @@ BEGIN
     END LOOP;
     RETURN made;
 END $function$;
+
+-- The class of a failed attempt, as in outbox_dlq.cause. Without a recorded cause, it is guessed from the messages of
+-- releases before 0.3.0.
+CREATE OR REPLACE FUNCTION outbox_failure_cause(cause text, status_code integer, was_sent boolean, error text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT CASE
+        WHEN status_code IS NOT NULL THEN 'http_' || status_code::text
+        WHEN cause IS NOT NULL THEN cause
+        WHEN NOT was_sent THEN 'not_sent'
+        WHEN error ~ 'not a public address' THEN 'private_address'
+        WHEN error ~ 'no (response|answer) within' THEN 'timeout'
+        WHEN error ~ 'cannot resolve|looked up|has no address' THEN 'dns'
+        WHEN error ~ 'certificate' THEN 'certificate'
+        WHEN error ~ 'connect|os error|not read within' THEN 'unreachable'
+        ELSE 'other' END
+$function$;
 
 -- Records events and their deliveries. Producers call outbox_enqueue or outbox_enqueue_many.
 CREATE OR REPLACE FUNCTION outbox_fan_out(event_types text[], aggregate_ids text[], payloads bytea[], event_ids uuid[],
