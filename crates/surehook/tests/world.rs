@@ -40,6 +40,11 @@ pub(crate) fn isolated_command() -> Command {
 /// A new database with the current schema.
 pub(crate) async fn migrated_database() -> TestDatabase {
     surehook_testkit::postgres::database("surehook", async |url| {
+        if program() != env!("CARGO_BIN_EXE_surehook") {
+            // A release refuses a database with newer migrations.
+            assert!(isolated_command().args(["migrate", "--database-url", url]).status().unwrap().success());
+            return;
+        }
         let database = Database::connect(url, "test", 2).unwrap();
         surehook::store::prepare(&database).await.unwrap();
         database.close().await;
