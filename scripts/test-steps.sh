@@ -13,6 +13,8 @@ prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
         say "tests whose tools are missing will be skipped"
     target=$(target_dir)
+    # Debian's /usr/bin/psql is a Perl wrapper that costs more than most queries.
+    PATH="$(postgres_bin):$PATH"
     export SUREHOOK_BINARY="$target/debug/surehook"
     # Most tests wait for another process, so there are more threads than cores.
     export RUST_TEST_THREADS="${RUST_TEST_THREADS:-6}"

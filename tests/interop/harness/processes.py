@@ -39,10 +39,13 @@ def run(command: Command, status: int = 0, **options: Any) -> str:
 def wait_for(description: str, poll: Callable[[], T | None]) -> T:
     """Returns the first true value of `poll`."""
     deadline = time.monotonic() + TIMEOUT_S
-    while not (value := poll()):
+    while True:
+        started = time.monotonic()
+        if value := poll():
+            return value
         assert time.monotonic() < deadline, f"timed out waiting for {description}"
-        time.sleep(0.1)
-    return value
+        # Most polls start a process. Expensive ones run less often, to leave the CPU to the awaited work.
+        time.sleep(min(max(2 * (time.monotonic() - started), 0.1), 1))
 
 
 def free_port() -> int:

@@ -288,7 +288,8 @@ impl Cluster {
             server.args(["-c", "shared_buffers=16MB", "-c", "max_connections=120"]);
         }
         // The queries of tests have high estimated costs, so compiling them takes far longer than running them.
-        server.args(["-c", "jit=off"]);
+        // Otherwise each of the many short connections loads the library itself.
+        server.args(["-c", "jit=off", "-c", "shared_preload_libraries=plpgsql"]);
         for setting in &self.settings.more {
             server.args(["-c", setting]);
         }

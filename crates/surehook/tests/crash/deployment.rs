@@ -269,7 +269,10 @@ impl Deployment {
     pub(crate) async fn settle(&self, what: &str) {
         self.until_git_exits().await;
         let mut reason = String::new();
-        let settled = try_eventually(DEADLINE, async || match self.discrepancy().await {
+        // A new connection would plan every query again.
+        let sql = postgres::connect(&self.world.database_url).await;
+        let inbox = postgres::connect(&self.cluster.url("receiver")).await;
+        let settled = try_eventually(DEADLINE, async || match self.discrepancy(&sql, &inbox).await {
             None => Some(()),
             Some(found) => {
                 reason = found;
@@ -281,48 +284,50 @@ impl Deployment {
     }
 
     /// The first discrepancy between disk, outbox and receiver, if any.
-    async fn discrepancy(&self) -> Option<String> {
-        let sql = postgres::connect(&self.world.database_url).await;
+    async fn discrepancy(&self, sql: &Client, inbox: &Client) -> Option<String> {
+        // The cheapest check goes first, because it fails for most of the wait.
+        if !values(inbox, "SELECT state FROM inbox_builds WHERE state IN ('queued', 'running')").await.is_empty() {
+            return Some("builds are unfinished".into());
+        }
         let mut events = BTreeSet::new();
         for (repository, tries) in &self.tries {
             let bare = self.bare(repository);
             let refs = ledger::refs(&self.world.git.at(&bare)).await;
-            let recorded = ledger::events(&sql, repository).await;
+            let recorded = ledger::events(sql, repository).await;
             if let Some(wrong) = ledger::disagreement(&bare, &refs, &recorded, tries) {
                 return Some(format!("{repository}: {wrong}"));
             }
             events.extend(recorded.into_iter().map(|recorded| recorded.event_id));
         }
-        let inbox = postgres::connect(&self.cluster.url("receiver")).await;
-        let built = values(&inbox, "SELECT event_id FROM inbox_builds").await;
+        let built = values(inbox, "SELECT event_id FROM inbox_builds").await;
         if built != events {
             return Some(format!("{} builds are not those of {} events", built.len(), events.len()));
         }
-        let arrived = values(&inbox, "SELECT webhook_id FROM inbox_builds").await;
-        if arrived != values(&sql, "SELECT delivery_id::text FROM outbox_deliveries").await {
+        let arrived = values(inbox, "SELECT webhook_id FROM inbox_builds").await;
+        if arrived != values(sql, "SELECT delivery_id::text FROM outbox_deliveries").await {
             return Some("what arrived has other ids than what was sent".into());
         }
         let events = i64::try_from(events.len()).unwrap();
         for (what, sql, query, expected) in [
-            ("deliveries published", &sql, "SELECT count(*) FROM outbox_status WHERE status = 'published'", events),
-            ("deliveries", &sql, "SELECT count(DISTINCT delivery_id) FROM outbox_deliveries", events),
-            ("recorded successes", &sql, "SELECT count(*) FROM outbox_attempts WHERE ends = 'published'", events),
-            ("open dead letters", &sql, "SELECT count(*) FROM outbox_dlq WHERE state <> 'delivered'", 0),
+            ("deliveries published", sql, "SELECT count(*) FROM outbox_status WHERE status = 'published'", events),
+            ("deliveries", sql, "SELECT count(DISTINCT delivery_id) FROM outbox_deliveries", events),
+            ("recorded successes", sql, "SELECT count(*) FROM outbox_attempts WHERE ends = 'published'", events),
+            ("open dead letters", sql, "SELECT count(*) FROM outbox_dlq WHERE state <> 'delivered'", 0),
             (
                 "lanes with work",
-                &sql,
+                sql,
                 "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL OR owner IS NOT NULL",
                 0,
             ),
-            ("builds", &inbox, "SELECT count(*) FROM inbox_builds", events),
+            ("builds", inbox, "SELECT count(*) FROM inbox_builds", events),
             (
                 "finished builds",
-                &inbox,
+                inbox,
                 "SELECT count(*) FROM inbox_builds WHERE state = 'finished' AND exit_code = 0",
                 events,
             ),
             // Last, since it reads all payloads.
-            ("events without the option of their push", &sql, OPTION_LOST, 0),
+            ("events without the option of their push", sql, OPTION_LOST, 0),
         ] {
             let found: i64 = sql.query_one(query, &[]).await.unwrap().get(0);
             if found != expected {
