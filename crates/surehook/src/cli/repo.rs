@@ -108,7 +108,7 @@ pub enum RepoCommand {
         /// Erase its files now; this cannot be undone
         #[arg(long)]
         purge: bool,
-        /// Do not wait for running pushes; their webhooks may be lost
+        /// Do not wait for running pushes, and purge even if some updates are not recorded; their webhooks may be lost
         #[arg(long)]
         force: bool,
     },

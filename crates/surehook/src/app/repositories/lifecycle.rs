@@ -24,7 +24,7 @@ pub(crate) struct DeleteRepository {
     /// Erase its files now. Also applies to a repository that is already in the trash.
     #[serde(default)]
     pub(crate) purge: bool,
-    /// Do not wait for running pushes. Their webhooks may be lost.
+    /// Do not wait for running pushes, and purge even if some updates are not recorded. Their webhooks may be lost.
     #[serde(default)]
     pub(crate) force: bool,
     /// Fail unless the name still refers to this repository.
@@ -96,7 +96,14 @@ async fn trash_or_purge(
     let mut warnings = Vec::new();
     let trashed = match live {
         Some(repository) => {
-            let _drained = drain(&storage, &repository, request.force, &mut warnings).await?;
+            let drained = drain(&storage, &repository, request.force, &mut warnings).await?;
+            // The trash keeps uncaptured updates for an undelete. A purge would erase the only record of them.
+            if let Some(reason) = drained.uncaptured.as_ref().filter(|_| request.purge && !request.force) {
+                return Err(AppError::conflict(format!(
+                    "The last pushes to {name} may not have been recorded: {reason}. Nothing was deleted."
+                ))
+                .hint("Fix that, delete it without --purge, or add --force to lose their webhooks."));
+            }
             storage.delete(&repository).await?;
             warnings.extend(orphaned_endpoints(app, &repository.name).await?);
             find_trashed(app, &repository.repository_id.to_string()).await?

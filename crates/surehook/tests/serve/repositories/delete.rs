@@ -95,3 +95,16 @@ async fn an_interrupted_delete_ends_in_the_trash() {
     test.server = test.world.serve();
     assert_eq!(test.world.json(&["repo", "undelete", "app"])["repository_id"], id);
 }
+
+#[tokio::test]
+async fn purging_unrecorded_updates_needs_force() {
+    let test = Fixture::new().await;
+    test.create("app");
+    test.push(&test.url("app")).await;
+    std::fs::write(test.directory("app").join("refs/heads/damaged"), "not an object id\n").unwrap();
+    assert_contains(&test.stderr(1, &["repo", "delete", "app", "--purge"]), "--force");
+    let commit = test.push(&test.url("app")).await;
+    assert_eq!(test.webhook(2).await["after"], commit, "the repository is still served");
+    test.world.run(&["repo", "delete", "app", "--purge", "--force"]);
+    assert!(!test.directory("app").exists());
+}
