@@ -62,16 +62,18 @@ pub(crate) async fn relocate(
         Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => return Ok(Relocated::Taken),
         other => other?,
     };
+    if repository.name == to.name {
+        return Ok(Relocated::Done);
+    }
+    let inherit = "UPDATE token_grants SET inherited_by = $1 WHERE repository = $2";
+    transaction.execute(inherit, &[&repository.repository_id, &to.name]).await?;
     // A deleted or detached repository gave up its name, so grants for that name may be meant for a successor.
-    if repository.state.is_followed() && repository.name != to.name {
-        transaction
-            .execute(
-                "WITH moved AS (DELETE FROM token_grants WHERE repository = $1 RETURNING token_id, access)
-                 INSERT INTO token_grants (token_id, access, repository) SELECT token_id, access, $2 FROM moved
-                 ON CONFLICT DO NOTHING",
-                &[&repository.name, &to.name],
-            )
-            .await?;
+    if repository.state.is_followed() {
+        let follow = "
+            WITH moved AS (DELETE FROM token_grants WHERE repository = $2 AND inherited_by IS DISTINCT FROM $1 RETURNING token_id, access)
+            INSERT INTO token_grants (token_id, access, repository) SELECT token_id, access, $3 FROM moved
+            ON CONFLICT (token_id, access, repository) DO UPDATE SET inherited_by = NULL";
+        transaction.execute(follow, &[&repository.repository_id, &repository.name, &to.name]).await?;
     }
     Ok(Relocated::Done)
 }

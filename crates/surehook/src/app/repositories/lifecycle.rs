@@ -8,8 +8,8 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{
-    RepositoryDetails, TrashedRepository, find, lost_by_rename, orphaned_endpoints, parse_name, show, unknown,
-    without_suffix,
+    RepositoryDetails, TrashedRepository, find, gained_by_rename, lost_by_rename, orphaned_endpoints, parse_name, show,
+    unknown, without_suffix,
 };
 use crate::app::{App, AppError, WithWarnings};
 use crate::capture::capturer::Capturer;
@@ -63,8 +63,10 @@ pub(crate) struct ConfirmedRepository {
 pub(crate) async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
     let (repository, new_name) = (find(app, name).await?, parse_name(new_name)?);
     let (storage, details) = (app.open_storage().await?, json!({ "new_name": new_name.as_str() }));
+    let gained = gained_by_rename(app, &repository.name, new_name.as_str()).await?;
     app.audited("repository.rename", &repository.name, details, storage.rename(&repository, &new_name)).await?;
     let mut warnings = lost_by_rename(app, &repository.name, new_name.as_str()).await?;
+    warnings.extend(gained);
     warnings.extend(orphaned_endpoints(app, new_name.as_str()).await?);
     Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
 }
@@ -147,7 +149,8 @@ pub(crate) async fn undelete(
         })
     };
     app.audited("repository.undelete", &deleted.name, json!({ "new_name": new_name.as_str() }), change).await?;
-    let warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
+    let mut warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
+    warnings.extend(gained_by_rename(app, &deleted.name, new_name.as_str()).await?);
     Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
 }
 

@@ -196,3 +196,9 @@ async fn lost_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, 
     let lost = scopes::lost_by_rename(&app.database, old, new).await?;
     Ok(lost.iter().map(|subscriber| format!("{subscriber} covered {old} but does not cover {new}.")).collect())
 }
+
+/// Call this before grants move to the new name.
+async fn gained_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, AppError> {
+    let gained = scopes::lost_by_rename(&app.database, new, old).await?;
+    Ok(gained.iter().map(|subscriber| format!("{subscriber} did not cover {old} but covers {new}.")).collect())
+}

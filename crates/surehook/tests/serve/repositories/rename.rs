@@ -93,3 +93,24 @@ async fn a_move_killed_before_its_commit_is_rolled_back() {
     let commit = test.push(&test.url("app")).await;
     assert_eq!(test.webhook(1).await["after"], commit);
 }
+
+#[tokio::test]
+async fn a_grant_for_a_reused_name_is_reported_and_does_not_follow_the_next_rename() {
+    let test = Fixture::new().await;
+    for name in ["old", "app"] {
+        test.world.run(&["repo", "create", name]);
+    }
+    let [stale, own, both] = [&["--push", "old"][..], &["--push", "app"], &["--push", "old", "--push", "app"]]
+        .map(|grants| test.world.json(&[&["token", "create"], grants].concat()));
+    test.world.run(&["repo", "delete", "old", "--purge"]);
+
+    let warnings = test.stderr(0, &["repo", "rename", "app", "old"]);
+    let stale_id = stale["token_id"].as_str().unwrap();
+    assert_contains(&warnings, &format!("the push grant of token {stale_id} did not cover app but covers old"));
+    assert_eq!(warnings.lines().count(), 1, "{warnings}");
+
+    assert_contains(&test.stderr(0, &["repo", "rename", "old", "new"]), &format!("{stale_id} covered old"));
+    let path = "/new.git/info/refs?service=git-receive-pack";
+    let statuses = [stale, own, both].map(|token| test.world.head(&test.server, path, token["token"].as_str()).0);
+    assert_eq!(statuses, [403, 200, 200]);
+}
