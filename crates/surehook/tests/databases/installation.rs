@@ -80,3 +80,17 @@ async fn only_a_server_adds_a_data_directory_to_a_database() {
     run(0, &["repo", "create", "x"]);
     assert_mentions(&run(0, &["doctor"]), &["no server is known to host real"]);
 }
+
+#[tokio::test]
+async fn inspecting_builds_refuses_a_selected_server_instead_of_creating_a_cluster() {
+    let world = World::new().await;
+    let (config, data) = (world.data().join("surehook.toml"), world.data().join("local"));
+    std::fs::write(&config, format!("data_dir = {data:?}\n")).unwrap();
+    for arguments in [&["receive", "list"][..], &["receive", "log", "1"]] {
+        let mut command = world.command("", arguments);
+        command.env_remove("SUREHOOK_DATABASE_URL").env_remove("SUREHOOK_DATA").env("SUREHOOK_CONFIG", &config);
+        // The command is refused before it connects.
+        assert_mentions(&exits(1, command.env("SUREHOOK_SERVER", "http://127.0.0.1:9")), &["SUREHOOK_SERVER"]);
+        assert!(!data.exists());
+    }
+}

@@ -79,8 +79,8 @@ pub(super) fn select_installation(cli: &mut Cli, matches: &ArgMatches) -> Result
     if matches!(cli.command, Completions(_) | ManPages(_)) {
         return Ok(());
     }
-    let is_service =
-        matches!(cli.command, Serve(_) | Worker(_) | Receive(_) | Demo(_) | Drill(_) | ReceiveRunner(_) | Ring(_));
+    let is_service = matches!(cli.command, Serve(_) | Worker(_) | Demo(_) | Drill(_) | ReceiveRunner(_) | Ring(_))
+        || matches!(&cli.command, Receive(args) if args.command.is_none());
     let remote = matches.value_source("server").filter(|_| cli.globals.server.as_deref() != Some(""));
     let remote = remote.filter(|source| !is_service || *source == ValueSource::CommandLine);
     let local = ["data", "database_url", "schema"].into_iter().filter_map(|id| matches.value_source(id)).max();
