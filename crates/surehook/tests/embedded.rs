@@ -48,6 +48,7 @@ async fn shared_server_stops_when_its_last_user_exits() {
     assert_eq!(query_text(serve.url(), "SELECT datcollate FROM pg_database WHERE datname = 'surehook'").await, "C");
     assert_eq!(query_text(serve.url(), "SHOW listen_addresses").await, "");
     assert_eq!(query_text(serve.url(), "SHOW fsync").await, "on");
+    assert_eq!(query_text(serve.url(), "SHOW dynamic_shared_memory_type").await, "mmap");
     let mode = if geteuid().is_root() { 0o710 } else { 0o700 };
     assert_eq!(std::fs::metadata(&data).unwrap().mode() & 0o777, mode);
 

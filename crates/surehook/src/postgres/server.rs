@@ -137,6 +137,8 @@ fn spawn(layout: &Layout, binaries: &Binaries, socket: &Path, log: std::fs::File
     // Startup errors are read from the log.
     postgres.args(["-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C"]);
     postgres.args(["-c", "cluster_name=surehook"]);
+    // logind removes the POSIX shared memory of an ordinary account when its last session ends.
+    postgres.args(["-c", "dynamic_shared_memory_type=mmap"]);
     // A separate process group keeps Ctrl-C from stopping the server before surehook has finished.
     postgres.process_group(0);
     let errors = log.try_clone().map_err(EmbeddedError::file("share", layout.log()))?;
