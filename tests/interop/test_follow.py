@@ -45,7 +45,8 @@ class Upstream:
     def follow(self, *options, interval="1d"):
         options = [f"--token-file={self.token_file}", f"--interval={interval}", *options]
         remote = self.follower.surehook("repo", "follow", self.url, *options)
-        wait_for("the first poll", lambda: self.repo("remotes")["last_poll_at"] != remote["last_poll_at"])
+        # The two times are equal until the first poll, which can finish before the command does.
+        wait_for("the first poll", lambda: (now := self.repo("remotes"))["next_poll_at"] != now["last_poll_at"])
         return remote
 
     def repo(self, command, *options):

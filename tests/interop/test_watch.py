@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import time
 import urllib.request
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -73,6 +74,16 @@ def stderr_of(watcher, *args, status=1):
     return done.stderr
 
 
+def copy_repository(source, destination):
+    """Copies a repository in which a capture may be replacing its own files."""
+
+    def copy_file(*paths):
+        with suppress(FileNotFoundError):
+            shutil.copy2(*paths)
+
+    return shutil.copytree(source, destination, copy_function=copy_file)
+
+
 def test_only_pushes_after_the_watch_are_sent_including_a_first_push(watcher, root):
     old, outside = create(root, "team/old"), create(root, "../outside")
     push(old)
@@ -132,7 +143,7 @@ def test_a_move_keeps_the_identity_and_a_copy_gets_its_own(watcher, root):
     [event] = watcher.expect("other/renamed", push(clone, moved))
     assert (event["repository"]["id"], event["sequence"]) == (original, 2)
 
-    copy = shutil.copytree(moved, root / "copy.git")
+    copy = copy_repository(moved, root / "copy.git")
     assert watcher.discovered("copy") != original
     update = push(clone, copy)
     watcher.expect("copy", update)
@@ -221,7 +232,7 @@ def test_changes_while_the_server_is_down(watcher, root):
         updates = [push(clones["left"]) for _ in range(3)]
         for source, target in (("left", "swap"), ("right", "left"), ("swap", "right"), ("source", "z-moved")):
             move(root / f"{source}.git", root / f"{target}.git")
-        copied = push(clones["source"], shutil.copytree(root / "z-moved.git", root / "a-copy.git"))
+        copied = push(clones["source"], copy_repository(root / "z-moved.git", root / "a-copy.git"))
         shutil.rmtree(root / "replaced.git")
         first = push(create(root, "replaced"))
         git(root / "replaced.git", "gc", "--quiet")
@@ -241,7 +252,7 @@ def test_a_copy_sends_only_its_own_pushes_after_the_original_has_changed(watcher
     watcher.surehook("repo", "watch", root)
     shared = push(clone)
     clone.git("push", "origin", "main:logged", "main:deleted")
-    copy = shutil.copytree(bare, root / ".incoming")
+    copy = copy_repository(bare, root / ".incoming")
     clone.commit("Only in the original")
     clone.git("push", "--force", "origin", "main", "main:logged", "main:unlogged", "main:refs/tags/moved", ":deleted")
     git(bare, "branch", "last")
