@@ -2,7 +2,7 @@
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
 # These compile nothing and spend much of their time waiting, so they run beside each other. The longest come first.
-overlapping_steps='tests interop limits api browser upgrade drill ownership readme demo schema lint-scripts units'
+overlapping_steps='tests interop watch-follow limits browser upgrade api drill ownership readme demo schema lint-scripts units'
 standard_steps="format clippy dependencies licences rust-api build $overlapping_steps"
 # Parts of the step `tests`.
 quick_test_steps='core-tests unit-tests'
@@ -16,8 +16,9 @@ prepare_steps() {
     # Debian's /usr/bin/psql is a Perl wrapper that costs more than most queries.
     PATH="$(postgres_bin):$PATH"
     export SUREHOOK_BINARY="$target/debug/surehook"
-    # Most tests wait for another process, so there are more threads than cores.
-    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-6}"
+    # Most tests wait for another process, so there are more threads than cores. Many more would slow the suite down,
+    # because each test's server polls for as long as the test lasts.
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"
     export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 }
 
@@ -145,6 +146,11 @@ step_ownership() {
 step_interop() {
     binaries
     tests/interop/run quick
+}
+
+step_watch_follow() {
+    binaries
+    tests/interop/run watch follow
 }
 
 step_browser() {
