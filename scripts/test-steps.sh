@@ -83,10 +83,10 @@ step_units() {
 
 # The step `clippy` reports the dependencies that a crate does not use. This reports those that no crate inherits.
 step_dependencies() {
-    for name in $(sed -n '/^\[workspace.dependencies]/,/^\[/s/^\([a-z0-9_-]*\) = .*/\1/p' Cargo.toml); do
+    sed -n '/^\[workspace.dependencies]/,/^\[/s/^\([a-z0-9_-]*\) = .*/\1/p' Cargo.toml | while read -r name; do
         if ! grep -qE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml; then
             echo "no crate uses the workspace dependency $name"
-            return 1
+            exit 1
         fi
     done
 }

@@ -102,7 +102,13 @@ class Api:
                 found.update(map("".join, itertools.product(*choices)))
             return found
 
-        return lambda line: line in spellings(line.split()[0])
+        def holds(line):
+            path, kind, *rest = line.split()
+            # An alias may become the type that it stood for.
+            is_same_type = kind == "type_alias" and any({path, *rest} <= paths for paths in self.public_paths.values())
+            return is_same_type or line in spellings(path)
+
+        return holds
 
     def is_ours(self, mention):
         return (mention.definition or "").partition("::")[0] in self.crates
@@ -200,6 +206,8 @@ class Api:
                 yield f"{path} field {render(inner)}"
             case "constant" | "assoc_const" | "assoc_type" | "static" | "type_alias":
                 yield f"{path} {kind} {render(inner['type'])}"
+            case "macro":
+                yield f"{path} macro"
             case _:
                 raise NotImplementedError(f"{path} is a {kind}, which this check cannot describe")
         for member in members:

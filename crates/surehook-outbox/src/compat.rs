@@ -82,6 +82,10 @@ pub(crate) mod in_rows {
     };
 }
 
+pub(crate) mod in_session {
+    pub use crate::store::session::Executor as Line;
+}
+
 pub(crate) mod in_workers {
     pub use crate::store::workers::owned_lanes as named;
 }

@@ -14,6 +14,7 @@ use super::guarantees::{self, Autocommit};
 use super::master_keys::MasterKeys;
 use super::pool::Object;
 use super::pooler::ParameterTypes;
+pub use crate::compat::in_session::*;
 
 /// The values of a statement's parameters `$1`, `$2`, ….
 pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];

@@ -11,25 +11,29 @@ use uuid::Uuid;
 pub use crate::compat::in_queue::*;
 
 /// The capture queues of all repositories.
-pub struct CaptureQueue<T> {
-    slots: Mutex<HashMap<Uuid, Arc<Slot<T>>>>,
+pub struct CaptureQueue<Outcome> {
+    slots: Mutex<HashMap<Uuid, Arc<Slot<Outcome>>>>,
 }
 
-struct Slot<T> {
+struct Slot<Outcome> {
     /// Locked during a run. Holds the number of the last call that the previous run covered, and its outcome.
-    last: tokio::sync::Mutex<Option<(u64, T)>>,
+    last: tokio::sync::Mutex<Option<(u64, Outcome)>>,
     calls: AtomicU64,
 }
 
-impl<T> Default for CaptureQueue<T> {
+impl<Outcome> Default for CaptureQueue<Outcome> {
     fn default() -> Self {
         Self { slots: Mutex::default() }
     }
 }
 
-impl<T: Clone> CaptureQueue<T> {
+impl<Outcome: Clone> CaptureQueue<Outcome> {
     /// Runs `work`, or waits for a run that began after this call.
-    pub async fn take<Run: Future<Output = T>>(&self, repository_id: Uuid, work: impl FnOnce() -> Run) -> T {
+    pub async fn take<Run: Future<Output = Outcome>>(
+        &self,
+        repository_id: Uuid,
+        work: impl FnOnce() -> Run,
+    ) -> Outcome {
         let slot = self.slot(repository_id);
         let call = slot.calls.fetch_add(1, Ordering::SeqCst) + 1;
         let mut last = slot.last.lock().await;
@@ -44,7 +48,7 @@ impl<T: Clone> CaptureQueue<T> {
         outcome
     }
 
-    fn slot(&self, repository_id: Uuid) -> Arc<Slot<T>> {
+    fn slot(&self, repository_id: Uuid) -> Arc<Slot<Outcome>> {
         let mut slots = self.slots.lock();
         let new = || Slot { last: tokio::sync::Mutex::new(None), calls: AtomicU64::new(0) };
         Arc::clone(slots.entry(repository_id).or_insert_with(|| Arc::new(new())))
