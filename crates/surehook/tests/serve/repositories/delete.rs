@@ -101,10 +101,14 @@ async fn purging_unrecorded_updates_needs_force() {
     let test = Fixture::new().await;
     test.create("app");
     test.push(&test.url("app")).await;
-    std::fs::write(test.directory("app").join("refs/heads/damaged"), "not an object id\n").unwrap();
+    let damaged = test.directory("app").join("refs/heads/damaged");
+    std::fs::write(&damaged, "not an object id\n").unwrap();
     assert_contains(&test.stderr(1, &["repo", "delete", "app", "--purge"]), "--force");
+    // Git accepts no push while a ref is damaged.
+    std::fs::remove_file(&damaged).unwrap();
     let commit = test.push(&test.url("app")).await;
     assert_eq!(test.webhook(2).await["after"], commit, "the repository is still served");
+    std::fs::write(&damaged, "not an object id\n").unwrap();
     test.world.run(&["repo", "delete", "app", "--purge", "--force"]);
     assert!(!test.directory("app").exists());
 }
