@@ -1469,6 +1469,7 @@ END $function$;
 --  10. crates/surehook/migrations/20261226_dashboard_sessions.sql
 --  11. crates/surehook/migrations/20261226_access.sql
 --  12. crates/surehook/migrations/20261227_remote_holds.sql
+--  13. crates/surehook/migrations/20261228_inherited_grants.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1787,6 +1788,9 @@ CREATE TABLE token_grants (
     access text NOT NULL,
     -- A repository name, GROUP/* or *.
     repository text NOT NULL,
+    -- The repository that last came under this grant by taking over its name. The grant does not follow that repository
+    -- when it is renamed.
+    inherited_by uuid,
     CONSTRAINT token_grants_pkey PRIMARY KEY (token_id, access, repository),
     CONSTRAINT token_grants_token_id_fkey FOREIGN KEY (token_id) REFERENCES tokens(token_id) ON DELETE CASCADE,
     CONSTRAINT token_grants_access_check CHECK (access = ANY (ARRAY['read'::text, 'push'::text])),
