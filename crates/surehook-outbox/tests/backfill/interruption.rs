@@ -25,7 +25,7 @@ async fn half_done(outbox: &Outbox) -> (Uuid, Job) {
 
 #[tokio::test]
 async fn cancelled_backfill_releases_live_events_and_can_be_resumed() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let (ci, job) = half_done(&outbox).await;
     outbox.record_numbered(&["a", "b", "c"], 10, 12).await;
     assert_eq!(
@@ -56,7 +56,7 @@ async fn cancelled_backfill_releases_live_events_and_can_be_resumed() {
 /// More than one step of a release takes.
 #[tokio::test]
 async fn held_lane_with_a_large_backlog_is_released_completely() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let (ci, job) = half_done(&outbox).await;
     let events = "SELECT count(*) FROM generate_series(10, 1209) AS n,
                          LATERAL outbox_enqueue('Happened', 'b', convert_to('b ' || n, 'UTF8')) AS e";
@@ -68,7 +68,7 @@ async fn held_lane_with_a_large_backlog_is_released_completely() {
 
 #[tokio::test]
 async fn job_service_releases_lanes_of_cancelled_jobs() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let (ci, job) = half_done(&outbox).await;
     outbox.record_numbered(&["b"], 10, 11).await;
     cancel(&outbox.database, job.job_id).await.unwrap();
@@ -81,7 +81,7 @@ async fn job_service_releases_lanes_of_cancelled_jobs() {
 
 #[tokio::test]
 async fn removing_the_endpoint_cancels_its_backfill() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let (ci, job) = half_done(&outbox).await;
     outbox.record_numbered(&["a"], 10, 12).await;
     endpoints::remove(&outbox.database, "ci").await.unwrap();
@@ -95,7 +95,7 @@ async fn removing_the_endpoint_cancels_its_backfill() {
 /// The step holds the job's row and waits for a lane when its session is cut off, as by a kill.
 #[tokio::test]
 async fn interrupted_backfill_step_is_rolled_back() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let (ci, job) = half_done(&outbox).await;
     outbox.sql.execute("UPDATE outbox_jobs SET next_at = now()", &[]).await.unwrap();
     let other = outbox.test_database.client().await;

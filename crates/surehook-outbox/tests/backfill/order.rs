@@ -77,7 +77,7 @@ async fn events_of_a_lane_arrive_in_order_while_others_are_recorded() {
 /// Two events of one call have the same time; their places tell them apart.
 #[tokio::test]
 async fn events_of_one_batch_keep_their_order() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let payloads: Vec<String> = (0..40).map(|n| format!("a {n}")).collect();
     for payloads in payloads.chunks(8) {
         let events: Vec<NewEvent<'_>> = payloads
@@ -151,7 +151,7 @@ async fn backfill_includes_events_uncommitted_when_the_endpoint_was_added() {
 /// An endpoint that has lanes, of which some events were not told.
 #[tokio::test]
 async fn live_events_wait_for_the_backfill_in_existing_lanes() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     outbox.record_numbered(&["a", "b"], 0, 2).await;
     outbox.sql.execute("UPDATE endpoints SET event_types = '{Else}'", &[]).await.unwrap();
@@ -176,7 +176,7 @@ async fn live_events_wait_for_the_backfill_in_existing_lanes() {
 /// What an endpoint wants in no order goes out at once, and what it is told of from before goes by repository.
 #[tokio::test]
 async fn live_events_of_an_unordered_endpoint_do_not_wait() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a", "b"], 0, 4).await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "ordered = false").await;
     let job = outbox.backfill(ci, BEGINNING).await;
@@ -192,7 +192,7 @@ async fn live_events_of_an_unordered_endpoint_do_not_wait() {
 /// Lanes of keys that producers choose.
 #[tokio::test]
 async fn backfill_creates_one_lane_per_ordering_key() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     for n in 0..12 {
         let (payload, key) = (format!("{} {}", n % 3, n / 3), format!("key-{}", n % 3));
         let event = NewEvent {
@@ -288,7 +288,7 @@ async fn concurrent_batches_and_backfills_do_not_deadlock() {
 /// It would have to find its place in it again, under the lock for which everybody waits who records events there.
 #[tokio::test]
 async fn backfill_waits_for_its_locked_lane_instead_of_switching() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a", "b"], 0, 20).await;
     let wanted = Backfill { since: BEGINNING, rate: 30 };
     let (endpoint, job) =

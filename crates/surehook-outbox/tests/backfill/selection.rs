@@ -14,7 +14,7 @@ const BEGINNING: Timestamp = Timestamp::UNIX_EPOCH;
 
 #[tokio::test]
 async fn backfill_matches_its_count_and_a_repeat_enqueues_nothing() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a", "b"], 0, 3).await;
     let since = outbox.now().await;
     outbox.record_numbered(&["a", "b", "c"], 3, 6).await;
@@ -46,7 +46,7 @@ async fn backfill_matches_its_count_and_a_repeat_enqueues_nothing() {
 
 #[tokio::test]
 async fn backfill_enqueues_only_events_that_match_the_endpoint() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a", "team/b", "team/c"], 0, 2).await;
     for (name, settings, items) in [
         ("one", "aggregate_id = 'a'", 2),
@@ -64,7 +64,7 @@ async fn backfill_enqueues_only_events_that_match_the_endpoint() {
 
 #[tokio::test]
 async fn backfill_of_another_format_uses_the_stored_renderings() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a"], 0, 3).await;
     outbox
         .sql
@@ -86,7 +86,7 @@ async fn backfill_of_another_format_uses_the_stored_renderings() {
 
 #[tokio::test]
 async fn invalid_backfill_is_rejected_without_changes() {
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a"], 0, 2).await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     let wanted = |since| Backfill { since, rate: RATE };
@@ -126,7 +126,7 @@ async fn backfill_step_uses_no_sequential_scan() {
         // The sessions of a pooler outlive their clients, and tell what they counted when they end.
         return;
     }
-    let outbox = Outbox::new().await;
+    let outbox = Outbox::for_backfills().await;
     outbox.record_numbered(&["a"], 0, 60).await;
     outbox
         .sql
