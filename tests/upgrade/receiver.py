@@ -1,27 +1,39 @@
-"""The other side of an installation: a webhook receiver, and a Git server for followed repositories."""
+"""The other side of an installation: a webhook receiver, a Git server for followed repositories, and a forge."""
 
 import base64
 import errno
+import json
 import os
+import socket
+import ssl
 import subprocess
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import forge
+
 GIT_USER, GIT_TOKEN = "mirror", "fixture-upstream-token"
+TLS_HANDSHAKE = b"\x16"
 
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.path.startswith("/api/"):
+            return self.serve_api()
         self.serve_git(b"")
 
     def do_POST(self):
-        body = self.rfile.read(int(self.headers["content-length"]))
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        if self.path.startswith("/api/"):
+            return self.serve_api()
         if self.path.endswith("/git-upload-pack"):
             return self.serve_git(body)
         endpoint = self.path.split("/")[1]
         headers = {name.lower(): value for name, value in self.headers.items()}
         request = {"endpoint": endpoint, "path": self.path, "headers": headers, "body": body.decode()}
+        if isinstance(self.connection, ssl.SSLSocket):
+            request["client"] = self.connection.getpeercert()["subject"][0][0][1]
         self.server.requests.append(request)
         status = self.server.statuses.get(endpoint, 200)
         if status is None:
@@ -29,8 +41,17 @@ class Handler(BaseHTTPRequestHandler):
         else:
             self.respond(status)
 
+    def serve_api(self):
+        if self.headers.get("authorization", "").rpartition(" ")[2] != forge.TOKEN:
+            return self.respond(401)
+        body = self.server.forge.respond(self.command, self.path)
+        if body is None:
+            return self.respond(404)
+        self.respond(200, [("Content-Type", "application/json")], json.dumps(body).encode())
+
     def serve_git(self, body):
-        if self.headers["authorization"] != "Basic " + base64.b64encode(f"{GIT_USER}:{GIT_TOKEN}".encode()).decode():
+        credentials = base64.b64decode(self.headers.get("authorization", "").removeprefix("Basic ")).decode()
+        if credentials != f"{GIT_USER}:{GIT_TOKEN}" and not credentials.endswith(f":{forge.TOKEN}"):
             return self.respond(401, [("WWW-Authenticate", 'Basic realm="git"')])
         path, _, query = self.path.partition("?")
         environment = {
@@ -55,6 +76,9 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(content)
 
+    def date_time_string(self, _timestamp=None):
+        return super().date_time_string(self.server.forge.time())
+
     def log_message(self, *_):
         pass
 
@@ -62,7 +86,8 @@ class Handler(BaseHTTPRequestHandler):
 class Receiver(ThreadingHTTPServer):
     """Records webhooks, and responds with `statuses[endpoint]` or 200. The first path segment names the endpoint.
 
-    The status None sends no response. Repositories below `root` can be fetched with GIT_USER and GIT_TOKEN.
+    The status None sends no response. Repositories below `root` can be fetched with GIT_USER and GIT_TOKEN, or
+    with the forge's token. The same port accepts TLS with the files in `root`/tls, and then requires a client certificate.
     """
 
     request_queue_size = 64
@@ -71,6 +96,7 @@ class Receiver(ThreadingHTTPServer):
         super().__init__(address, Handler)
         self.root, self.requests, self.statuses = root, [], {}
         self.url = "http://{}:{}".format(*self.server_address)
+        self.forge = forge.Forge(root)
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
     @classmethod
@@ -82,6 +108,16 @@ class Receiver(ThreadingHTTPServer):
             if error.errno != errno.EADDRINUSE:
                 raise
             return None
+
+    def finish_request(self, request, client_address):
+        if request.recv(1, socket.MSG_PEEK) != TLS_HANDSHAKE:
+            return super().finish_request(request, client_address)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.root / "tls/server.pem", self.root / "tls/server.key")
+        context.load_verify_locations(self.root / "tls/ca.pem")
+        context.verify_mode = ssl.CERT_REQUIRED
+        with context.wrap_socket(request, server_side=True) as connection:
+            super().finish_request(connection, client_address)
 
     def handle_error(self, *arguments):
         # A server that stops closes the connections of its fetches.

@@ -11,15 +11,19 @@ import formats
 import interface
 import scenario_1
 import scenario_2
+import scenario_3
 from installation import DATABASES, Installation, http, wait_for
-from scenario import Scenario
+from scenario import SERVE, Scenario
 from scenario_1 import git_url
 
 # Text for people, and values that depend on the current time.
 UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health"}
-UNSTABLE_PATHS = re.compile(r"repo remotes.*\.status|.*\.diagnosis\.(summary|notes|\w+\.message|cause\.fix)")
+UNSTABLE_PATHS = re.compile(
+    r"(repo remotes|forge ).*\.(status|is_persistent)|.*\.diagnosis\.(summary|notes|\w+\.message|cause\.fix)"
+)
 # The headers that depend only on the endpoint and the event, and those that also depend on the body.
 STABLE_HEADERS = ("x-webhook-id", "x-team", "authorization", "x-github-event", "x-gitlab-event", "x-gitlab-token")
+STABLE_HEADERS += ("x-gitea-event", "x-github-delivery", "x-gitea-delivery", "content-type")
 SIGNATURE_HEADERS = ("x-signature", "x-hub-signature-256", "x-gitea-signature")
 
 
@@ -28,6 +32,8 @@ class SinceFormat1:
 
     maxDiff = None
     number = None
+    # The alerts about the fixture's dead letters and old deliveries may not have resolved yet.
+    known_problems = frozenset({"oldest_pending", "dead_letters"})
 
     def setUp(self):
         self.fixture = formats.directory(self.number)
@@ -58,7 +64,7 @@ class SinceFormat1:
     def drain(self, **statuses):
         if "receiver" not in self.expected:
             self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
-        _, address = self.scenario.drain(**statuses)
+        self.server, address = self.scenario.drain(**statuses)
         self.assertNotIn("no partition of relation", (self.site.root / "log").read_text())
         return address
 
@@ -87,7 +93,8 @@ class SinceFormat1:
             found = {}
             for request in requests:
                 headers, body = request["headers"], json.loads(request["body"])
-                sent = [request.get("path", f"/{request['endpoint']}"), *map(headers.get, STABLE_HEADERS)]
+                sent = [request.get("path", f"/{request['endpoint']}"), request.get("client")]
+                sent += map(headers.get, STABLE_HEADERS)
                 # The release stored no bytes for the pushes that it had not captured.
                 if body.get("ref") == "refs/heads/uncaptured":
                     sent += [body["after"], body.get("sequence"), body.get("push_options")]
@@ -151,8 +158,7 @@ class SinceFormat1:
     def assert_doctor_and_backup_succeed(self):
         findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
         failed = {finding["check"] for finding in findings if finding["result"] == "fail"}
-        # The alerts about the fixture's dead letters and old deliveries may not have resolved yet.
-        self.assertEqual(failed - {"oldest_pending", "dead_letters"}, set())
+        self.assertEqual(failed - self.known_problems, set())
         released = json.loads((self.site.root / "backup/backup.json").read_text())
         self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
 
@@ -279,6 +285,155 @@ class SinceFormat2(SinceFormat1):
             self.assert_contains(self.site.cli(line), self.expected["listings"][line], line)
 
 
+class SinceFormat3(SinceFormat2):
+    # The fixture has the first three on purpose. The last one reports the years in which no server ran.
+    known_problems = SinceFormat2.known_problems | {"refs_held", "build_missing", "forge_incomplete", "hooks_lost"}
+
+    def assert_repositories_work(self, address):
+        super().assert_repositories_work(address)
+        self.assert_forges_are_followed(address)
+        self.assert_relayed_ids_are_remembered(address)
+        self.assert_builds_continue(address)
+        self.assert_scopes_and_certificate_apply(address)
+        self.assert_held_refs_can_be_sent()
+
+    def assert_state_outside_backups_works(self, address):
+        super().assert_state_outside_backups_works(address)
+        self.assert_receiver_reports_its_build(address)
+        self.assert_renames_are_remembered(address)
+        self.assert_lease_passes_on(address)
+
+    def arrivals(self, endpoint, text):
+        """Waits for a request that contains the text. Returns all that do."""
+        received = self.site.receiver.received
+        return wait_for(f"{text} at {endpoint}", lambda: [each for each in received(endpoint) if text in each["body"]])
+
+    def assert_forges_are_followed(self, address):
+        site = self.site
+        for org in scenario_3.FORGES:
+            name = f"{org}/app"
+            before = self.clone(site.root / f"{name}.git", f"work-{name}")
+            after = scenario_3.push_upstream(site, name)
+            scenario_3.notify_push(site, address, name)
+            self.assert_continues(scenario_2.wait_for_push(site, after), name, before)
+
+        # These send their first push: one was empty, one was hidden from the token, and one is new.
+        self.clone(site.root / "tea/hidden.git", "work-tea/hidden")
+        commits = [scenario_3.push_upstream(site, name) for name in ("acme/empty", "tea/hidden")]
+        site.receiver.forge.set_visible("tea/hidden", True)
+        scenario_3.create_upstream(site, "tea/new")
+        commits.append(site.run("git", "-C", "tea/new.git", "rev-parse", "main"))
+        site.cli("forge sync tea")
+        for name in ("acme/empty", "tea/hidden"):
+            scenario_3.notify_push(site, address, name)
+        for commit in commits:
+            scenario_2.wait_for_push(site, commit)
+        acme = site.cli("forge sync acme")
+        self.assertEqual((acme["gone"], acme["excluded"]), (["acme/deleted"], 1))
+
+    def assert_relayed_ids_are_remembered(self, address):
+        site = self.site
+        # GitHub lists both, and surehook had stored the first.
+        self.assertEqual(set(site.receiver.forge.requested_redeliveries), {"missed"})
+        for org in scenario_3.FORGES:
+            self.assertEqual(scenario_3.send_pull_request(site, address, org, "forged", secret="wrong"), 401)
+            for title, has_id in (("first", True), ("anonymous", False), ("newest", True)):
+                self.assertEqual(scenario_3.send_pull_request(site, address, org, title, has_id), 202)
+            # A duplicate would precede the newest in its lane.
+            self.arrivals(f"relay-{org}", "newest")
+            titles = [json.loads(request["body"])["title"] for request in site.receiver.received(f"relay-{org}")]
+            self.assertEqual(titles, ["first", "anonymous", *(["missed"] if org == "acme" else []), "newest"])
+
+    def assert_builds_continue(self, address):
+        site = self.site
+        commits = {name: site.credentials[f"{name} commit"] for name in (*scenario_3.BUILDS, "missing", "dismissed")}
+        history = scenario_3.status_api(site, address, "repos/ci/app/commits/passed/statuses")
+        self.assertEqual([status["state"] for status in history], ["success", "pending"])
+        self.assertIn("403", site.attempt("git", "ls-remote", git_url(site, address, "ci/app", "status")).stderr)
+        self.assertRegex(site.attempt(*site.command(f"status {commits['passed']}")).stdout, r"builds +passed")
+
+        # The upgrade was an outage, so the deadlines start again.
+        scenario_3.wait_for_build(site, site.credentials["acme commit"], "finished")
+        for branch, state in (*scenario_3.BUILDS.items(), ("missing", "missing"), ("dismissed", "dismissed")):
+            scenario_3.wait_for_build(site, commits[branch], state)
+        for name, branch in (("ci/app", "running"), ("ci/app", "awaited"), ("ci/silent", "missing")):
+            status = scenario_3.report(site, address, name, commits[branch], "success")
+            self.assertGreater(status["id"], history[0]["id"])
+        unbuilt = scenario_3.push_hosted(site, address, "ci/silent", "unbuilt")
+        for branch in ("running", "awaited", "missing"):
+            scenario_3.wait_for_build(site, commits[branch], "finished")
+        scenario_3.wait_for_build(site, unbuilt, "missing")
+
+    def assert_scopes_and_certificate_apply(self, address):
+        site = self.site
+        for name in ("ci/modern", "future/app"):
+            site.cli(f"repo create {name}")
+        outside = scenario_3.push_hosted(site, address, "ci/reported", "outside")
+        commits = {
+            name: scenario_3.push_hosted(site, address, name, "new") for name in ("ci/modern", "future/app", "ci/app")
+        }
+        for commit in commits.values():
+            self.arrivals("scoped", commit)
+        self.assertEqual(site.cli(f"delivery list --endpoint scoped --commit {outside}"), [])
+        self.assertEqual(self.arrivals("mutual", commits["ci/app"])[0]["client"], "client")
+
+    def assert_held_refs_can_be_sent(self):
+        def sent():
+            refs = [json.loads(request["body"]).get("ref") for request in self.site.receiver.received("healthy")]
+            return sorted(ref for ref in refs if ref in scenario_3.HELD_TAGS)
+
+        self.assertEqual(sent(), [])
+        self.site.cli("repo confirm forge/migrated")
+        wait_for("the held refs", lambda: len(sent()) >= len(scenario_3.HELD_TAGS))
+        self.assertEqual(sent(), sorted(scenario_3.HELD_TAGS))
+
+    def assert_receiver_reports_its_build(self, address):
+        site = self.site
+        commit = site.credentials["unreported commit"]
+        inbox_address = scenario_3.start_reporting_receiver(site, f"http://{address}/api/v3")[1]
+        site.wait_for_rows(1, f"commit_statuses WHERE sha = '{commit}' AND state = 'success'")
+        status = scenario_3.status_api(site, address, f"repos/ci/reported/commits/{commit}/statuses")[0]
+        self.assertTrue(status["target_url"].startswith(f"http://{inbox_address}/"), status)
+        self.assertIn(f"built {commit}", http(status["target_url"])[1])
+
+    def assert_renames_are_remembered(self, address):
+        site = self.site
+        site.run("git", "init", "--bare", "--template=", "forge/retired.git")
+        self.arrivals("successor", scenario_3.push_upstream(site, "forge/retired"))
+
+        scenario_3.push_hosted(site, address, "elsewhere/moved", "unnoticed")
+        site.wait_for_rows(1, "alerts WHERE kind = 'endpoint_unmatched' AND name = 'scoped' AND resolved_at IS NULL")
+
+        # The grant was made for the name, so it does not follow the repository.
+        site.run("git", "ls-remote", git_url(site, address, "elsewhere/moved", "heir"))
+        site.cli("repo rename elsewhere/moved elsewhere/again")
+        self.assertNotEqual(
+            site.attempt("git", "ls-remote", git_url(site, address, "elsewhere/again", "heir")).returncode, 0
+        )
+
+    def assert_lease_passes_on(self, address):
+        site = self.site
+        self.assertEqual(site.sql("SELECT epoch FROM storage_leases"), "2")
+        standby = site.start(SERVE)[1]
+        self.assertEqual([http(f"http://{each}/readyz/git")[0] for each in (address, standby)], [200, 503])
+        site.stop(self.server)
+        wait_for("the takeover", lambda: http(f"http://{standby}/readyz/git")[0] == 200)
+        scenario_2.wait_for_push(site, scenario_3.push_hosted(site, standby, "ci/app", "new"))
+
+    def test_exported_manifest_applies(self):
+        self.load()
+        site = self.site
+        self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])
+        site.cli("endpoint set scoped --repo team/app --timeout 1s")
+        site.cli("forge set acme --exclude other")
+        changed = {change["name"] for change in site.cli("apply -f exported.toml")["changes"]}
+        self.assertEqual(changed, {"scoped", "acme"})
+        self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])
+        released = self.expected["listings"]["endpoint show scoped"]
+        for field in ("repositories", "timeout_ms"):
+            self.assertEqual(site.cli("endpoint show scoped")[field], released[field])
+
+
 class Interface(unittest.TestCase):
     maxDiff = None
 
@@ -312,7 +467,7 @@ class Interface(unittest.TestCase):
 
 def load_tests(loader, tests, _pattern):
     for number in formats.numbers():
-        checks = (OnlyFormat1, SinceFormat1) if number == 1 else (SinceFormat2,)
+        checks = {1: (OnlyFormat1, SinceFormat1), 2: (SinceFormat2,)}.get(number, (SinceFormat3,))
         case = type(f"Format{number}", (*checks, unittest.TestCase), {"number": number})
         tests.addTests(loader.loadTestsFromTestCase(case))
     return tests
