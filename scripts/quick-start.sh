@@ -34,12 +34,14 @@ print(*itertools.islice(unused(), 2))')
         in_section && /^```/ { in_block = !in_block; next }
         in_section && in_block
     ' "$root/README.md" | sed "s/:8080/:${ports% *}/g; s/:9000/:${ports#* }/g"
+    # An endpoint that the reader adds later in this shell must not inherit the secret.
+    echo "if printenv SUREHOOK_SECRET >/dev/null; then echo 'error: the block exports SUREHOOK_SECRET'; fi"
     # The build can start before the server has recorded the receiver's response.
     echo "until surehook delivery list | grep published; do sleep 1; done"
 } >"$scratch/block"
 
 export HOME="$scratch" SUREHOOK_CONFIG=/dev/null SUREHOOK_DATA="$scratch/data" GIT_TERMINAL_PROMPT=0 NO_COLOR=1
-unset XDG_CONFIG_HOME SUREHOOK_DATABASE_URL SUREHOOK_SCHEMA SUREHOOK_POOLER
+unset XDG_CONFIG_HOME SUREHOOK_DATABASE_URL SUREHOOK_SCHEMA SUREHOOK_POOLER SUREHOOK_SECRET
 git init --quiet --initial-branch=main "$scratch/project"
 cd "$scratch/project"
 git -c user.name=Test -c user.email=test@example.com commit --quiet --allow-empty --message 'Initial commit'
