@@ -7,7 +7,7 @@ standard_steps="format clippy dependencies licences rust-api build $overlapping_
 # Parts of the step `tests`.
 quick_test_steps='core-tests unit-tests'
 quick_steps="format clippy build $quick_test_steps"
-long_steps='pooled slow properties fuzz kills drills failover naive newest postgres-upgrade interop-long schemathesis timeouts first-run benches package lint-release install'
+long_steps='pooled slow properties fuzz kills drills failover naive newest postgres-upgrade rolling-upgrade interop-long schemathesis timeouts first-run benches package lint-release install'
 
 prepare_steps() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
@@ -56,7 +56,7 @@ step_lint_scripts() {
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook/src/git/protection.sh \
             packaging/build packaging/check-units packaging/debian/post* tests/install/run \
-            scripts/quick-start.sh tests/browser/run tests/failover/run tests/interop/run benches/run fuzz/run
+            scripts/quick-start.sh tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
     else
         skip shellcheck shellcheck
     fi
@@ -267,6 +267,11 @@ step_newest() {
 step_postgres_upgrade() {
     binaries
     tests/interop/run postgres-upgrade
+}
+
+step_rolling_upgrade() {
+    binaries
+    tests/upgrade/rolling
 }
 
 step_interop_long() {
