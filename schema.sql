@@ -1798,31 +1798,31 @@ END $function$;
 -- Component: repositories
 -- =====================================================================================================================
 -- Migrations, in application order:
---   1. crates/surehook/migrations/20261202_repositories.sql
---   2. crates/surehook/migrations/20261202_alerts.sql
---   3. crates/surehook/migrations/20261222_alerts_muted.sql
---   4. crates/surehook/migrations/20261222_pushes.sql
---   5. crates/surehook/migrations/20261225_repository_settings.sql
---   6. crates/surehook/migrations/20261226_repository_comments.sql
---   7. crates/surehook/migrations/20261226_watches.sql
---   8. crates/surehook/migrations/20261226_audit_log.sql
---   9. crates/surehook/migrations/20261226_remotes.sql
---  10. crates/surehook/migrations/20261226_dashboard_sessions.sql
---  11. crates/surehook/migrations/20261226_access.sql
---  12. crates/surehook/migrations/20261227_remote_holds.sql
---  13. crates/surehook/migrations/20261228_inherited_grants.sql
---  14. crates/surehook/migrations/20261229_problem_kinds.sql
---  15. crates/surehook/migrations/20261229_storage_leases.sql
---  16. crates/surehook/migrations/20261229_commit_statuses.sql
---  17. crates/surehook/migrations/20261229_retired_paths.sql
---  18. crates/surehook/migrations/20261229_remote_problems.sql
---  19. crates/surehook/migrations/20261229_push_evidence.sql
---  20. crates/surehook/migrations/20261229_storage_retirement.sql
---  21. crates/surehook/migrations/20261230_former_repositories.sql
---  22. crates/surehook/migrations/20261230_forge_statuses.sql
---  23. crates/surehook/migrations/20261230_forges.sql
---  24. crates/surehook/migrations/20261230_relay.sql
---  25. crates/surehook/migrations/20261230_departures.sql
+--   1. crates/surehook-store/migrations/20261202_repositories.sql
+--   2. crates/surehook-store/migrations/20261202_alerts.sql
+--   3. crates/surehook-store/migrations/20261222_alerts_muted.sql
+--   4. crates/surehook-store/migrations/20261222_pushes.sql
+--   5. crates/surehook-store/migrations/20261225_repository_settings.sql
+--   6. crates/surehook-store/migrations/20261226_repository_comments.sql
+--   7. crates/surehook-store/migrations/20261226_watches.sql
+--   8. crates/surehook-store/migrations/20261226_audit_log.sql
+--   9. crates/surehook-store/migrations/20261226_remotes.sql
+--  10. crates/surehook-store/migrations/20261226_dashboard_sessions.sql
+--  11. crates/surehook-store/migrations/20261226_access.sql
+--  12. crates/surehook-store/migrations/20261227_remote_holds.sql
+--  13. crates/surehook-store/migrations/20261228_inherited_grants.sql
+--  14. crates/surehook-store/migrations/20261229_problem_kinds.sql
+--  15. crates/surehook-store/migrations/20261229_storage_leases.sql
+--  16. crates/surehook-store/migrations/20261229_commit_statuses.sql
+--  17. crates/surehook-store/migrations/20261229_retired_paths.sql
+--  18. crates/surehook-store/migrations/20261229_remote_problems.sql
+--  19. crates/surehook-store/migrations/20261229_push_evidence.sql
+--  20. crates/surehook-store/migrations/20261229_storage_retirement.sql
+--  21. crates/surehook-store/migrations/20261230_former_repositories.sql
+--  22. crates/surehook-store/migrations/20261230_forge_statuses.sql
+--  23. crates/surehook-store/migrations/20261230_forges.sql
+--  24. crates/surehook-store/migrations/20261230_relay.sql
+--  25. crates/surehook-store/migrations/20261230_departures.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -2589,9 +2589,9 @@ CREATE TABLE watches (
 -- Component: surehook_server
 -- =====================================================================================================================
 -- Migrations, in application order:
---   1. crates/surehook/migrations/20261226_search.sql
---   2. crates/surehook/migrations/20261226_remote_encryption.sql
---   3. crates/surehook/migrations/20261230_forge_encryption.sql
+--   1. crates/surehook-store/migrations/20261226_search.sql
+--   2. crates/surehook-store/migrations/20261226_remote_encryption.sql
+--   3. crates/surehook-store/migrations/20261230_forge_encryption.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -2647,10 +2647,10 @@ END $function$;
 -- Component: inbox
 -- =====================================================================================================================
 -- Migrations, in application order:
---   1. crates/surehook/migrations/20261202_inbox.sql
---   2. crates/surehook/migrations/20261226_inbox_comments.sql
---   3. crates/surehook/migrations/20261226_inbox_pruning.sql
---   4. crates/surehook/migrations/20261229_inbox_reports.sql
+--   1. crates/surehook-receiver/migrations/20261202_inbox.sql
+--   2. crates/surehook-receiver/migrations/20261226_inbox_comments.sql
+--   3. crates/surehook-receiver/migrations/20261226_inbox_pruning.sql
+--   4. crates/surehook-receiver/migrations/20261229_inbox_reports.sql
 
 -- Accepted webhooks and their builds. Builds of one repository run sequentially, in order of arrival.
 CREATE TABLE inbox_builds (

@@ -54,7 +54,7 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
-            crates/surehook/src/git/protection.sh \
+            crates/surehook-git/src/protection.sh \
             packaging/build packaging/check-units packaging/debian/post* tests/install/run \
             scripts/quick-start.sh tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
     else
@@ -82,14 +82,27 @@ step_units() {
     fi
 }
 
-# The step `clippy` reports the dependencies that a crate does not use. This reports those that no crate inherits.
+# The step `clippy` reports the dependencies that a crate does not use. This reports those that no crate inherits, and
+# the crates whose tests would compile a dependency again with other features.
 step_dependencies() {
     sed -n '/^\[workspace.dependencies]/,/^\[/s/^\([a-z0-9_-]*\) = .*/\1/p' Cargo.toml | while read -r name; do
-        if ! grep -qE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml; then
+        if ! grep -lE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml | grep -qv surehook-test-features; then
             echo "no crate uses the workspace dependency $name"
             exit 1
         fi
     done
+    selected_features --workspace --all-features >"$target/workspace-features.txt"
+    for directory in crates/*; do
+        if selected_features --package "${directory#crates/}" | grep -vxFf "$target/workspace-features.txt"; then
+            echo "the tests of $directory compile these packages again; see crates/surehook-test-features"
+            exit 1
+        fi
+    done
+}
+
+# selected_features CARGO_OPTION...: prints each package that the tests of a selection compile, with its features.
+selected_features() {
+    cargo tree --locked --edges normal,build,dev --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)$//' | sort -u
 }
 
 step_licences() {

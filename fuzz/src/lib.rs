@@ -1,42 +1,35 @@
 //! The parsers under test, and the [`properties`] that the fuzz targets check.
 //!
-//! The parsers are compiled from the product's source files, under the same module paths. Depending on the `surehook`
-//! crate instead would instrument the whole server and hide the parsers' crate-private items.
+//! The parsers are compiled from the product's source files. Depending on their crates instead would instrument most of
+//! the server and hide the parsers' crate-private items.
+
+// The parsers import `model` from that crate.
+extern crate self as surehook_core;
 
 mod input;
 pub mod properties;
 
-#[path = "../../crates/surehook/src/capture"]
+#[path = "../../crates/surehook-capture/src/capture"]
 #[expect(dead_code, reason = "some helpers have callers only in the product")]
 pub mod capture {
     pub mod reflog;
     pub mod refs;
 }
 
-#[path = "../../crates/surehook/src/git"]
+#[path = "../../crates/surehook-git/src"]
 pub mod git {
     pub mod pktline;
     pub mod push_request;
     pub mod push_response;
 }
 
-#[path = "../../crates/surehook/src/model"]
+#[path = "../../crates/surehook-core/src/model"]
 pub mod model {
     pub mod cursor;
 }
 
-#[path = "../../crates/surehook/src/payload"]
+#[path = "../../crates/surehook-capture/src/payload"]
 #[expect(dead_code, reason = "some helpers have callers only in the product")]
 pub mod payload {
     pub mod object;
-}
-
-/// The included files re-export their released names from this module.
-mod compat {
-    pub(crate) mod in_push_response {
-        pub use crate::git::push_response::ResponseFilter as AnswerFilter;
-    }
-    pub(crate) mod in_reflog {
-        pub use crate::capture::reflog::Position as Place;
-    }
 }

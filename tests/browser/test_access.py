@@ -7,7 +7,7 @@ from harness.processes import free_port, run, server
 from playwright.sync_api import expect
 from support import PUBLIC_URL, Project, check_page, fill, follow, press, see, sign_in
 
-PAGES = Path(__file__).parents[2] / "crates/surehook/src/web/dashboard/pages"
+PAGES = Path(__file__).parents[2] / "crates/surehook-web/src/dashboard/pages"
 SOME_ID = "00000000-0000-0000-0000-000000000000"
 OPEN_TO_REPOSITORY_TOKENS = ("", "events", "deliveries", "search", "push", SOME_ID)
 

@@ -1,11 +1,14 @@
 """Checks the public Rust API against that of each release, using rustdoc's JSON output.
 
     rust_api.py DOC_DIRECTORY             fails if a released line is missing
-    rust_api.py DOC_DIRECTORY --print     prints the API without its hidden items, to record a snapshot
+    rust_api.py DOC_DIRECTORY --print     prints the API, to record a snapshot
 
 Each line is one fact that a program may rely on: an importable path with its signature, an implemented trait, or the
 complete member list of a type that can be constructed or matched exhaustively. An item may be hidden, moved or renamed
 while its released path is re-exported. A type in a signature matches the released paths that still lead to it.
+
+The other crates of the workspace are internal. Their items count only where `surehook` re-exports them, which it does
+for released paths alone. A new snapshot therefore omits them: the older snapshots list the members that were released.
 """
 
 import functools
@@ -20,6 +23,9 @@ from typing import NamedTuple
 import formats
 
 CRATES = ("surehook", "surehook_outbox", "surehook_webhook")
+INTERNAL_CRATES = [f"surehook_{name}" for name in ("capture", "core", "git", "receiver", "store", "web")]
+# Public, but documented as no part of the API.
+UNSUPPORTED = ("surehook_outbox::crash", "surehook_outbox::internal")
 # These types mirror the commands, flags and configuration keys, and grow with them.
 GROWING = ("surehook::cli::", "surehook::config::")
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "UnsafeUnpin"}
@@ -53,9 +59,14 @@ class Scope(NamedTuple):
 
 
 class Api:
-    def __init__(self, documents, with_hidden):
-        self.with_hidden = with_hidden
-        self.crates = {document["index"][str(document["root"])]["name"] for document in documents}
+    def __init__(self, documents, internal_documents=()):
+        self.crates = set(map(crate_name, [*documents, *internal_documents]))
+        self.internal_items = {
+            (tuple(summary["path"]), summary["kind"]): (Scope(document), item_id)
+            for document in internal_documents
+            for item_id, summary in document["paths"].items()
+            if item_id in document["index"]
+        }
         self.mentions, self.public_paths, self.lines = [], defaultdict(set), defaultdict(list)
         for document in documents:
             for line in self.describe(Scope(document), document["root"], ""):
@@ -149,15 +160,17 @@ class Api:
                 return " ".join(filter(None, (key if value is True else render(value) for key, value in node.items())))
         return "" if node in (None, False, "none", "Rust") else str(node)
 
-    def is_included(self, item):
-        return self.with_hidden or {"other": "#[doc(hidden)]"} not in item["attrs"]
+    def internal_item(self, scope, item_id):
+        """The scope and id of an item in the internal crate that defines it, or None."""
+        summary = scope.document["paths"].get(str(item_id), {})
+        return self.internal_items.get((tuple(summary.get("path", [])), summary.get("kind")))
 
     def describe(self, scope, item_id, parent, alias=None):
         item = scope.item(item_id)
-        if not self.is_included(item):
-            return
         ((kind, inner),) = item["inner"].items()
         path = "::".join(filter(None, [parent, alias or item["name"]]))
+        if path in UNSUPPORTED:
+            return
         if kind in TYPE_KINDS:
             self.public_paths[scope.definition(item_id)].add(path)
         if kind in ("struct", "enum"):
@@ -168,6 +181,8 @@ class Api:
 
         members = []
         match kind:
+            case "use" if found := self.internal_item(scope, inner["id"]):
+                yield from self.describe(*found, parent, inner["name"])
             case "use" if not scope.item(inner["id"]):
                 self.public_paths[scope.definition(inner["id"])].add(f"{parent}::{inner['name']}")
                 yield f"{parent}::{inner['name']} re-export"
@@ -185,7 +200,7 @@ class Api:
                 members, complete = shape(inner)
                 items = [scope.item(member) for member in members]
                 is_open = "non_exhaustive" in item["attrs"] or path.startswith(GROWING)
-                if complete and not is_open and all(map(self.is_included, items)):
+                if complete and not is_open:
                     yield f"{path} exactly {' '.join(sorted(each['name'] for each in items))}"
                 members = members + inner.get("impls", [])
             case "trait":
@@ -194,7 +209,7 @@ class Api:
                 required = [each["name"] for each in items if not each["inner"].get("function", {}).get("has_body")]
                 bounds = render([inner["generics"], inner["bounds"]])
                 yield f"{path} trait {bounds} requires {' '.join(sorted(required))}"
-                for implementation in filter(self.is_included, map(scope.item, inner["implementations"])):
+                for implementation in map(scope.item, inner["implementations"]):
                     yield f"{path} implementor {render(implementation['inner']['impl']['for'])}"
             case "impl" if inner["trait"] is None:
                 members = inner["items"]
@@ -214,6 +229,10 @@ class Api:
             yield from self.describe(scope, member, path)
 
 
+def crate_name(document):
+    return document["index"][str(document["root"])]["name"]
+
+
 def last_segment(path):
     return path.rpartition("::")[2]
 
@@ -231,12 +250,14 @@ def shape(inner):
 
 
 def main(directory, option=None):
-    documents = [json.loads((Path(directory) / f"{crate}.json").read_text()) for crate in CRATES]
+    def read(crates):
+        return [json.loads((Path(directory) / f"{crate}.json").read_text()) for crate in crates]
+
     if option == "--print":
-        print(*Api(documents, with_hidden=False).snapshot(), sep="\n")
+        print(*Api(read(CRATES)).snapshot(), sep="\n")
         return 0
     released = formats.facts("rust-api.txt")
-    missing = formats.missing(released, Api(documents, with_hidden=True).checker(released))
+    missing = formats.missing(released, Api(read(CRATES), read(INTERNAL_CRATES)).checker(released))
     for line in missing:
         print(f"removed or changed since {line}")
     print(f"{len(released) - len(missing)} of {len(released)} released API facts hold")

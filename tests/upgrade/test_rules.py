@@ -22,7 +22,7 @@ pub mod old {
 pub mod other { pub struct Outcome; }
 pub struct Unique;
 pub fn unique() -> Unique { Unique }
-#[doc(hidden)] pub fn internal() {}
+#[doc(hidden)] pub fn hidden() {}
 mod private { pub struct Guard; }
 pub fn lock() -> private::Guard { private::Guard }
 """
@@ -39,32 +39,49 @@ pub mod other { pub struct Reply; pub struct Unique; pub use self::Reply as Outc
 pub struct Single;
 #[doc(hidden)] pub use Single as Unique;
 pub fn unique() -> Single { Single }
+pub fn hidden() {}
 mod private { pub struct Permit; }
 pub fn lock() -> private::Permit { private::Permit }
 """
 
 
-def rust_api(source, with_hidden):
+def document(name, source, directory, *options):
+    command = ["rustdoc", "-", f"--crate-name={name}", "--edition=2021", "-o", directory, *options]
+    command += ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
+    environment = os.environ | {"RUSTC_BOOTSTRAP": "1"}
+    subprocess.run(command, input=source, text=True, check=True, cwd=formats.ROOT, env=environment)
+    return json.loads((Path(directory) / f"{name}.json").read_text())
+
+
+def rust_api(source, internal_source=""):
     with tempfile.TemporaryDirectory() as directory:
-        command = ["rustdoc", "-", "--crate-name=demo", "--edition=2021", "-o", directory]
-        command += ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
-        environment = os.environ | {"RUSTC_BOOTSTRAP": "1"}
-        subprocess.run(command, input=source, text=True, check=True, cwd=formats.ROOT, env=environment)
-        return Api([json.loads((Path(directory) / "demo.json").read_text())], with_hidden)
+        command = ["rustc", "-", "--crate-name=inner", "--crate-type=lib", "--edition=2021", "--emit=metadata"]
+        subprocess.run(
+            [*command, "--out-dir", directory], input=internal_source, text=True, check=True, cwd=formats.ROOT
+        )
+        public = document("demo", source, directory, f"--extern=inner={directory}/libinner.rmeta")
+        return Api([public], [document("inner", internal_source, directory)])
 
 
 class RustRules(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.released = rust_api(RELEASED_CRATE, with_hidden=False).snapshot()
+        cls.released = rust_api(RELEASED_CRATE).snapshot()
 
-    def broken_paths(self, source):
-        holds = rust_api(source, with_hidden=True).checker(self.released)
+    def broken_paths(self, source, internal_source=""):
+        holds = rust_api(source, internal_source).checker(self.released)
         return {line.split()[0] for line in self.released if not holds(line)}
 
-    def test_snapshot_omits_hidden_items(self):
+    def test_snapshot_includes_hidden_items(self):
         self.assertIn("demo::unique fn () -> Unique", self.released)
-        self.assertEqual([line for line in self.released if "internal" in line], [])
+        self.assertIn("demo::hidden fn () -> ()", self.released)
+
+    def test_items_of_an_internal_crate_are_checked_through_their_re_exports(self):
+        facade = "pub use inner::{Unique, hidden, lock, old, other, unique};"
+        self.assertEqual(self.broken_paths(facade, RELEASED_CRATE), set())
+        changed = RELEASED_CRATE.replace("pub fn new() -> Self", "pub fn new(_: u8) -> Self")
+        self.assertEqual(self.broken_paths(facade, changed), {"demo::old::Outcome::new"})
+        self.assertEqual(self.broken_paths(facade.replace("lock, ", ""), RELEASED_CRATE), {"demo::lock"})
 
     def test_hidden_renamed_and_moved_items_pass(self):
         self.assertEqual(self.broken_paths(RENAMED_CRATE), set())

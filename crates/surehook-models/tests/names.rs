@@ -30,14 +30,14 @@ fn assert_function_exists(function: &str, file: &str) {
 #[test]
 fn capture_model_steps_name_product_functions() {
     let steps = [
-        (Action::ReadRefs(0), "surehook/src/store/cursors.rs"),
-        (Action::ReadLog(0), "surehook/src/capture/snapshot.rs"),
-        (Action::ReadLoose(0), "surehook/src/capture/refs.rs"),
-        (Action::LogStamp(0), "surehook/src/capture/snapshot.rs"),
-        (Action::Confirm(0), "surehook/src/capture/snapshot.rs"),
-        (Action::AcceptPush(0), "surehook/src/capture/accept.rs"),
-        (Action::WriteHighWater(0), "surehook/src/capture/directory.rs"),
-        (Action::Trim, "surehook/src/capture/trim.rs"),
+        (Action::ReadRefs(0), "surehook-store/src/cursors.rs"),
+        (Action::ReadLog(0), "surehook-capture/src/capture/snapshot.rs"),
+        (Action::ReadLoose(0), "surehook-capture/src/capture/refs.rs"),
+        (Action::LogStamp(0), "surehook-capture/src/capture/snapshot.rs"),
+        (Action::Confirm(0), "surehook-capture/src/capture/snapshot.rs"),
+        (Action::AcceptPush(0), "surehook-capture/src/capture/accept.rs"),
+        (Action::WriteHighWater(0), "surehook-capture/src/capture/directory.rs"),
+        (Action::Trim, "surehook-capture/src/capture/trim.rs"),
     ];
     for (step, file) in steps {
         assert_function_exists(&function_name(&step), file);
@@ -46,14 +46,14 @@ fn capture_model_steps_name_product_functions() {
         assert_function_exists(name, "surehook/src/server/backend.rs");
     }
     for (name, file) in [
-        ("settle", "surehook/src/capture/snapshot.rs"),
-        ("acquire", "surehook/src/git/ref_lock.rs"),
-        ("capture_refs", "surehook/src/capture/capturer.rs"),
-        ("arrange", "surehook/src/capture/reservation.rs"),
-        ("round", "surehook/src/capture/run.rs"),
-        ("take", "surehook/src/capture/queue.rs"),
-        ("advance_refs", "surehook/src/store/cursors.rs"),
-        ("move_positions", "surehook/src/store/cursors.rs"),
+        ("settle", "surehook-capture/src/capture/snapshot.rs"),
+        ("acquire", "surehook-git/src/ref_lock.rs"),
+        ("capture_refs", "surehook-capture/src/capture/capturer.rs"),
+        ("arrange", "surehook-capture/src/capture/reservation.rs"),
+        ("round", "surehook-capture/src/capture/run.rs"),
+        ("take", "surehook-capture/src/capture/queue.rs"),
+        ("advance_refs", "surehook-store/src/cursors.rs"),
+        ("move_positions", "surehook-store/src/cursors.rs"),
     ] {
         assert_function_exists(name, file);
     }
@@ -107,14 +107,14 @@ fn staging_model_steps_name_product_functions() {
 #[test]
 fn lease_model_steps_name_product_functions() {
     for (step, file) in [
-        (lease::Step::Acquire(0), "store/leases.rs"),
-        (lease::Step::AbortCaptures(0), "store/leases.rs"),
-        (lease::Step::Renew(0), "store/leases.rs"),
-        (lease::Step::Lock(0), "capture/capturer.rs"),
-        (lease::Step::RuleOutStaleCopy(0), "capture/marks.rs"),
-        (lease::Step::Accept(0), "capture/commit.rs"),
-        (lease::Step::WriteHighWater(0), "capture/directory.rs"),
+        (lease::Step::Acquire(0), "surehook-store/src/leases.rs"),
+        (lease::Step::AbortCaptures(0), "surehook-store/src/leases.rs"),
+        (lease::Step::Renew(0), "surehook-store/src/leases.rs"),
+        (lease::Step::Lock(0), "surehook-capture/src/capture/capturer.rs"),
+        (lease::Step::RuleOutStaleCopy(0), "surehook-capture/src/capture/marks.rs"),
+        (lease::Step::Accept(0), "surehook-capture/src/capture/commit.rs"),
+        (lease::Step::WriteHighWater(0), "surehook-capture/src/capture/directory.rs"),
     ] {
-        assert_function_exists(&function_name(&step), &format!("surehook/src/{file}"));
+        assert_function_exists(&function_name(&step), file);
     }
 }

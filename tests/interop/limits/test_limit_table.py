@@ -10,18 +10,21 @@ from harness.limits import CAPPED, COVERED, DOCS, LIMITS, MEMORY_CAP, read_rows
 
 pytestmark = pytest.mark.limits
 # No server here has a disk of the size or slowness that these limits need.
-THRESHOLDS = ("files.rs", "thresholds_are_relative_on_small_disks_and_absolute_on_large_ones")
+THRESHOLDS = ("surehook-core/src/files.rs", "thresholds_are_relative_on_small_disks_and_absolute_on_large_ones")
 UNIT_TESTS = {
-    "Buffered bodies of connections' hooks": ("web/hooks.rs", "large_bodies_share_a_limit_that_spares_small_ones"),
+    "Buffered bodies of connections' hooks": (
+        "surehook-web/src/hooks.rs",
+        "large_bodies_share_a_limit_that_spares_small_ones",
+    ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
-    "Search for inaccessible files": ("app/doctor/files.rs", "the_search_ends_at_its_deadline"),
+    "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),
 }
 
 
 def test_every_row_has_a_test():
     for file, name in UNIT_TESTS.values():
-        assert f"fn {name}()" in (DOCS.parents[1] / "crates/surehook/src" / file).read_text()
+        assert f"fn {name}()" in (DOCS.parents[1] / "crates" / file).read_text()
     assert sorted([*COVERED, *UNIT_TESTS]) == sorted(row[0] for row in read_rows())
 
 

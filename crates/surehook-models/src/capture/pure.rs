@@ -7,10 +7,10 @@ use std::hash::{Hash, Hasher};
 
 use gix::ObjectId;
 use sha2::{Digest, Sha256};
-use surehook::capture::reflog;
-use surehook::capture::transitions;
-pub use surehook::capture::transitions::Evidence;
-use surehook::capture::trim::{Removable, keep_from};
+use surehook_capture::capture::reflog;
+use surehook_capture::capture::transitions;
+pub use surehook_capture::capture::transitions::Evidence;
+use surehook_capture::capture::trim::{Removable, keep_from};
 
 use super::disk::{Line, Offset, Value};
 

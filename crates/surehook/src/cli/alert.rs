@@ -1,13 +1,13 @@
 //! `surehook alert`: lists and shows alerts.
 
 use clap::Subcommand;
+use surehook_app::alerts::{AlertQuery, AlertView};
+use surehook_app::{Page, PageRequest};
 
 use super::client::with_client;
 use super::output::{Out, cell, properties, when, when_or};
 use super::values::{Since, parse_since};
 use super::{CliError, Globals};
-use crate::app::alerts::{AlertQuery, AlertView};
-use crate::app::{Page, PageRequest};
 
 /// Alerts.
 #[derive(Debug, Subcommand)]

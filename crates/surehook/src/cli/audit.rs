@@ -2,12 +2,12 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
+use surehook_app::audit::{AuditEntry, AuditQuery};
 
 use super::client::with_client;
 use super::output::{Out, Row, cell, page_request, when};
 use super::values::{Since, parse_since};
 use super::{CliError, Globals};
-use crate::app::audit::{AuditEntry, AuditQuery};
 
 /// The audit log.
 #[derive(Debug, Subcommand)]

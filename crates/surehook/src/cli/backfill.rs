@@ -1,14 +1,14 @@
 //! `surehook endpoint backfill`: delivers past events to an endpoint.
 
 use clap::Args;
+use surehook_app::endpoints::backfill::{BackfillPreview, BackfillRequest};
+use surehook_app::jobs::DEFAULT_RATE;
 
 use super::CliError;
 use super::client::Client;
 use super::job::{detached_text, follow};
 use super::output::{Out, count, table, trimmed, warn, when};
 use super::values::{Since, parse_since};
-use crate::app::endpoints::backfill::{BackfillPreview, BackfillRequest};
-use crate::app::jobs::DEFAULT_RATE;
 
 /// Options of `endpoint backfill`.
 #[derive(Debug, Args)]

@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use surehook_app::App;
+use surehook_app::backup::{self, BackupRequest, Restore};
+use surehook_app::wording::count;
+use surehook_git::owner::Owner;
+use surehook_store::postgres::{Role, data_directory};
 
 use super::connect::{connect_existing, connect_unmigrated, data_dir};
 use super::output::Out;
 use super::{CliError, Globals};
-use crate::app::App;
-use crate::app::backup::{self, BackupRequest, Restore};
-use crate::app::wording::count;
-use crate::git::owner::Owner;
-use crate::postgres::{Role, data_directory};
 
 /// Options of `backup` and `restore`.
 #[derive(Clone, Debug, Args)]

@@ -2,14 +2,14 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
+use surehook_app::expectations::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::wording::count;
 use uuid::Uuid;
 
 use super::client::with_client;
 use super::output::{Out, Row, cell, page_request, when, when_or};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
-use crate::app::expectations::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
-use crate::app::wording::count;
 
 const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status have any.";
 

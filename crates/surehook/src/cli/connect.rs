@@ -2,17 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
+use surehook_app::migrations::{self, AppliedMigrations};
+use surehook_app::{App, AppError, encryption};
+use surehook_core::config::file::DatabaseConfig;
+use surehook_core::config::validate::is_inline_secret;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::{ConnectionSettings, MasterKeys};
 use surehook_outbox::{Database, Pooler, Sessions};
+use surehook_store::postgres::{Embedded, Role};
 
 use super::installation::IfMissing;
 use super::{CliError, Globals};
-use crate::app::migrations::{self, AppliedMigrations};
-use crate::app::{App, AppError, encryption};
-use crate::config::file::DatabaseConfig;
-use crate::config::validate::is_inline_secret;
-use crate::postgres::{Embedded, Role};
 
 /// A command's database connection.
 #[derive(Debug)]
@@ -92,14 +92,14 @@ async fn open(
     let data = data_dir(globals);
     let data = std::path::absolute(&data).unwrap_or(data);
     let is_embedded = globals.database_url.is_none();
-    let is_new_cluster = is_embedded && crate::postgres::is_absent(&data, role);
+    let is_new_cluster = is_embedded && surehook_store::postgres::is_absent(&data, role);
     // A warning waits until the cluster is open, because a service may be creating it.
     let warns = if_missing == IfMissing::Warn;
     if is_new_cluster && !warns {
         if_missing.report(&data.display())?;
     }
     let is_service = is_embedded && if_missing == IfMissing::Create;
-    let service_lock = is_service.then(|| crate::postgres::lock_for_service(&data, role)).flatten();
+    let service_lock = is_service.then(|| surehook_store::postgres::lock_for_service(&data, role)).flatten();
     let connected = open_pool(globals, role, config, sessions).await?;
     let database = &connected.database;
     let migrate = async {
@@ -114,7 +114,7 @@ async fn open(
         // An earlier command with the same mistyped --data has left an empty cluster.
         let is_unused =
             is_embedded && !is_new_cluster && role == Role::Surehook && migrations::is_unused(database).await?;
-        if (is_unused || (is_new_cluster && warns)) && !(warns && crate::postgres::has_service(&data)) {
+        if (is_unused || (is_new_cluster && warns)) && !(warns && surehook_store::postgres::has_service(&data)) {
             if_missing.report(&data.display())?;
         }
         if is_new && database.settings().master_keys().is_some() {
@@ -143,7 +143,7 @@ async fn open_pool(
     let (mut settings, url, pooler, embedded) = match &globals.database_url {
         Some(url) => (ConnectionSettings::with_environment(url)?, url.clone(), pooler(globals, config), None),
         None => {
-            let embedded = crate::postgres::open(&data_dir(globals), role).await.map_err(|error| {
+            let embedded = surehook_store::postgres::open(&data_dir(globals), role).await.map_err(|error| {
                 CliError::new(
                     format!("Cannot use the embedded PostgreSQL server: {}.", error_chain(&error)),
                     "Fix that, or use an external server with --database-url.",
@@ -184,7 +184,7 @@ async fn stop(embedded: &Embedded) {
 
 /// The data directory.
 pub(super) fn data_dir(globals: &Globals) -> PathBuf {
-    globals.data.clone().unwrap_or_else(crate::config::default_data_dir)
+    globals.data.clone().unwrap_or_else(surehook_core::config::default_data_dir)
 }
 
 impl Connected {

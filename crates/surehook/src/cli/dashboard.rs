@@ -1,11 +1,11 @@
 //! `surehook dashboard`: prints a one-time sign-in link, or signs out every browser.
 
 use clap::Args;
+use surehook_app::sessions::{self, LINK_LIFETIME_MIN, SignInLink};
+use surehook_app::wording::count;
 
 use super::connect::with_app;
 use super::{CliError, Globals, Out};
-use crate::app::sessions::{self, LINK_LIFETIME_MIN, SignInLink};
-use crate::app::wording::count;
 
 /// Options of `surehook dashboard`.
 #[derive(Debug, Args)]
@@ -13,7 +13,7 @@ use crate::app::wording::count;
                         surehook dashboard --sign-out-all")]
 pub struct DashboardArgs {
     /// Base URL at which your browser reaches a server or worker [default: the server's public URL]
-    #[arg(long, value_name = "URL", value_parser = crate::config::urls::public_url)]
+    #[arg(long, value_name = "URL", value_parser = surehook_core::config::urls::public_url)]
     url: Option<String>,
     /// Sign out every browser and cancel unused links
     #[arg(long, conflicts_with = "url")]
@@ -26,7 +26,7 @@ pub(super) async fn run(globals: &Globals, args: DashboardArgs, out: Out) -> Res
             let result = sessions::end_all(app).await?;
             return out.one(&result, || format!("Ended {}.", count(result.ended, "session", "sessions")));
         }
-        let configured = || crate::config::urls::public_url(&globals.configuration.settings.public_url).ok();
+        let configured = || surehook_core::config::urls::public_url(&globals.configuration.settings.public_url).ok();
         let link = sessions::create_link(app, args.url.or_else(configured)).await?;
         out.verbatim(&link, || invitation(&link))
     })

@@ -2,6 +2,10 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
+use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
+use surehook_app::mask::Mask;
+use surehook_app::pushes::parse_commit;
+use surehook_app::replay::ReplayOptions;
 use surehook_outbox::store::operate::DeliveryStatus;
 use uuid::Uuid;
 
@@ -14,10 +18,6 @@ use super::output::{Out, Row, cell, page_request, properties, when, when_or};
 use super::replay::queued_text;
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
-use crate::app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
-use crate::app::mask::Mask;
-use crate::app::pushes::parse_commit;
-use crate::app::replay::ReplayOptions;
 
 /// Deliveries.
 #[derive(Debug, Subcommand)]

@@ -4,6 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use surehook_app::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::mask::Mask;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState};
 use uuid::Uuid;
 
@@ -14,8 +16,6 @@ use super::output::{Out, Row, cell, count, page_request, when};
 use super::replay::{self, ReplayArgs};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
-use crate::app::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
-use crate::app::mask::Mask;
 
 /// Dead letters.
 #[derive(Debug, Subcommand)]

@@ -2,13 +2,14 @@
 
 use std::process::ExitCode;
 
+use surehook_app::doctor::{self, DoctorReport, Finding, Level};
+use surehook_app::{App, AppError};
+
 use super::client::with_client;
 use super::config::Selection;
 use super::connect::connect_existing;
 use super::output::Out;
 use super::{CliError, Globals};
-use crate::app::doctor::{self, DoctorReport, Finding, Level};
-use crate::app::{App, AppError};
 
 const CONFIGURATION: &str = "configuration";
 

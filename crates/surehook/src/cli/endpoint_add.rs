@@ -1,12 +1,12 @@
 //! The options of `surehook endpoint add`.
 
 use clap::Args;
+use surehook_app::endpoints::{CreateEndpoint, EndpointPatch};
+use surehook_capture::payload::formats::Format;
 
 use super::CliError;
 use super::endpoint::{OptionArgs, read_secret};
 use super::values::{SecretArgs, Since, parse_since};
-use crate::app::endpoints::{CreateEndpoint, EndpointPatch};
-use crate::payload::formats::Format;
 
 /// Options of `endpoint add`.
 #[derive(Debug, Args)]

@@ -2,6 +2,8 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use surehook_app::events::{EventDetail, EventOutcome, EventQuery, EventView};
+use surehook_app::pushes::parse_commit;
 use surehook_outbox::store::operate::SCANNED_MAX;
 use uuid::Uuid;
 
@@ -10,8 +12,6 @@ use super::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
 use super::output::{Out, Row, cell, page_request, properties, table, trimmed, when};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
-use crate::app::events::{EventDetail, EventOutcome, EventQuery, EventView};
-use crate::app::pushes::parse_commit;
 
 /// Events.
 #[derive(Debug, Subcommand)]
@@ -94,7 +94,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             out.verbatim(&detail, || detail_text(&detail, now))?;
         }
         EventCommand::Schema => {
-            let schema = crate::model::event::schema();
+            let schema = surehook_core::model::event::schema();
             out.verbatim(&schema, || format!("{:#}", schema.as_value()))?;
         }
     }

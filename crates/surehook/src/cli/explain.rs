@@ -1,13 +1,13 @@
 //! Formats the text that deliveries, dead letters and events have in common: pushes, attempts and diagnoses.
 
 use jiff::Timestamp;
+use surehook_app::deliveries::AttemptView;
+use surehook_app::diagnosis::{Action, Diagnosis};
+use surehook_app::mask::Mask;
+use surehook_app::pushes::PushSummary;
 
 use super::output::{cell, properties, table, trimmed, when};
 use super::suggestions;
-use crate::app::deliveries::AttemptView;
-use crate::app::diagnosis::{Action, Diagnosis};
-use crate::app::mask::Mask;
-use crate::app::pushes::PushSummary;
 
 /// Attempts listed with a diagnosis. An outage produces hundreds that are all alike.
 const RECENT_ATTEMPTS: usize = 10;

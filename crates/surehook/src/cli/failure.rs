@@ -3,14 +3,13 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
+use surehook_app::AppError;
+use surehook_capture::repository::hosted::HostingError;
+use surehook_capture::repository::imported::ImportError;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::SettingsError;
 use surehook_outbox::store::endpoints::EndpointError;
 use surehook_outbox::store::jobs::BackfillError;
-
-use crate::app::AppError;
-use crate::repository::hosted::HostingError;
-use crate::repository::imported::ImportError;
 
 /// A failed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +69,7 @@ impl From<SettingsError> for CliError {
 }
 
 fn one_line(text: &dyn Display) -> String {
-    crate::telemetry::terminal::escape(&text.to_string())
+    surehook_core::telemetry::terminal::escape(&text.to_string())
         .lines()
         .map(str::trim)
         .filter(|line| !line.is_empty())

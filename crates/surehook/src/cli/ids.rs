@@ -4,15 +4,15 @@
 //! known. A command line with a prefix is therefore parsed twice: first with a placeholder, then with the id found.
 
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
+use surehook_app::ids::{DIGITS_MIN, Kind, Prefix};
+use surehook_app::pushes::parse_commit;
+use surehook_app::{AppError, ErrorKind};
 use uuid::Uuid;
 
 use super::client::{select_installation, with_client};
 use super::delivery::DeliveryCommand;
 use super::values::parse_id;
 use super::{Cli, CliError, Globals};
-use crate::app::ids::{DIGITS_MIN, Kind, Prefix};
-use crate::app::pushes::parse_commit;
-use crate::app::{AppError, ErrorKind};
 
 /// The arguments that hold an id, by field name. No command has more than one.
 const ARGUMENTS: [(&str, Kind); 5] = [

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use surehook_app::App;
+use surehook_app::repositories::import::{self, DetachRepository, HookStatus, ImportReport, ImportRepository};
+use surehook_app::wording::count;
 use uuid::Uuid;
 
 use super::CliError;
 use super::client::Client;
 use super::output::Out;
-use crate::app::App;
-use crate::app::repositories::import::{self, DetachRepository, HookStatus, ImportReport, ImportRepository};
-use crate::app::wording::count;
 
 /// Options of `repo import`.
 #[derive(Clone, Debug, Args)]
@@ -49,7 +49,7 @@ pub(super) async fn detach(client: Client<'_>, name: &str, force: bool, out: Out
 
 /// Notifies the server of a push. The exit code shows whether a server is listening; the hook ignores it.
 pub(super) fn notify(args: &RingArgs) -> ExitCode {
-    match crate::repository::hook_socket::notify(&args.socket, args.repository_id) {
+    match surehook_capture::repository::hook_socket::notify(&args.socket, args.repository_id) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {}: {error}", args.socket.display());

@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use clap::Subcommand;
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
+use surehook_app::jobs::{JobQuery, JobView, StartedJob};
 use surehook_outbox::store::jobs::{JobKind, JobState};
 use uuid::Uuid;
 
@@ -12,7 +13,6 @@ use super::client::{Client, with_client};
 use super::output::{Out, Row, cell, count, page_request, properties, warn, when, when_or};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
-use crate::app::jobs::{JobQuery, JobView, StartedJob};
 
 /// Jobs.
 #[derive(Debug, Subcommand)]

@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
 use serde_json::json;
+use surehook_app::App;
+use surehook_app::encryption::{self, EncryptionStatus, KeyChange};
+use surehook_git::owner::Owner;
 use surehook_outbox::store::MasterKeys;
+use surehook_store::postgres::data_directory;
 
 use super::connect::{connect_existing, data_dir};
 use super::output::Out;
 use super::{CliError, Globals};
-use crate::app::App;
-use crate::app::encryption::{self, EncryptionStatus, KeyChange};
-use crate::git::owner::Owner;
-use crate::postgres::data_directory;
 
 /// The master key.
 #[derive(Debug, Subcommand)]

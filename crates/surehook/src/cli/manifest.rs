@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use surehook_app::AppError;
+use surehook_app::manifest::{self, Action, Applied, ApplyManifest, Exported, Kind, ResourceChange, Source};
+use surehook_core::config::{self, input};
 
 use super::client::{Client, with_client};
 use super::forge::wait_for_fetches;
 use super::output::{Out, count, warn};
 use super::values::read_input;
 use super::{CliError, Globals};
-use crate::app::AppError;
-use crate::app::manifest::{self, Action, Applied, ApplyManifest, Exported, Kind, ResourceChange, Source};
-use crate::config::{self, input};
 
 /// Options of `apply`.
 #[derive(Debug, Args)]

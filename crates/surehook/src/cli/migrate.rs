@@ -1,13 +1,13 @@
 //! `surehook migrate`: applies pending migrations, or prints them as SQL.
 
 use clap::Args;
+use surehook_app::migrations::{self, MigrationScript};
+use surehook_app::wording::count;
+use surehook_store::postgres::Role;
 
 use super::connect;
 use super::output::Out;
 use super::{CliError, Globals};
-use crate::app::migrations::{self, MigrationScript};
-use crate::app::wording::count;
-use crate::postgres::Role;
 
 /// Options of `migrate`.
 #[derive(Clone, Copy, Debug, Args)]

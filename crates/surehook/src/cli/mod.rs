@@ -52,24 +52,20 @@ use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use surehook_outbox::store::Schema;
-use tokio::task::JoinSet;
-
 pub use config::Configuration;
 pub use connect::{Connected, connect, connect_receive};
 pub use failure::CliError;
 pub use network::NetworkArgs;
-pub use receive::{ReceiveArgs, ReceiveCommand};
-
-pub use services::{DemoArgs, ServeArgs, WorkerArgs};
-pub use values::{SecretArgs, Since, parse_duration_ms};
-
 use output::Out;
-
-use crate::app::mask::Mask;
-use crate::config::file::PoolerKind;
-use crate::payload::formats::template::sandbox;
-use crate::receiver::runner::{self, RunnerArgs};
+pub use receive::{ReceiveArgs, ReceiveCommand};
+pub use services::{DemoArgs, ServeArgs, WorkerArgs};
+use surehook_app::mask::Mask;
+use surehook_capture::payload::formats::template::sandbox;
+use surehook_core::config::file::PoolerKind;
+use surehook_outbox::store::Schema;
+use surehook_receiver::runner::{self, RunnerArgs};
+use tokio::task::JoinSet;
+pub use values::{SecretArgs, Since, parse_duration_ms};
 
 /// git push, and the webhook arrives.
 #[derive(Debug, Parser)]
@@ -275,7 +271,7 @@ pub fn run(cli: Cli) -> ExitCode {
 
 fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
     #[cfg(feature = "crash-points")]
-    if let Some(directory) = crate::config::crash_points() {
+    if let Some(directory) = surehook_core::config::crash_points() {
         surehook_outbox::crash::watch(directory);
     }
     // These need neither the configuration nor the async runtime.

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-
-use crate::config::file::Config;
+use surehook_core::config::file::Config;
 
 /// Options that override `[http]` and `[metrics]` in the configuration file.
 #[derive(Clone, Debug, Default, Args)]
@@ -17,7 +16,7 @@ pub struct NetworkArgs {
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<String>,
     /// Serve /metrics only on this address, over plain HTTP
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address)]
     metrics_listen: Option<SocketAddr>,
 }
 

@@ -7,12 +7,12 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 use jiff::Timestamp;
 use serde::Serialize;
+pub(super) use surehook_app::wording::{count, span_words, when};
+use surehook_app::{Page, PageRequest};
+use surehook_core::model::json;
+use surehook_core::telemetry::terminal;
 
 use super::{CliError, suggestions};
-pub(super) use crate::app::wording::{count, span_words, when};
-use crate::app::{Page, PageRequest};
-use crate::model::json;
-use crate::telemetry::terminal;
 
 /// A longer line of a log is printed in pieces.
 const LINE_BYTES_MAX: u64 = 1024 * 1024;

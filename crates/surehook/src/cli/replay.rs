@@ -5,6 +5,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
+use surehook_app::jobs::{DEFAULT_RATE, JobView};
+use surehook_app::replay::{BulkReplay, ReplayOptions, ReplayPreview};
 use uuid::Uuid;
 
 use super::CliError;
@@ -12,8 +14,6 @@ use super::client::Client;
 use super::dlq::ChosenArgs;
 use super::job::{detached_text, follow};
 use super::output::{Out, count, table, trimmed};
-use crate::app::jobs::{DEFAULT_RATE, JobView};
-use crate::app::replay::{BulkReplay, ReplayOptions, ReplayPreview};
 
 /// Options of `dlq replay`.
 #[derive(Debug, Args)]

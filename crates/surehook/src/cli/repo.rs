@@ -6,6 +6,12 @@ use std::io::{BufRead as _, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
+use surehook_app::WithWarnings;
+use surehook_app::repositories::RepositoryQuery;
+use surehook_app::repositories::lifecycle::{ConfirmRepository, DeleteRepository};
+use surehook_app::repositories::{CreateRepository, UpdateRepository, lost};
+use surehook_capture::repository::hosted::TRASH_DAYS;
+use surehook_core::config::urls;
 
 use super::client::{Client, all_pages, with_client};
 use super::follow::{self, FollowCommand};
@@ -14,12 +20,6 @@ use super::output::{Out, tabulate, warn};
 use super::values::read_input;
 use super::watch::{self, UnwatchArgs, WatchArgs};
 use super::{CliError, Globals};
-use crate::app::WithWarnings;
-use crate::app::repositories::RepositoryQuery;
-use crate::app::repositories::lifecycle::{ConfirmRepository, DeleteRepository};
-use crate::app::repositories::{CreateRepository, UpdateRepository, lost};
-use crate::config::urls;
-use crate::repository::hosted::TRASH_DAYS;
 
 /// The subcommands of `repo`.
 #[derive(Debug, Subcommand)]

@@ -6,19 +6,19 @@ use std::process::ExitCode;
 
 use clap::Args;
 use futures_util::future::OptionFuture;
+use surehook_capture::alerting::watchdog::{Role, report_failed_start};
+use surehook_capture::repository::hosted::{HostingError, root_service};
+use surehook_core::config::file::Config;
+use surehook_core::config::network::DEFAULT_LISTEN;
+use surehook_core::telemetry::logs::{self, Style};
+use surehook_outbox::error_chain;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::config::Selection;
 use super::connect::{connect_service, data_dir};
 use super::network::NetworkArgs;
 use super::{CliError, Connected, Globals, LogFormat};
-use crate::alerting::watchdog::{Role, report_failed_start};
-use crate::config::file::Config;
-use crate::config::network::DEFAULT_LISTEN;
-use crate::repository::hosted::{HostingError, root_service};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
-use crate::telemetry::logs::{self, Style};
-use surehook_outbox::error_chain;
 
 /// Options of `serve`.
 #[derive(Clone, Debug, Args)]
@@ -30,10 +30,10 @@ use surehook_outbox::error_chain;
     SIGTERM or Ctrl-C finishes in-flight work and exits; a second signal exits immediately.")]
 pub struct ServeArgs {
     /// Address to listen on, instead of http.listen in the configuration file; port 0 picks a free port
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = DEFAULT_LISTEN)]
+    #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address, default_value = DEFAULT_LISTEN)]
     pub listen: SocketAddr,
     /// The base URL at which clients reach this server, for the URLs in payloads [default: the listen address]
-    #[arg(long, value_name = "URL", env = "SUREHOOK_PUBLIC_URL", value_parser = crate::config::urls::public_url)]
+    #[arg(long, value_name = "URL", env = "SUREHOOK_PUBLIC_URL", value_parser = surehook_core::config::urls::public_url)]
     pub public_url: Option<String>,
     /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
@@ -54,7 +54,7 @@ pub struct ServeArgs {
     Requires --database-url or database.url. Any number of workers can share one database.")]
 pub struct WorkerArgs {
     /// Serve /api/v1, /healthz, /readyz and /metrics on this address
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address)]
     pub listen: Option<SocketAddr>,
     /// Days to keep delivered events; pending deliveries and dead letters are kept longer [default: 30]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..))]
@@ -227,12 +227,12 @@ fn handle(kind: SignalKind) -> Result<Signal, CliError> {
 
 /// Starts logging in the selected format.
 pub(super) fn start_logs(globals: &Globals) -> Result<(), CliError> {
-    start_logs_with(globals, crate::config::log_filter())
+    start_logs_with(globals, surehook_core::config::log_filter())
 }
 
 /// Logs only errors, unless `SUREHOOK_LOG` asks for more.
 fn start_logs_quietly(globals: &Globals) -> Result<(), CliError> {
-    start_logs_with(globals, Some(crate::config::log_filter().unwrap_or_else(|| "error".into())))
+    start_logs_with(globals, Some(surehook_core::config::log_filter().unwrap_or_else(|| "error".into())))
 }
 
 fn start_logs_with(globals: &Globals, filter: Option<String>) -> Result<(), CliError> {

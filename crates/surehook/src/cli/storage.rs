@@ -1,12 +1,12 @@
 //! `surehook storage`: lists data directories, and forgets lost machines.
 
 use clap::Subcommand;
+use surehook_app::storages::StorageView;
+use surehook_app::wording::count;
 
 use super::client::with_client;
 use super::output::{Out, Row, tabulate};
 use super::{CliError, Globals};
-use crate::app::storages::StorageView;
-use crate::app::wording::count;
 
 /// The subcommands of `storage`.
 #[derive(Debug, Subcommand)]

@@ -7,10 +7,10 @@ use std::sync::OnceLock;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, CommandFactory as _};
+use surehook_app::wording::shell_quote;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::Cli;
-use crate::app::wording::shell_quote;
 
 const PROGRAM: &str = "surehook ";
 const OPTIONS: [&str; 7] = ["config", "data", "database_url", "pooler", "schema", "server", "server_token_file"];

@@ -4,14 +4,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use surehook_app::feed::{Feed, FeedItem, FeedQuery};
+use surehook_app::mask::Mask;
+use surehook_app::{AppError, ErrorKind, PageRequest};
 
 use super::client::{Client, with_client};
 use super::explain::{LINE_CHARS_MAX, error_cell, source_text};
 use super::output::{Out, warn};
 use super::{CliError, Globals};
-use crate::app::feed::{Feed, FeedItem, FeedQuery};
-use crate::app::mask::Mask;
-use crate::app::{AppError, ErrorKind, PageRequest};
 
 const PAGE_SIZE: u32 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,13 +1,13 @@
 //! `surehook token`: creates, lists and revokes access tokens.
 
 use clap::Subcommand;
+use surehook_app::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
 use uuid::Uuid;
 
 use super::client::with_client;
 use super::output::{Out, Row, cell, properties, tabulate, warn, when, when_or};
 use super::values::parse_id;
 use super::{CliError, Globals};
-use crate::app::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
 
 /// Access tokens.
 #[derive(Debug, Subcommand)]

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::Timestamp;
 use secrecy::SecretString;
+use surehook_app::time::TimeSpec;
+use surehook_core::config::input;
 use uuid::Uuid;
 
 use super::CliError;
-use crate::app::time::TimeSpec;
-use crate::config::input;
 
 /// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
 pub fn parse_duration_ms(text: &str) -> Result<i64, String> {
@@ -92,7 +92,7 @@ pub(super) async fn read_input<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, CliError> + Send + 'static,
 ) -> Result<T, CliError> {
     let failed = |error| CliError::new(format!("Cannot read the input: {error}."), "Please report this.");
-    crate::blocking::run(read).await.map_err(failed)?
+    surehook_core::blocking::run(read).await.map_err(failed)?
 }
 
 /// Reads a secret from a file.

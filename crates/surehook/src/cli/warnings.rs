@@ -1,10 +1,10 @@
 //! Prints results that come with warnings.
 
 use serde::Serialize;
+use surehook_app::WithWarnings;
 
 use super::CliError;
 use super::output::Out;
-use crate::app::WithWarnings;
 
 impl Out {
     /// Prints the warnings to standard error, then the result.

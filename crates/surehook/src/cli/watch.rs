@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use surehook_app::App;
+use surehook_app::watches::{self, UnwatchDirectory, WatchDirectory, WatchView};
+use surehook_app::wording::count;
 
 use super::CliError;
 use super::client::Client;
 use super::output::{Out, Row, cell, tabulate};
-use crate::app::App;
-use crate::app::watches::{self, UnwatchDirectory, WatchDirectory, WatchView};
-use crate::app::wording::count;
 
 /// Options of `repo watch`.
 #[derive(Clone, Debug, Args)]

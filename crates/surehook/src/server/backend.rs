@@ -8,28 +8,28 @@ use futures_util::future::BoxFuture;
 use gix::ObjectId;
 use parking_lot::Mutex;
 use secrecy::ExposeSecret;
+use surehook_capture::capture::capturer::{CaptureError, Capturer};
+use surehook_capture::capture::directory;
+use surehook_capture::repository::hosted::Storage;
+use surehook_capture::repository::maintenance::Preemption;
+use surehook_core::model::problem::LocalProblems;
+use surehook_git::backend::{
+    Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
+};
+use surehook_git::name::RepoName;
+use surehook_git::owner::{Owner, Relation};
+use surehook_git::{ref_lock, stale};
 use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_store::leases::Lease;
+use surehook_store::repositories::{self, Repository, RepositoryState};
+use surehook_store::repository_access;
+use surehook_store::tokens::{self, Verdict};
+use surehook_store::{capacity, pushes};
+use surehook_web::dashboard;
+use surehook_web::git::{Cause, PushFailures};
 use uuid::Uuid;
 
 use super::drift::Drift;
-use crate::capture::capturer::{CaptureError, Capturer};
-use crate::capture::directory;
-use crate::git::backend::{
-    Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
-};
-use crate::git::name::RepoName;
-use crate::git::owner::{Owner, Relation};
-use crate::git::{ref_lock, stale};
-use crate::model::problem::LocalProblems;
-use crate::repository::hosted::Storage;
-use crate::repository::maintenance::Preemption;
-use crate::store::leases::Lease;
-use crate::store::repositories::{self, Repository, RepositoryState};
-use crate::store::repository_access;
-use crate::store::tokens::{self, Verdict};
-use crate::store::{capacity, pushes};
-use crate::web::dashboard;
-use crate::web::git::{Cause, PushFailures};
 
 const STANDBY: &str = "this server is a standby; try again, or use the active server";
 const EARLIER_CHANGES: &str = "earlier changes could not be recorded yet";
@@ -203,7 +203,7 @@ impl Backend {
     /// Rejects requests if the volume was unmounted or swapped. The capture records the problem and opens the alert.
     async fn verify_identity(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
         let (path, id) = (repository.path.clone(), repository.id);
-        let opened = crate::blocking::run(move || directory::verify(&path, id)).await;
+        let opened = surehook_core::blocking::run(move || directory::verify(&path, id)).await;
         let Ok(Err(reason)) = opened else { return Ok(()) };
         let Err(error) = self.capturer.capture(id).await else { return Ok(()) };
         tracing::debug!(repository = %repository.name, %error, "request rejected: the directory failed verification");

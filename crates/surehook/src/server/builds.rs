@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use surehook_app::expectations::{Checker, read_forges};
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::supervision::loops::LoopProgress;
 use surehook_outbox::{crash, error_chain};
 use tokio_util::sync::CancellationToken;
-
-use crate::app::expectations::{Checker, read_forges};
 
 const EVERY: Duration = Duration::from_secs(2);
 

@@ -4,18 +4,17 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use surehook_capture::repository::remote::{PollMode, Poller, Synced};
+use surehook_core::telemetry::metrics::Metrics;
+use surehook_core::telemetry::remotes::PollResult;
 use surehook_outbox::{Database, DatabaseError};
+use surehook_store::remotes::polls::{self, Due};
+use surehook_store::remotes::{self, Remote};
+use surehook_store::storages;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-
-use crate::repository::remote::{PollMode, Poller, Synced};
-use crate::store::remotes::polls::{self, Due};
-use crate::store::remotes::{self, Remote};
-use crate::store::storages;
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::remotes::PollResult;
 
 /// The interval between checks for due polls, which also bounds the delay after an inbound webhook.
 const TICK: Duration = Duration::from_millis(500);

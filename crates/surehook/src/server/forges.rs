@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use surehook_app::App;
+use surehook_app::forges::listing;
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::{DatabaseError, error_chain};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-
-use crate::app::App;
-use crate::app::forges::listing;
 
 /// The interval between checks for due listings.
 const TICK: Duration = Duration::from_millis(500);

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use surehook_app::App;
+use surehook_app::doctor::monitor::Monitor;
+use surehook_capture::alerting::loops::LoopHealth;
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::supervision::loops::LoopProgress;
 use surehook_outbox::{DatabaseError, crash, error_chain};
 use tokio_util::sync::CancellationToken;
-
-use crate::alerting::loops::LoopHealth;
-use crate::app::App;
-use crate::app::doctor::monitor::Monitor;
 
 /// The checks run once in this many intervals of the alerting loop.
 const ALERT_INTERVALS: u32 = 3;

@@ -8,18 +8,17 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::repository::hook_socket::{HookSocket, parse_notification, socket_path};
+use surehook_capture::repository::hosted::Storage;
 use surehook_outbox::Database;
+use surehook_store::repositories::{self, Origin};
 use tokio::net::UnixDatagram;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-
-use crate::capture::capturer::Capturer;
-use crate::repository::hook_socket::{HookSocket, parse_notification, socket_path};
-use crate::repository::hosted::Storage;
-use crate::store::repositories::{self, Origin};
 
 /// A notification holds only a repository id.
 const MESSAGE_BYTES_MAX: usize = 64;

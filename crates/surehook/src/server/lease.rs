@@ -11,16 +11,16 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
+use surehook_capture::capture::storage::STORAGE_ID_FILE;
+use surehook_capture::repository::hosted::Storage;
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_store::leases::{self, Candidate, Lease, TERM_S, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::loops::Supervisor;
-use crate::capture::storage::STORAGE_ID_FILE;
-use crate::repository::hosted::Storage;
-use crate::store::leases::{self, Candidate, Lease, TERM_S, Takeover};
 
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 const RENEW_EVERY: Duration = Duration::from_secs(2);
@@ -48,8 +48,8 @@ impl Keeper {
         let directory = DirectoryUse::register(storage).await;
         let is_alone = directory.as_ref().is_some_and(|directory| directory.is_alone);
         let candidate = Candidate {
-            node: crate::config::process_name(),
-            host: crate::config::node_name(),
+            node: surehook_core::config::process_name(),
+            host: surehook_core::config::node_name(),
             root: storage.root.as_os_str().as_bytes().to_vec(),
             public_url: public_url.to_owned(),
             directory: directory.as_ref().map(|directory| directory.identity.clone()),
@@ -235,7 +235,7 @@ impl DirectoryUse {
         }
         // A lock proves nothing about other machines, where a cloned volume has the same device and inode.
         let boot = std::fs::read_to_string(BOOT_ID_FILE);
-        let (boot, metadata) = (boot.unwrap_or_else(|_| crate::config::node_name()), file.metadata().ok()?);
+        let (boot, metadata) = (boot.unwrap_or_else(|_| surehook_core::config::node_name()), file.metadata().ok()?);
         Some(Self { identity: format!("{}:{}:{}", boot.trim(), metadata.dev(), metadata.ino()), _file: file, is_alone })
     }
 }

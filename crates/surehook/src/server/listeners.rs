@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use surehook_core::config::file::Config;
+use surehook_core::listener::{self, Options, Tls};
 use surehook_outbox::Loops;
+use surehook_web::api::accept_unescaped_slashes;
+use surehook_web::auth_failures::FailureLimiter;
+use surehook_web::health::{self, Health};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::ServeError;
-use crate::config::file::Config;
-use crate::listener::{self, Options, Tls};
-use crate::web::api::accept_unescaped_slashes;
-use crate::web::auth_failures::FailureLimiter;
-use crate::web::health::{self, Health};
 
 /// The address that a worker without a main listener reports.
 const UNBOUND: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

@@ -4,6 +4,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_app::App;
+use surehook_app::expectations::Checker;
+use surehook_capture::alerting;
+use surehook_capture::alerting::loops::LoopHealth;
+use surehook_capture::payload::alert::Origin;
+use surehook_capture::repository::maintenance::{Maintenance, Preemption};
+use surehook_capture::repository::remote::Poller;
+use surehook_capture::routing::EventRouter;
+use surehook_core::config::file::Config;
+use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::run_jobs;
 use surehook_outbox::supervision::loops::LoopProgress;
@@ -13,16 +23,6 @@ use tokio_util::task::TaskTracker;
 
 use super::follow::Follower;
 use super::scan::Scan;
-use crate::alerting;
-use crate::alerting::loops::LoopHealth;
-use crate::app::App;
-use crate::app::expectations::Checker;
-use crate::config::file::Config;
-use crate::payload::alert::Origin;
-use crate::repository::maintenance::{Maintenance, Preemption};
-use crate::repository::remote::Poller;
-use crate::routing::EventRouter;
-use crate::telemetry::metrics::Metrics;
 
 /// An iteration that takes longer than this is stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -60,7 +60,7 @@ impl Supervisor {
         });
         let (watched, wake, alerts) = (database.clone(), wake.clone(), config.alerts.clone());
         let (beat, health) = (self.health.liveness.of("watch"), self.health.clone());
-        let (node, runbook_url) = (crate::config::node_name(), alerts.runbook_url.clone());
+        let (node, runbook_url) = (surehook_core::config::node_name(), alerts.runbook_url.clone());
         let origin = Origin { node, runbook_url, public_url: config.public_url.clone() };
         self.supervise("alerting", None, move |_, stop| {
             let record = health.recorder("alerting");

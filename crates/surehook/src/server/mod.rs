@@ -30,11 +30,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
+use surehook_app::App;
+use surehook_capture::alerting::loops::LoopHealth;
+use surehook_capture::alerting::watchdog::{Role, Watchdog};
+use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::payload::facts::Limits;
+use surehook_capture::payload::subject::subject_of;
+use surehook_capture::repository::hosted::{HostingError, Storage};
+use surehook_capture::repository::maintenance::{Maintenance, Preemption};
+use surehook_core::config::file::Config;
+use surehook_core::model::problem::LocalProblems;
+use surehook_core::telemetry::metrics::Metrics;
+use surehook_git::command::{Git, GitError, GitSettings};
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::{Listener, WorkerParts};
 use surehook_outbox::{
     Database, DatabaseError, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings,
 };
+use surehook_store as store;
+use surehook_store::leases::Lease;
+use surehook_web::git::{GitHttpSettings, GitService};
+use surehook_web::health::Health;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -46,22 +62,6 @@ use self::loops::Supervisor;
 use self::scan::Scan;
 pub use self::watchdog::WatchdogSettings;
 use self::watchdog::WatchdogThread;
-use crate::alerting::loops::LoopHealth;
-use crate::alerting::watchdog::{Role, Watchdog};
-use crate::app::App;
-use crate::capture::capturer::Capturer;
-use crate::config::file::Config;
-use crate::git::command::{Git, GitError, GitSettings};
-use crate::model::problem::LocalProblems;
-use crate::payload::facts::Limits;
-use crate::payload::subject::subject_of;
-use crate::repository::hosted::{HostingError, Storage};
-use crate::repository::maintenance::{Maintenance, Preemption};
-use crate::store;
-use crate::store::leases::Lease;
-use crate::telemetry::metrics::Metrics;
-use crate::web::git::{GitHttpSettings, GitService};
-use crate::web::health::Health;
 
 /// The settings of a server.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl Engine {
         let problems = LocalProblems::default();
         let metrics = Metrics::new(liveness.clone())?;
         let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
-        let node = crate::config::process_name();
+        let node = surehook_core::config::process_name();
         let observed = metrics.clone();
         let settings = WorkerSettings {
             poll: Duration::from_millis(config.worker.poll_ms),
@@ -244,14 +244,14 @@ impl Server {
     /// running.
     pub async fn start(settings: ServeSettings) -> Result<Self, ServeError> {
         let ServeSettings { listen, database, data, watchdog, config } = settings;
-        let program = crate::config::git_program(&config.git.program);
+        let program = surehook_core::config::git_program(&config.git.program);
         let git = Git::new(GitSettings { program, ..GitSettings::default() });
         let version = git.version().await?;
         store::prepare(&database).await?;
         let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let listeners = Listeners::bind(Some(listen), &config).await?;
         let public_url = match config.public_url.as_str() {
-            "" => crate::config::urls::default_public_url(config.http.scheme(), listeners.address()),
+            "" => surehook_core::config::urls::default_public_url(config.http.scheme(), listeners.address()),
             configured => configured.to_owned(),
         };
         let keeper = Keeper::open(&database, &storage, &public_url).await?;

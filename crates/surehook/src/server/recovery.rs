@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use surehook_app::App;
+use surehook_app::forges::recovery;
 use surehook_outbox::crash;
 use surehook_outbox::internal::LogThrottle;
 use tokio_util::sync::CancellationToken;
-
-use crate::app::App;
-use crate::app::forges::recovery;
 
 const EVERY: Duration = Duration::from_secs(5);
 

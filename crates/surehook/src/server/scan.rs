@@ -5,18 +5,18 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
+use surehook_capture::repository::hosted::Storage;
+use surehook_core::model::problem::{Kind, LocalProblems, Problem};
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, crash, error_chain};
+use surehook_store::alerts::{self, AlertChange, AlertKind};
+use surehook_store::repositories::{self, Origin};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::drift::Drift;
-use crate::capture::capturer::{CaptureError, Captured, Capturer};
-use crate::model::problem::{Kind, LocalProblems, Problem};
-use crate::repository::hosted::Storage;
-use crate::store::alerts::{self, AlertChange, AlertKind};
-use crate::store::repositories::{self, Origin};
 
 /// The longest wait for the scan that shows whether a new failure persists.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

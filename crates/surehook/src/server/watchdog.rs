@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use surehook_capture::alerting::watchdog::Watchdog;
 use surehook_outbox::Database;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::loops::Supervisor;
-use crate::alerting::watchdog::Watchdog;
 
 /// The resources of a watchdog with a configured destination.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl WatchdogThread {
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // A panic has already been logged.
-            let _ = crate::blocking::run(move || thread.join()).await;
+            let _ = surehook_core::blocking::run(move || thread.join()).await;
         }
     }
 }

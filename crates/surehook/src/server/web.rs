@@ -1,12 +1,12 @@
 //! Assembles the API and the dashboard.
 
 use axum::Router;
+use surehook_capture::repository::hosted::Storage;
+use surehook_core::config::file::Config;
 use surehook_outbox::Database;
+use surehook_web::{self as web, WebState};
 
 use super::Engine;
-use crate::config::file::Config;
-use crate::repository::hosted::Storage;
-use crate::web::{self, WebState};
 
 /// Their requests may use one in this many of the process's connections. The rest are left for pushes and workers.
 const CONNECTION_SHARE: usize = 4;

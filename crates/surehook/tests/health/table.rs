@@ -23,7 +23,9 @@ fn own_tests(directory: &Path) -> String {
 
 #[test]
 fn each_kind_that_alerts_has_a_case_or_its_own_test() {
-    let rows = include_str!("../../src/model/problem/kinds.rs").lines().filter(|line| line.contains("\", Some("));
+    let rows = include_str!("../../../surehook-core/src/model/problem/kinds.rs")
+        .lines()
+        .filter(|line| line.contains("\", Some("));
     let mut kinds = Vec::from_iter(rows.filter_map(|row| row.split('"').nth(1)));
     assert!(CASES.iter().all(|case| kinds.contains(&case.kind)), "cannot read the table of kinds: {kinds:?}");
     let tests = own_tests(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"));

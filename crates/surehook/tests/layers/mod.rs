@@ -1,4 +1,5 @@
-//! Enforces the layers in ARCHITECTURE.md: imports point down, and only the outbox queries its own tables.
+//! Enforces the rules in ARCHITECTURE.md that Cargo cannot: imports inside a crate point down, and only the outbox
+//! queries its own tables.
 
 mod source;
 
@@ -9,17 +10,17 @@ use source::{Reference, Source, crate_directory, files, is_word};
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];
 
-const PRODUCT: Layers = &[
-    &["cli"],
-    &["server"],
-    &["web"],
-    &["app"],
-    &["repository"],
-    &["capture", "alerting", "receiver"],
-    &["routing"],
-    &["payload"],
-    &["store", "git", "forge", "postgres", "listener"],
-    &["model", "config", "telemetry", "blocking", "files"],
+/// The crates of the server, with the layers of those that contain several.
+const PRODUCT: &[(&str, Option<Layers>)] = &[
+    ("surehook", Some(&[&["cli"], &["server"]])),
+    ("surehook_web", None),
+    ("surehook_app", None),
+    ("surehook_capture", Some(&[&["repository"], &["capture", "alerting"], &["routing"], &["payload"]])),
+    ("surehook_receiver", None),
+    ("surehook_store", None),
+    ("surehook_forge", None),
+    ("surehook_git", None),
+    ("surehook_core", Some(&[&["listener"], &["model", "config", "telemetry", "blocking", "files", "text"]])),
 ];
 
 const OUTBOX: Layers = &[
@@ -32,21 +33,28 @@ const OUTBOX: Layers = &[
 
 /// Imports that the rows alone would allow. User interfaces reach the database only through `app`.
 const FORBIDDEN: &[(&str, &str)] = &[
-    ("surehook::cli", "surehook::store"),
-    ("surehook::web::api", "surehook::store"),
-    ("surehook::web::api", "surehook_outbox::store"),
-    ("surehook::web::dashboard", "surehook::store"),
-    ("surehook::web::dashboard", "surehook_outbox::store"),
+    ("surehook::cli", "surehook_store"),
+    ("surehook_web::api", "surehook_store"),
+    ("surehook_web::api", "surehook_outbox::store"),
+    ("surehook_web::dashboard", "surehook_store"),
+    ("surehook_web::dashboard", "surehook_outbox::store"),
     ("surehook_outbox::http", "surehook_outbox::store"),
     ("surehook_outbox::store", "surehook_outbox::http"),
 ];
 
+/// The embedded server is in the store's crate, but the command line starts it.
+const ALLOWED: (&str, &str) = ("surehook::cli", "surehook_store::postgres");
+
 #[test]
 fn imports_point_down() {
-    let (product, outbox) = (Source::read("surehook"), Source::read("surehook_outbox"));
-    let compat = [compat_paths(&product), compat_paths(&outbox)].concat();
-    assert!(compat.iter().any(|path| path == "surehook::git::http"), "{compat:?}");
-    assert_none(&violations(&product, PRODUCT, &compat) | &violations(&outbox, OUTBOX, &compat));
+    let outbox = Source::read("surehook_outbox");
+    let compat = compat_paths(&outbox);
+    assert!(compat.iter().any(|path| path == "surehook_outbox::supervision::loops::Pulse"), "{compat:?}");
+    let mut found = violations(&outbox, Some(OUTBOX), &compat);
+    for (name, layers) in PRODUCT {
+        found.extend(violations(&Source::read(name), *layers, &compat));
+    }
+    assert_none(found);
 }
 
 #[test]
@@ -59,7 +67,7 @@ fn the_product_queries_no_outbox_table() {
         words.windows(2).filter(|pair| pair[0] == "TABLE").map(|pair| pair[1]).filter(is_name).collect();
     assert!(tables.contains("endpoints") && tables.contains("outbox_events"), "{tables:?}");
     let mut found = BTreeSet::new();
-    for (module, text) in Source::read("surehook").strings {
+    for (module, text) in PRODUCT.iter().flat_map(|(name, _)| Source::read(name).strings) {
         let words: BTreeSet<&str> = text.split(|character| !is_word(character)).collect();
         if ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE"].iter().any(|keyword| words.contains(keyword)) {
             found.extend(words.intersection(&tables).map(|table| format!("{module} queries {table}")));
@@ -77,7 +85,8 @@ fn each_kind_of_violation_is_detected() {
         ("store", "use crate::Args;", Some("higher layer")),
         ("store", "use crate::*;", Some("in no layer")),
         ("git", "use crate::store::Row;", Some("cycle")),
-        ("cli", "use crate::store as database;", Some("forbidden")),
+        ("cli", "use surehook_store as database;", Some("forbidden")),
+        ("cli", "use surehook_store::postgres::Embedded;", None),
         ("cli", "use crate::git::old::Item;", Some("compat path")),
         ("cli", "use crate::compat::in_git::old;", Some("compat path")),
         (
@@ -92,7 +101,7 @@ fn each_kind_of_violation_is_detected() {
         source.add("surehook::git", "pub use crate::compat::in_git::*;");
         source.add("surehook::store", "use crate::git::Git;");
         source.add(&format!("surehook::{module}"), text);
-        let found = violations(&source, &[&["cli"], &["git", "store"]], &compat_paths(&source));
+        let found = violations(&source, Some(&[&["cli"], &["git", "store"]]), &compat_paths(&source));
         let is_expected = expected.map_or(found.is_empty(), |reason| found.iter().any(|line| line.contains(reason)));
         assert!(is_expected, "{text}: {found:?}");
     }
@@ -102,12 +111,16 @@ fn assert_none(violations: BTreeSet<String>) {
     assert!(violations.is_empty(), "\n{}", Vec::from_iter(violations).join("\n"));
 }
 
-fn violations(source: &Source, layers: Layers, compat: &[String]) -> BTreeSet<String> {
+/// Without `layers`, the crate is one layer, whose modules may import each other freely.
+fn violations(source: &Source, layers: Option<Layers>, compat: &[String]) -> BTreeSet<String> {
+    let is_layered = layers.is_some();
+    let layers = layers.unwrap_or_default();
     let row = |name: &str| layers.iter().position(|row| row.contains(&name));
     let placed: BTreeSet<&str> = layers.concat().into_iter().collect();
     let declared = source.top_level_modules.iter().map(String::as_str).filter(|name| *name != "compat").collect();
     let mut found: BTreeSet<String> = placed
         .symmetric_difference(&declared)
+        .filter(|_| is_layered)
         .map(|name| format!("{name} must be both a module and in a layer"))
         .collect();
     let mut edges = BTreeSet::new();
@@ -116,11 +129,12 @@ fn violations(source: &Source, layers: Layers, compat: &[String]) -> BTreeSet<St
         let target = through_root(source, &reference.target);
         let to = target.get(1).filter(|_| target[0] == reference.module[0]).unwrap_or(from);
         let (module, path) = (reference.module.join("::"), target.join("::"));
+        let is_match = |(user, used): &(&str, &str)| is_within(&module, user) && is_within(&path, used);
         let reason = if to == "compat" || compat.iter().any(|old| is_within(&path, old)) {
             "a compat path"
-        } else if FORBIDDEN.iter().any(|(user, used)| is_within(&module, user) && is_within(&path, used)) {
+        } else if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
             "forbidden"
-        } else if to == from {
+        } else if to == from || !is_layered {
             continue;
         } else if row(to).is_none() {
             "in no layer"

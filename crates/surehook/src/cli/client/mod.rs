@@ -6,13 +6,13 @@ mod remote;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use surehook_app::doctor::{self, DoctorReport};
+use surehook_app::{App, AppError, Page, PageRequest};
 
 use self::remote::Call;
 pub(super) use self::remote::Remote;
 use super::connect::with_app;
 use super::{Cli, CliError, Command, Globals};
-use crate::app::doctor::{self, DoctorReport};
-use crate::app::{App, AppError, Page, PageRequest};
 
 const PAGE_SIZE: u32 = 1_000;
 

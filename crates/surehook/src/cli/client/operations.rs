@@ -5,43 +5,45 @@ use std::time::Duration;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
+use surehook_app::alerts::{self, AlertView};
+use surehook_app::audit::{self, AuditEntry, AuditQuery};
+use surehook_app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::deliveries::{
+    self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
+};
+use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
+use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
+use surehook_app::endpoints::{
+    self, CreateEndpoint, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView, RemovedEndpoint, SavedEndpoint,
+};
+use surehook_app::events::{self, EventDetail, EventQuery, EventView};
+use surehook_app::expectations::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::feed::{self, Feed, FeedQuery};
+use surehook_app::forges::{self, AddForge, ForgeView, RemoveForge, RemovedForge, SavedForge, SyncForge, UpdateForge};
+use surehook_app::jobs::{self, JobQuery, JobView, StartedJob};
+use surehook_app::manifest::{self, Applied, ApplyManifest, Exported};
+use surehook_app::remotes::{
+    self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
+};
+use surehook_app::replay::{self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview};
+use surehook_app::repositories::import::{self, DetachRepository, DetachedRepository};
+use surehook_app::repositories::lifecycle::{
+    self, ConfirmRepository, ConfirmedRepository, DeleteRepository, DeletedRepository, DeletionPreview,
+};
+use surehook_app::repositories::{
+    self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary, TrashedRepository, UpdateRepository,
+    lost,
+};
+use surehook_app::storages::{self, ForgottenWorkers, StorageView};
+use surehook_app::time;
+use surehook_app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
+use surehook_app::watches::{self, WatchView};
+use surehook_app::{AppError, Page, PageRequest, WithWarnings, ids};
+use surehook_web::api::identity::{Identity, ResolvedId};
 use uuid::Uuid;
 
 use super::Client;
 use super::remote::{Call, Remote};
-use crate::app::alerts::{self, AlertView};
-use crate::app::audit::{self, AuditEntry, AuditQuery};
-use crate::app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
-use crate::app::deliveries::{self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
-use crate::app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
-use crate::app::endpoints::probe::{self, TestReport, TestSubject};
-use crate::app::endpoints::{
-    self, CreateEndpoint, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView, RemovedEndpoint, SavedEndpoint,
-};
-use crate::app::events::{self, EventDetail, EventQuery, EventView};
-use crate::app::expectations::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
-use crate::app::feed::{self, Feed, FeedQuery};
-use crate::app::forges::{self, AddForge, ForgeView, RemoveForge, RemovedForge, SavedForge, SyncForge, UpdateForge};
-use crate::app::jobs::{self, JobQuery, JobView, StartedJob};
-use crate::app::manifest::{self, Applied, ApplyManifest, Exported};
-use crate::app::remotes::{
-    self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
-};
-use crate::app::replay::{self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview};
-use crate::app::repositories::import::{self, DetachRepository, DetachedRepository};
-use crate::app::repositories::lifecycle::{
-    self, ConfirmRepository, ConfirmedRepository, DeleteRepository, DeletedRepository, DeletionPreview,
-};
-use crate::app::repositories::{
-    self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary, TrashedRepository, UpdateRepository,
-    lost,
-};
-use crate::app::storages::{self, ForgottenWorkers, StorageView};
-use crate::app::time;
-use crate::app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
-use crate::app::watches::{self, WatchView};
-use crate::app::{AppError, Page, PageRequest, WithWarnings, ids};
-use crate::web::api::identity::{Identity, ResolvedId};
 
 const JOB_POLL_INTERVAL: Duration = Duration::from_millis(250);
 

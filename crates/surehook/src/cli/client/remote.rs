@@ -17,14 +17,14 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use surehook_app::AppError;
 use surehook_outbox::error_chain;
+use surehook_web::api::{PREFIX, Problem, REVEAL_HEADER};
 use tokio::sync::OnceCell;
 use url::Url;
 
-use crate::app::AppError;
 use crate::cli::CliError;
 use crate::cli::values::read_secret_file;
-use crate::web::api::{PREFIX, Problem, REVEAL_HEADER};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long, because the server may be waiting for running pushes or for the receiver of a test.
@@ -193,7 +193,7 @@ async fn read_token(file: Option<PathBuf>) -> Result<SecretString, CliError> {
     if let Some(file) = file {
         return read_secret_file(file).await;
     }
-    crate::config::server_token().ok_or_else(|| {
+    surehook_core::config::server_token().ok_or_else(|| {
         CliError::new(
             "A token is required to use --server.",
             "Set SUREHOOK_TOKEN or pass --server-token-file. To get one, run `token create --admin` on the server.",

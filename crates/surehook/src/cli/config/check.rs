@@ -7,6 +7,11 @@ use std::process::ExitCode;
 
 use rustix::fs::Access;
 use serde_json::json;
+use surehook_core::config::document::mentioned_keys;
+use surehook_core::config::file::{Config, HttpConfig};
+use surehook_core::config::{urls, validate};
+use surehook_core::listener::Tls;
+use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
 use surehook_outbox::store::ConnectionSettings;
 
@@ -15,11 +20,6 @@ use crate::cli::connect::{data_dir, read_master_keys};
 use crate::cli::output::Out;
 use crate::cli::services::start_logs;
 use crate::cli::{CliError, Globals};
-use crate::config::document::mentioned_keys;
-use crate::config::file::{Config, HttpConfig};
-use crate::config::{urls, validate};
-use crate::git::command::{Git, GitSettings};
-use crate::listener::Tls;
 
 pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliError> {
     // Validates SUREHOOK_LOG.

@@ -7,15 +7,15 @@ use std::path::PathBuf;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use serde::Serialize;
+use surehook_core::config::document::Document;
+use surehook_core::config::file::Config;
+use surehook_core::config::network::DEFAULT_LISTEN;
+use surehook_core::config::{self, SYSTEM_FILE};
 use surehook_outbox::store::ConnectionSettings;
 
 use super::select::{Selection, is_configurable, select, system_data_dir};
 use crate::cli::key::KeyCommand;
 use crate::cli::{Cli, CliError, Command, Globals};
-use crate::config::document::Document;
-use crate::config::file::Config;
-use crate::config::network::DEFAULT_LISTEN;
-use crate::config::{self, SYSTEM_FILE};
 
 /// The effective settings of a command and their sources. [`run`](crate::cli::run) loads them.
 #[derive(Clone, Debug, Default)]

@@ -8,7 +8,6 @@ mod show;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-
 pub use load::Configuration;
 pub(super) use load::load;
 pub(super) use select::Selection;

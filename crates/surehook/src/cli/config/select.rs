@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
+use surehook_core::config::document::Document;
+use surehook_core::config::file::ConfigError;
+use surehook_core::config::{NO_FILE, SYSTEM_DATA_DIR, SYSTEM_FILE, personal_installation};
 
 use crate::cli::event::EventCommand;
 use crate::cli::key::KeyCommand;
 use crate::cli::output::warn;
 use crate::cli::{CliError, Command, Globals};
-use crate::config::document::Document;
-use crate::config::file::ConfigError;
-use crate::config::{NO_FILE, SYSTEM_DATA_DIR, SYSTEM_FILE, personal_installation};
 
 /// The file that applies to a command.
 #[derive(Clone, Debug, Default)]

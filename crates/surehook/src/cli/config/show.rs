@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use surehook_app::mask::{HIDDEN, Mask};
+use surehook_core::config::document::setting_names;
+use surehook_core::config::file::Config;
+use surehook_core::config::validate::is_inline_secret;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::load::Source;
-use crate::app::mask::{HIDDEN, Mask};
 use crate::cli::connect::data_dir;
 use crate::cli::output::Out;
 use crate::cli::{CliError, Globals};
-use crate::config::document::setting_names;
-use crate::config::file::Config;
-use crate::config::validate::is_inline_secret;
 
 #[derive(Serialize)]
 struct Setting {

@@ -7,8 +7,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use secrecy::{ExposeSecret, SecretString};
+use surehook_app::wording::shell_quote;
 
-use crate::app::wording::shell_quote;
 use crate::cli::CliError;
 
 /// The build script in the demo's commit.

@@ -10,12 +10,12 @@ use axum::extract::State;
 use axum::routing::post;
 use bytes::Bytes;
 use http::StatusCode;
+use surehook_core::listener;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::CliError;
-use crate::listener;
 
 /// Failed requests before each success.
 pub(super) const FAILURES: u64 = 2;

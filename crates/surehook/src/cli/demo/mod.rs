@@ -11,10 +11,20 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_app::repositories::{self, CreateRepository, RepositorySummary};
+use surehook_app::statuses::Reporter;
+use surehook_app::tokens::{self, CreateToken};
+use surehook_app::wording::shell_quote;
+use surehook_app::{App, AppError, ErrorKind, sessions};
+use surehook_capture::repository::hosted::Storage;
+use surehook_core::config::file::Config;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::operate::database_time;
+use surehook_receiver::reports::{CONTEXT, ReportSettings};
+use surehook_receiver::runner::RunnerCommand;
+use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverOptions, ReceiverSettings};
 use surehook_webhook::secret::Secret;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -27,16 +37,6 @@ use self::timeline::Sources;
 use super::connect::{connect_receive, connect_service, data_dir};
 use super::services::Signals;
 use super::{CliError, Connected, Globals, dashboard};
-use crate::app::repositories::{self, CreateRepository, RepositorySummary};
-use crate::app::statuses::Reporter;
-use crate::app::tokens::{self, CreateToken};
-use crate::app::wording::shell_quote;
-use crate::app::{App, AppError, ErrorKind, sessions};
-use crate::config::file::Config;
-use crate::receiver::reports::{CONTEXT, ReportSettings};
-use crate::receiver::runner::RunnerCommand;
-use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverOptions, ReceiverSettings};
-use crate::repository::hosted::Storage;
 use crate::server::{ServeSettings, Server};
 
 /// The demo's address, if it is free.
@@ -47,7 +47,7 @@ const BUILD_WITHIN: Duration = Duration::from_secs(60);
 /// Runs the demo. With `once` it exits after the build. The exit code is 0 only if the build succeeded.
 pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> Result<ExitCode, CliError> {
     let mut globals = globals.clone();
-    let data = globals.data.take().unwrap_or_else(crate::config::demo_data_dir);
+    let data = globals.data.take().unwrap_or_else(surehook_core::config::demo_data_dir);
     globals.data = Some(data.clone());
     println!("surehook demo: git push, and the webhook arrives.\n");
     step("PostgreSQL", &describe_database(&globals, &data));

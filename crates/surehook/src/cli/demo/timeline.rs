@@ -3,15 +3,15 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_app::alerts::{self, AlertView};
+use surehook_app::statuses::{CommitStatus, Reporter, StatusState};
+use surehook_app::{App, PageRequest};
 use surehook_outbox::Database;
 use surehook_outbox::store::operate::{self, DeliveryFilter, EventFilter};
+use surehook_receiver::store::{self, Build};
 use uuid::Uuid;
 
-use crate::app::alerts::{self, AlertView};
-use crate::app::statuses::{CommitStatus, Reporter, StatusState};
-use crate::app::{App, PageRequest};
 use crate::cli::CliError;
-use crate::receiver::store::{self, Build};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -9,6 +9,8 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
+use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch};
+use surehook_app::mask::Mask;
 
 pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
@@ -18,8 +20,6 @@ use super::client::{Client, with_client};
 use super::endpoint_add::AddArgs;
 use super::output::{Out, count};
 use super::{CliError, Globals, SecretArgs};
-use crate::app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch};
-use crate::app::mask::Mask;
 
 /// Endpoints.
 #[derive(Debug, Subcommand)]

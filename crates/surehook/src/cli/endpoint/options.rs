@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::PossibleValue;
+use surehook_app::endpoints::{EndpointPatch, OptionsView};
+use surehook_capture::payload::formats::template::SOURCE_BYTES_MAX;
+use surehook_core::model::filter::Pattern;
 use surehook_outbox::internal::endpoints::IDENTITY_BYTES_MAX;
 use surehook_outbox::model::endpoint::OnDead;
 use surehook_outbox::store::options::CA_BYTES_MAX;
 
-use crate::app::endpoints::{EndpointPatch, OptionsView};
 use crate::cli::CliError;
 use crate::cli::filter::RefFilterArgs;
 use crate::cli::output::{cell, span_words};
 use crate::cli::values::{parse_header, parse_ms, parse_s};
-use crate::model::filter::Pattern;
-use crate::payload::formats::template::SOURCE_BYTES_MAX;
 
 /// Retry limits, request options, filters and templates.
 #[derive(Debug, Args)]

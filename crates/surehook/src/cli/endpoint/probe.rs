@@ -1,10 +1,10 @@
 //! `surehook endpoint test`: sends one webhook and prints the request and the response.
 
 use clap::Args;
+use surehook_app::endpoints::probe::{TestAttempt, TestSubject};
+use surehook_app::mask::Mask;
 use uuid::Uuid;
 
-use crate::app::endpoints::probe::{TestAttempt, TestSubject};
-use crate::app::mask::Mask;
 use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::output::{Out, warn};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use surehook_app::endpoints::EndpointPatch;
 
 use super::{OptionArgs, read_secret};
-use crate::app::endpoints::EndpointPatch;
 use crate::cli::{CliError, SecretArgs};
 
 /// Options of `endpoint set`.

@@ -1,10 +1,10 @@
 //! Prints endpoints.
 
 use jiff::Timestamp;
+use surehook_app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
+use surehook_app::mask::Mask;
 
 use super::options;
-use crate::app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
-use crate::app::mask::Mask;
 use crate::cli::CliError;
 use crate::cli::job::detached_text;
 use crate::cli::output::{Out, cell, count, properties, table, warn, when, when_or};

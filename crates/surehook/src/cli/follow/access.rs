@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use secrecy::ExposeSecret as _;
+use surehook_app::remotes::RemoteAccess;
+use surehook_core::config::input;
 
-use crate::app::remotes::RemoteAccess;
 use crate::cli::CliError;
 use crate::cli::values::{read_input, read_secret_file};
-use crate::config::input;
 
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {

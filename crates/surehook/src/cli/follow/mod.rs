@@ -4,6 +4,7 @@ mod access;
 mod text;
 
 use clap::{Args, Subcommand};
+use surehook_app::remotes::{FetchRemote, FollowRemote, RemoteQuery, UpdateRemote};
 
 use self::access::AccessArgs;
 pub(super) use self::access::read_file;
@@ -11,7 +12,6 @@ use super::CliError;
 use super::client::Client;
 use super::output::{Out, page_request};
 use super::values::parse_s;
-use crate::app::remotes::{FetchRemote, FollowRemote, RemoteQuery, UpdateRemote};
 
 /// The subcommands for followed repositories.
 #[derive(Debug, Subcommand)]

@@ -1,8 +1,9 @@
 //! Renders followed repositories as text.
 
-use crate::app::remotes::{FetchedRemote, RemoteView, SavedRemote};
-use crate::app::repositories::RepositoryDetails;
-use crate::app::wording::count;
+use surehook_app::remotes::{FetchedRemote, RemoteView, SavedRemote};
+use surehook_app::repositories::RepositoryDetails;
+use surehook_app::wording::count;
+
 use crate::cli::output::{Row, cell, properties, when, when_or};
 
 pub(super) fn followed(saved: &SavedRemote) -> String {

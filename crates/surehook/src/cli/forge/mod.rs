@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
+use surehook_app::forges::{AddForge, ForgeView, RemoveForge, SavedForge, SyncForge, UpdateForge};
+use surehook_app::{AppError, WithWarnings};
+use surehook_core::model::forge::ForgeKind;
 
 use super::client::{Client, with_client};
 use super::follow::read_file;
 use super::output::{Out, tabulate, warn};
 use super::values::{parse_s, read_secret_file};
 use super::{CliError, Globals};
-use crate::app::forges::{AddForge, ForgeView, RemoveForge, SavedForge, SyncForge, UpdateForge};
-use crate::app::{AppError, WithWarnings};
-use crate::model::forge::ForgeKind;
 
 /// The time between lines of progress, if they cannot overwrite each other.
 const LOG_EVERY: Duration = Duration::from_secs(5);

@@ -1,6 +1,7 @@
 //! Renders forge connections as text.
 
-use crate::app::forges::{ForgeView, RemovedForge, SavedForge};
+use surehook_app::forges::{ForgeView, RemovedForge, SavedForge};
+
 use crate::cli::output::{Row, cell, count, properties, when, when_or};
 
 pub(super) const NONE: &str = "There are no forge connections. To add one, see: surehook forge add --help";

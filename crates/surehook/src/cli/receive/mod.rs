@@ -11,7 +11,15 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use secrecy::{ExposeSecret, SecretString};
+use surehook_app::builds::ListedBuild;
+use surehook_app::wording::count;
+use surehook_app::{App, PageRequest, builds, time};
+use surehook_core::config::file::DatabaseConfig;
 use surehook_outbox::error_chain;
+use surehook_receiver::runner::RunnerCommand;
+use surehook_receiver::store::Build;
+use surehook_receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverOptions, ReceiverSettings};
+use surehook_store::postgres::Role;
 use surehook_webhook::secret::{Secret, Secrets};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -23,14 +31,6 @@ use super::output::{Out, Row, cell, span_words, tabulate, warn, when};
 use super::services::{Signals, start_logs};
 use super::values::{SecretArgs, parse_duration_ms, read_secret_file};
 use super::{CliError, Globals};
-use crate::app::builds::ListedBuild;
-use crate::app::wording::count;
-use crate::app::{App, PageRequest, builds, time};
-use crate::config::file::DatabaseConfig;
-use crate::postgres::Role;
-use crate::receiver::runner::RunnerCommand;
-use crate::receiver::store::Build;
-use crate::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverOptions, ReceiverSettings};
 
 /// The size of the receiver's connection pool.
 const CONNECTIONS_MAX: usize = 8;
@@ -54,7 +54,7 @@ pub struct ReceiveArgs {
     #[command(subcommand)]
     pub command: Option<ReceiveCommand>,
     /// Address to listen on; port 0 picks a free port
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::input::listen_address, default_value = "127.0.0.1:9000")]
+    #[arg(long, value_name = "ADDRESS", value_parser = surehook_core::config::input::listen_address, default_value = "127.0.0.1:9000")]
     pub listen: SocketAddr,
     /// The shared secret.
     #[command(flatten)]

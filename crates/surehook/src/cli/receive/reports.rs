@@ -7,11 +7,11 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use http::HeaderValue;
 use secrecy::ExposeSecret as _;
+use surehook_receiver::reports::{CONTEXT, ReportSettings};
 use url::Url;
 
 use crate::cli::CliError;
 use crate::cli::values::read_secret_file;
-use crate::receiver::reports::{CONTEXT, ReportSettings};
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReportArgs {

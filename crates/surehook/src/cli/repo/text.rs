@@ -1,12 +1,12 @@
 //! Renders the results of `surehook repo` as text.
 
 use jiff::Timestamp;
+use surehook_app::repositories::lifecycle::{ConfirmedRepository, DeletedRepository};
+use surehook_app::repositories::{RepositoryDetails, RepositorySummary, TrashedRepository};
+use surehook_app::wording::count;
+use surehook_capture::repository::hosted::TRASH_DAYS;
 
-use crate::app::repositories::lifecycle::{ConfirmedRepository, DeletedRepository};
-use crate::app::repositories::{RepositoryDetails, RepositorySummary, TrashedRepository};
-use crate::app::wording::count;
 use crate::cli::output::{Row, cell, properties, when, when_or};
-use crate::repository::hosted::TRASH_DAYS;
 
 pub(super) fn created(details: &RepositoryDetails) -> String {
     let RepositorySummary { name, repository_id, .. } = &details.summary;

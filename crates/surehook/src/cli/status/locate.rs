@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
+use surehook_core::config::{NO_FILE, server_token};
+use surehook_git::working_copy;
 use url::Url;
 
 use crate::cli::client::Remote;
 use crate::cli::{CliError, Globals};
-use crate::config::{NO_FILE, server_token};
-use crate::git::working_copy;
 
 /// The deepest path prefix under which a reverse proxy is expected to serve surehook.
 const PREFIX_SEGMENTS_MAX: usize = 3;

@@ -7,6 +7,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use surehook_app::deliveries::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
+use surehook_app::pushes::parse_commit;
+use surehook_app::{App, AppError, ErrorKind};
+use surehook_git::working_copy;
 
 use self::locate::Origin;
 use super::client::{Client, with_client};
@@ -15,10 +19,6 @@ use super::explain::{LINE_CHARS_MAX, ref_cell, source_text};
 use super::output::{Out, cell, table, trimmed, warn, when};
 use super::values::parse_ms;
 use super::{CliError, Globals};
-use crate::app::deliveries::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
-use crate::app::pushes::parse_commit;
-use crate::app::{App, AppError, ErrorKind};
-use crate::git::working_copy;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long `--wait` waits for a push that is still running, or that a followed repository has yet to fetch.

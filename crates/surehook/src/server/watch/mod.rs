@@ -10,8 +10,15 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rustix::fs::inotify::ReadFlags;
+use surehook_capture::repository::hosted::Storage;
+use surehook_capture::repository::watched::{self, Discovered, Discovery, Pass, THOROUGH_EVERY, WatchLock};
+use surehook_core::files::Version;
+use surehook_git::hooks::{self, records};
+use surehook_git::owner::Owner;
+use surehook_git::scope::RefScope;
 use surehook_outbox::internal::LogThrottle;
 use surehook_outbox::{Database, DatabaseError, crash};
+use surehook_store::watches::{self, Member, Watch};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -20,13 +27,6 @@ use uuid::Uuid;
 use self::inotify::Notifier;
 use self::refs::{RefMonitor, Targets};
 use super::scan::Scan;
-use crate::files::Version;
-use crate::git::hooks::{self, records};
-use crate::git::owner::Owner;
-use crate::git::scope::RefScope;
-use crate::repository::hosted::Storage;
-use crate::repository::watched::{self, Discovered, Discovery, Pass, THOROUGH_EVERY, WatchLock};
-use crate::store::watches::{self, Member, Watch};
 
 /// The interval after a directory has changed. It then doubles, while a new repository settles.
 const INTERVAL_MIN: Duration = Duration::from_millis(40);
@@ -118,7 +118,7 @@ impl Discoverer {
         if pass == Pass::Quick && earlier.is_settled && is_same {
             let (known, now) = (Arc::clone(&earlier), snapshot.started);
             let compare = move || known.paths.iter().all(|(path, version)| version.matches(Version::at(path, now)));
-            if crate::blocking::run(compare).await.unwrap_or(false) {
+            if surehook_core::blocking::run(compare).await.unwrap_or(false) {
                 *last = earlier;
                 return Ok(None);
             }
@@ -147,7 +147,7 @@ impl Discoverer {
             let paths: Vec<_> = imported.iter().map(|member| member.path.clone()).collect();
             let upgrade = |path: &Path| Owner::of(path)?.act(|| hooks::upgrade_recording(path));
             // An earlier script still records the pusher, and the next pass retries.
-            let _ = crate::blocking::run(move || paths.iter().for_each(|path| drop(upgrade(path)))).await;
+            let _ = surehook_core::blocking::run(move || paths.iter().for_each(|path| drop(upgrade(path)))).await;
         }
         add(imported, RefScope::All);
         Ok(targets)
@@ -178,7 +178,7 @@ impl Discoverer {
             // A path that has changed since the pass started gets an unknown version.
             Vec::from_iter(paths.map(|path| (path.clone(), Version::at(&path, started))))
         };
-        let paths = crate::blocking::run(add_all).await;
+        let paths = surehook_core::blocking::run(add_all).await;
         snapshot.is_settled &= is_settled && paths.is_ok();
         snapshot.paths.extend(paths.unwrap_or_default());
         Ok(members)

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fs::inotify::{Event, ReadFlags};
+use surehook_capture::capture::capturer::Capturer;
+use surehook_git::scope::RefScope;
+use surehook_store::watches::Member;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::inotify::Notifier;
-use crate::capture::capturer::Capturer;
-use crate::git::scope::RefScope;
-use crate::store::watches::Member;
 
 const CAPTURES_MAX: usize = 4;
 /// A capture waits for a pause of this length, so that it sees all refs of a push.
@@ -115,7 +115,7 @@ impl RefMonitor {
         captures.spawn(async move {
             // New directories are watched first, so that no update falls between this capture and the next event.
             let watch = move || watch_refs(&notifier, &path, Path::new("refs/"), scope, repository_id);
-            let _ = crate::blocking::run(watch).await;
+            let _ = surehook_core::blocking::run(watch).await;
             if let Err(error) = capturer.capture_push(repository_id).await {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(%repository_id, error, "cannot capture the repository");

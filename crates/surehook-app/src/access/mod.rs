@@ -1,0 +1,141 @@
+//! Authentication and authorization.
+//!
+//! Use cases take an [`App`], and a [`Caller`] gives its `App` only to an administrator. A new use case is therefore
+//! closed to repository tokens until it is added to `reads`.
+
+mod reads;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use surehook_git::owner::Owner;
+use surehook_outbox::DatabaseError;
+use surehook_store::access::{self, TokenAccess, TokenKey};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{App, AppError};
+
+/// The person or program on whose behalf a use case runs.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Actor {
+    /// The token's note, or `USER@HOST` without a token.
+    pub name: String,
+    pub token_id: Option<Uuid>,
+    /// Whether it has every permission.
+    pub is_admin: bool,
+    pub channel: Channel,
+}
+
+/// The interface that an actor uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Channel {
+    Cli,
+    Api,
+    Dashboard,
+    Server,
+}
+
+/// An authenticated client of the server.
+#[derive(Clone)]
+pub struct Caller {
+    app: App,
+}
+
+/// Identifies the holder of a token.
+pub async fn authenticate(system: &App, token: &str) -> Result<Caller, AppError> {
+    find_caller(system, TokenKey::Value(token)).await
+}
+
+/// Identifies the holder of any token, including one that can only report statuses.
+pub(super) async fn authenticate_any(system: &App, token: &str) -> Result<Actor, AppError> {
+    Ok(find_token(system, TokenKey::Value(token)).await?.0)
+}
+
+/// Identifies the holder of a session that was started with this token, unless the token is no longer valid.
+pub(crate) async fn resume(system: &App, token_id: Uuid) -> Result<Caller, AppError> {
+    find_caller(system, TokenKey::Id(token_id)).await
+}
+
+/// An administrator who has proved access to the database instead of presenting a token.
+pub(crate) fn operator(system: &App, name: &str) -> Caller {
+    let actor = Actor { name: name.to_owned(), token_id: None, is_admin: true, channel: Channel::Dashboard };
+    Caller { app: App { actor, ..system.clone() } }
+}
+
+impl Caller {
+    /// Access to every use case. Fails for a repository token.
+    pub fn admin(&self) -> Result<&App, AppError> {
+        if self.actor().is_admin {
+            return Ok(&self.app);
+        }
+        Err(AppError::forbidden("This requires an admin token.")
+            .hint("A repository token can only read the events and delivery states of its repositories."))
+    }
+
+    pub fn actor(&self) -> &Actor {
+        self.app.actor()
+    }
+
+    /// The names of the repositories that the caller can read, or `None` for an administrator.
+    pub fn repositories(&self) -> Option<&[String]> {
+        self.app.readable.as_ref().map(|readable| readable.names.as_slice())
+    }
+
+    pub(crate) fn via(self, channel: Channel) -> Self {
+        Self { app: self.app.via(channel) }
+    }
+}
+
+impl App {
+    pub(crate) fn actor(&self) -> &Actor {
+        &self.actor
+    }
+
+    /// Sets the channel that the audit log records.
+    pub fn via(mut self, channel: Channel) -> Self {
+        self.actor.channel = channel;
+        self
+    }
+
+    /// The aggregate ids to which lists are restricted, or `None` if they are not.
+    pub(super) fn visible_aggregates(&self) -> Option<&[String]> {
+        self.readable.as_ref().map(|readable| readable.ids.as_slice())
+    }
+}
+
+impl Actor {
+    /// The account of this process. Its access to the database makes it an administrator.
+    pub(super) fn local() -> Self {
+        let name = format!("{}@{}", Owner::of_process().name(), surehook_core::config::node_name());
+        Self { name, token_id: None, is_admin: true, channel: Channel::Cli }
+    }
+}
+
+/// Logs a database error instead of showing it to an unauthenticated client, because it can name hosts and roles.
+pub(super) fn conceal(error: DatabaseError) -> AppError {
+    tracing::warn!(error = &error as &dyn std::error::Error, "cannot authenticate a client");
+    AppError::unavailable("Cannot check the credentials: the database is unavailable or busy.").hint("Try again.")
+}
+
+async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError> {
+    let (actor, TokenAccess { is_status_only, readable, .. }) = find_token(system, key).await?;
+    if is_status_only {
+        return Err(AppError::forbidden("This token can only report commit statuses.")
+            .hint("Use a token that was created with --read, --push or --admin."));
+    }
+    Ok(Caller { app: App { actor, readable: readable.map(Arc::new), ..system.clone() } })
+}
+
+async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor, TokenAccess), AppError> {
+    let found = access::find(&system.database, key).await.map_err(conceal)?;
+    let token = found.ok_or_else(|| {
+        AppError::unauthenticated("The token is unknown, has expired or has been revoked.")
+            .hint("Check that it was copied completely, or create a new one on the server.")
+    })?;
+    let name = token.note.clone().unwrap_or_else(|| format!("token {}", token.token_id));
+    let is_admin = token.readable.is_none();
+    Ok((Actor { name, token_id: Some(token.token_id), is_admin, channel: Channel::Api }, token))
+}

@@ -1,0 +1,135 @@
+//! Explains a delivery: the state of its lane and endpoint, and the diagnosis drawn from them.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStatus};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{AttemptView, DeliveryQuery, DeliveryView, list, not_found, view};
+use crate::diagnosis::{self, Action, Diagnosis};
+use crate::{App, AppError, Page, PageRequest};
+
+/// An explanation takes several queries, and can hold 1,000 responses.
+const PAGE_SIZE_MAX: u32 = 50;
+
+/// A delivery, the reason for its status, and the next steps.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeliveryExplanation {
+    pub delivery: DeliveryView,
+    /// `active`, `paused` or `removed`.
+    #[schema(value_type = String)]
+    pub endpoint_state: EndpointState,
+    /// Why the endpoint is paused.
+    pub endpoint_state_reason: Option<String>,
+    #[serde(flatten)]
+    pub lane: LaneState,
+    /// The number of deliveries ahead of it in its lane.
+    pub ahead: i64,
+    /// The first delivery of the lane, if that is another one.
+    pub head_delivery_id: Option<Uuid>,
+    /// Attempts made for the first delivery.
+    pub head_attempts: i32,
+    /// Rejected attempts of the first delivery.
+    pub head_strikes: i32,
+    /// Rejected attempts after which a delivery is dead-lettered.
+    pub max_attempts: i32,
+    pub head_last_error: Option<String>,
+    /// The latest 1,000 attempts, oldest first.
+    pub attempts: Vec<AttemptView>,
+    /// The database time of this snapshot.
+    pub as_of: Timestamp,
+    /// The transaction that has locked the lane of a pending delivery.
+    pub blocked_by: Option<LockHolder>,
+    pub diagnosis: Diagnosis,
+    /// The diagnosis as sentences.
+    pub explanation: Vec<String>,
+    /// The diagnosis's actions as shell commands.
+    pub next: Vec<String>,
+}
+
+/// The state of a lane. `owner` is a worker's id, and `node` its host.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "lane", rename_all = "snake_case")]
+pub enum LaneState {
+    Idle,
+    Leased { owner: Uuid, node: Option<String>, until: Timestamp },
+    LeaseExpired { owner: Uuid, since: Timestamp },
+    Due { since: Timestamp },
+    BackingOff { until: Timestamp },
+    Blocked,
+}
+
+impl From<LaneStatus> for LaneState {
+    fn from(lane: LaneStatus) -> Self {
+        match lane {
+            LaneStatus::Idle => Self::Idle,
+            LaneStatus::Leased { owner, node, until } => Self::Leased { owner, node, until },
+            LaneStatus::LeaseExpired { owner, since } => Self::LeaseExpired { owner, since },
+            LaneStatus::Due { since } => Self::Due { since },
+            LaneStatus::BackingOff { until } => Self::BackingOff { until },
+            LaneStatus::Blocked => Self::Blocked,
+        }
+    }
+}
+
+row_view! {
+    /// An open PostgreSQL transaction that has locked a lane.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct LockHolder from (blocker: Blocker) {
+        /// Its server process. A prepared transaction has none.
+        pub pid: Option<i32>,
+        /// The identifier of a prepared transaction.
+        pub gid: Option<String>,
+        pub application_name: Option<String>,
+        pub role: Option<String>,
+        /// As in `pg_stat_activity`.
+        pub state: Option<String>,
+        /// When it began or was prepared.
+        pub since: Option<Timestamp>,
+        /// False if it is only the likeliest of several transactions.
+        pub is_certain: bool,
+    }
+}
+
+/// Explains the deliveries that a list would show, such as those of a commit.
+pub async fn explain_many(
+    app: &App,
+    query: DeliveryQuery,
+    page: PageRequest,
+) -> Result<Page<DeliveryExplanation>, AppError> {
+    let listed = list(app, query, PageRequest { limit: page.limit.min(PAGE_SIZE_MAX), ..page }).await?;
+    let mut items = Vec::new();
+    for delivery in listed.items {
+        items.push(explain(app, delivery.delivery_id).await?);
+    }
+    Ok(Page { items, next_cursor: listed.next_cursor })
+}
+
+pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppError> {
+    let facts = operate::explain(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let blocker = match facts.delivery.status {
+        DeliveryStatus::Pending => operate::lane_blocker(&app.database, facts.delivery.lane_id).await?,
+        _ => None,
+    };
+    let diagnosis = diagnosis::of_delivery(app, &facts, blocker.as_ref()).await?;
+    Ok(DeliveryExplanation {
+        delivery: view(app, facts.delivery).await?,
+        endpoint_state: facts.endpoint_state,
+        endpoint_state_reason: facts.endpoint_state_reason,
+        lane: facts.lane.into(),
+        ahead: facts.ahead,
+        head_delivery_id: facts.head_delivery_id,
+        head_attempts: facts.head_attempts,
+        head_strikes: facts.head_strikes,
+        max_attempts: facts.max_attempts,
+        head_last_error: facts.head_last_error,
+        attempts: AttemptView::load(app, id, facts.attempts).await?,
+        as_of: facts.as_of,
+        blocked_by: blocker.map(Into::into),
+        explanation: diagnosis.statements().into_iter().map(|(_, text)| text).collect(),
+        next: diagnosis.actions.iter().map(Action::command).collect(),
+        diagnosis,
+    })
+}

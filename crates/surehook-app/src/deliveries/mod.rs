@@ -1,0 +1,136 @@
+//! Lists, shows, retries and skips deliveries.
+
+mod explanation;
+pub mod progress;
+mod request;
+mod views;
+
+pub use explanation::{DeliveryExplanation, explain, explain_many};
+pub use request::request;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_outbox::store::history::{self, DeliverySelection, EventSelection};
+pub use surehook_outbox::store::operate::DeliveryStatus;
+use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
+use surehook_store::push_search::{self, PushFilter};
+use utoipa::ToSchema;
+use uuid::Uuid;
+pub use views::{AttemptView, DeliveryDetail, DeliveryView};
+
+use super::pushes::{Pushes, parse_commit};
+use super::time::{self, TimeSpec};
+use super::wording::count;
+use super::{App, AppError, Page, PageRequest, filters};
+
+/// Selects deliveries. All conditions that are set must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DeliveryQuery {
+    /// `pending`, `published` (or `delivered`), `failed`, `skipped` or `cancelled`.
+    #[schema(value_type = Option<String>)]
+    pub status: Option<DeliveryStatus>,
+    /// An endpoint's name or id.
+    pub endpoint: Option<String>,
+    /// A repository name.
+    pub repository: Option<String>,
+    /// An aggregate id, instead of `repository`.
+    pub aggregate_id: Option<String>,
+    pub event_id: Option<Uuid>,
+    /// The id of a pushed commit, or at least its first 7 digits.
+    pub commit: Option<String>,
+    /// Queued at or after this time.
+    pub since: Option<TimeSpec>,
+    /// Queued before this time.
+    pub until: Option<TimeSpec>,
+}
+
+/// The result of retrying or skipping a delivery.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeliveryChange {
+    pub delivery_id: Uuid,
+    /// `due` or `skipped`.
+    pub result: String,
+}
+
+/// Lists deliveries, newest first.
+pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
+    let mut selection = DeliverySelection::default();
+    selection.status = query.status;
+    selection.endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
+    selection.aggregate_ids = filters::aggregate_ids(app, query.repository, query.aggregate_id).await?;
+    selection.event_ids = query.event_id.map(|id| vec![id]);
+    let (since, until) = time::range(app, query.since, query.until).await?;
+    selection.since = since;
+    if let Some(commit) = &query.commit {
+        // `since` does not apply to the events, because a recent replay can belong to an old one.
+        let events = EventSelection::new(selection.aggregate_ids.clone(), i64::MAX);
+        let filter = PushFilter { commit: Some(parse_commit(commit)?), ..PushFilter::default() };
+        let ids = push_search::keys(&app.database, &filter, &events).await?.into_iter().map(|(_, event_id)| event_id);
+        selection.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
+    }
+    let after = page.after()?.or(until.map(|until| (until, i64::MAX, 0)));
+    let rows = history::deliveries(&app.database, &selection, after, page.rows_to_read()).await?;
+    let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
+    let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
+    Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes)))
+}
+
+pub async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
+    let delivery = operate::show_delivery(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let attempt_list = AttemptView::load(app, id, operate::attempts(&app.database, id).await?).await?;
+    Ok(DeliveryDetail { delivery: view(app, delivery).await?, attempt_list })
+}
+
+/// Makes the first delivery of a lane due now.
+pub async fn retry(app: &App, id: Uuid) -> Result<DeliveryChange, AppError> {
+    let if_in_flight = format!("Check the result with: surehook delivery explain {id}");
+    let change = async { require_done(id, operate::retry_now(&app.database, id).await?, if_in_flight) };
+    app.audited("delivery.retry", id, json!({}), change).await?;
+    app.wake_workers().await;
+    Ok(DeliveryChange { delivery_id: id, result: "due".into() })
+}
+
+/// Gives up on the first delivery of a lane. `force` allows that while it is in flight.
+pub async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, AppError> {
+    let if_in_flight = format!("To skip it although it may still arrive, run: surehook delivery skip {id} --force");
+    let change = async { require_done(id, operate::skip(&app.database, id, force).await?, if_in_flight) };
+    app.audited("delivery.skip", id, json!({ "force": force }), change).await?;
+    app.wake_workers().await;
+    Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
+}
+
+pub(super) fn not_found(id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no delivery {id}."))
+        .hint("It may be older than the retention period. List deliveries with: surehook delivery list")
+}
+
+async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
+    let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
+    Ok(DeliveryView::new(delivery, &pushes))
+}
+
+fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {
+    let (state, hint) = match outcome {
+        HeadOutcome::Done => return Ok(()),
+        HeadOutcome::Unknown => return Err(not_found(id)),
+        HeadOutcome::Behind { head, ahead } => {
+            let first = head.map(|head| format!(", starting with {head}")).unwrap_or_default();
+            (
+                format!("is queued behind {}{first}", count(ahead, "earlier delivery", "earlier deliveries")),
+                format!(
+                    "Only the first can be retried or skipped. See: surehook delivery explain {}",
+                    head.unwrap_or(id)
+                ),
+            )
+        }
+        HeadOutcome::Leased { .. } => ("is being sent right now".into(), if_in_flight),
+        HeadOutcome::Ended(DeliveryStatus::Failed) => {
+            ("is a dead letter".into(), format!("See how to replay it: surehook dlq show {id}"))
+        }
+        HeadOutcome::Ended(DeliveryStatus::Cancelled) => ("was cancelled".into(), "Its endpoint was removed.".into()),
+        HeadOutcome::Ended(status) => {
+            (format!("was already {status}"), format!("Send it again with: surehook delivery redeliver {id}"))
+        }
+    };
+    Err(AppError::conflict(format!("Delivery {id} {state}.")).hint(hint))
+}

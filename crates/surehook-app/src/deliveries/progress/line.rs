@@ -1,0 +1,198 @@
+//! Describes how far a push has come at one endpoint. Pure.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_capture::routing::explain::Absence;
+use surehook_outbox::store::audience::EndpointMatch;
+use surehook_outbox::store::operate::{Explanation, LaneStatus};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::deliveries::DeliveryStatus;
+use crate::diagnosis::brief::Brief;
+use crate::diagnosis::cause::{Cause, CauseKind};
+use crate::diagnosis::waiting::WaitKind;
+use crate::expectations::{BuildState, BuildView};
+use crate::wording::{count, status_line, when};
+
+/// The state of a push at one endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EndpointProgress {
+    pub endpoint_id: Uuid,
+    /// The endpoint's name.
+    pub endpoint: String,
+    pub state: ProgressState,
+    /// The reason for the state, for people.
+    pub detail: String,
+    /// The delivery that decides the state.
+    pub delivery_id: Option<Uuid>,
+    /// The HTTP status of the failure that holds back the delivery.
+    pub status_code: Option<i32>,
+    /// The build's page, as the CI reported it. Always an HTTP or HTTPS URL.
+    pub target_url: Option<String>,
+}
+
+/// A stage between a push and the result of its build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ProgressState {
+    /// The endpoint's settings exclude the push.
+    Filtered,
+    /// The endpoint was added or changed after the push, or was removed.
+    NotSent,
+    Queued,
+    Paused,
+    /// An earlier delivery or a transaction holds it back.
+    Blocked,
+    Retrying,
+    /// It is a dead letter, or an operator skipped it.
+    Undelivered,
+    /// No build has reported, and none is required to.
+    Delivered,
+    /// It was delivered, and a build is required to report.
+    Waiting,
+    Running,
+    Passed,
+    Failed,
+    /// It has no result, and a later push that does not contain its commit has one.
+    Superseded,
+    /// It was delivered, but the build did not report in time.
+    Missing,
+}
+
+/// The result over all endpoints. Each value takes precedence over those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ProgressResult {
+    NotPushed,
+    NotSent,
+    Success,
+    Pending,
+    Failure,
+}
+
+impl EndpointProgress {
+    pub(crate) fn result(&self) -> ProgressResult {
+        use ProgressState as State;
+        match self.state {
+            State::Filtered | State::NotSent => ProgressResult::NotSent,
+            State::Delivered | State::Passed => ProgressResult::Success,
+            State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
+            State::Queued | State::Paused | State::Blocked | State::Retrying | State::Waiting | State::Running => {
+                ProgressResult::Pending
+            }
+        }
+    }
+
+    pub(super) fn without_delivery(EndpointMatch { endpoint_id, name, .. }: EndpointMatch, absence: Absence) -> Self {
+        let (state, detail) = match absence {
+            Absence::Filtered(reason) => (ProgressState::Filtered, reason),
+            Absence::Waiting(reason) => (ProgressState::Queued, reason),
+            Absence::Missed(reason) => (ProgressState::NotSent, reason),
+        };
+        Self { endpoint_id, endpoint: name, state, detail, delivery_id: None, status_code: None, target_url: None }
+    }
+
+    pub(super) fn of_delivery(Brief { facts, cause, waiting, .. }: &Brief) -> Self {
+        let (delivery, cause) = (&facts.delivery, cause.as_ref());
+        let (state, detail) = match delivery.status {
+            DeliveryStatus::Pending => pending(facts, cause, *waiting),
+            DeliveryStatus::Published => {
+                let at = when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of);
+                (ProgressState::Delivered, format!("webhook accepted {at}; no build status reported"))
+            }
+            DeliveryStatus::Failed => {
+                let attempts = count(delivery.attempts, "attempt", "attempts");
+                (ProgressState::Undelivered, format!("{}; gave up after {attempts}", failure(cause)))
+            }
+            DeliveryStatus::Skipped => (ProgressState::Undelivered, "skipped by an operator".into()),
+            DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
+        };
+        Self {
+            endpoint_id: delivery.endpoint_id,
+            endpoint: delivery.endpoint_name.clone(),
+            state,
+            detail,
+            delivery_id: Some(delivery.delivery_id),
+            status_code: cause.and_then(|cause| cause.status_code),
+            target_url: None,
+        }
+    }
+
+    /// Continues the line of a delivered webhook with its build.
+    pub(super) fn add_build(&mut self, build: &BuildView, now: Timestamp) {
+        let context = build.expected_context.as_deref().unwrap_or("*");
+        let deadline = build.due_at.map(|at| format!("; deadline {}", when(at, now))).unwrap_or_default();
+        let reported = build.status.as_ref().map(|status| {
+            let later =
+                if build.is_later_commit { format!(" on the later commit {:.7}", status.sha) } else { String::new() };
+            let description = status.description.as_deref().filter(|text| !text.is_empty());
+            format!("{}{later}{}", status.context, description.map(|text| format!(": {text}")).unwrap_or_default())
+        });
+        (self.state, self.detail) = match (build.state, reported) {
+            (BuildState::Passed, Some(text)) => (ProgressState::Passed, text),
+            (BuildState::Failed, Some(text)) => (ProgressState::Failed, text),
+            (BuildState::Superseded, _) => {
+                let sha = build.status.as_ref().map_or("", |status| status.sha.as_str());
+                (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
+            }
+            (BuildState::Running, Some(text)) => (ProgressState::Running, text + &deadline),
+            (BuildState::Missing | BuildState::Dismissed, Some(text)) => {
+                (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
+            }
+            (BuildState::Missing | BuildState::Dismissed, None) => (
+                ProgressState::Missing,
+                format!("the CI accepted the webhook, but reported no status for {context} in time"),
+            ),
+            _ => (ProgressState::Waiting, format!("webhook delivered; no status for {context} yet{deadline}")),
+        };
+        if build.state == BuildState::Dismissed {
+            self.detail += "; dismissed by an operator";
+        }
+        self.target_url = build.status.as_ref().and_then(|status| status.link()).map(String::from);
+    }
+}
+
+fn pending(facts: &Explanation, cause: Option<&Cause>, kind: Option<WaitKind>) -> (ProgressState, String) {
+    use ProgressState::{Blocked, NotSent, Paused, Queued, Retrying};
+    let next = match (kind, &facts.lane) {
+        (Some(WaitKind::NoWorker), _) => "no worker is running".into(),
+        (_, LaneStatus::BackingOff { until }) => format!("next attempt {}", when(*until, facts.as_of)),
+        (_, LaneStatus::Leased { .. }) => "sending now".into(),
+        _ => "next attempt is due".to_owned(),
+    };
+    let (failure, ahead) = (failure(cause), count(facts.ahead, "earlier delivery", "earlier deliveries"));
+    match (kind, cause, facts.ahead) {
+        (Some(WaitKind::EndpointPaused), None, _) => (Paused, "sent when an operator resumes the endpoint".into()),
+        (Some(WaitKind::EndpointPaused), ..) => {
+            (Paused, format!("{failure}; sent when an operator resumes the endpoint"))
+        }
+        (Some(WaitKind::EndpointRemoved), ..) => (NotSent, "the endpoint was removed".into()),
+        (Some(WaitKind::OpenTransaction), ..) => (Blocked, "an open database transaction has locked the queue".into()),
+        (Some(WaitKind::BlockedByDeadLetter), ..) => {
+            (Blocked, format!("{failure} on an earlier delivery, which an operator must retry or skip"))
+        }
+        (_, Some(_), 0) => {
+            (Retrying, format!("{failure} after {}; {next}", count(facts.head_attempts, "attempt", "attempts")))
+        }
+        (_, Some(_), _) => (Blocked, format!("{failure}, behind {ahead}; {next}")),
+        (_, None, 0) => (Queued, next),
+        (_, None, _) => (Queued, format!("behind {ahead}; {next}")),
+    }
+}
+
+/// The class of a failure. Its error can name the receiver's address.
+fn failure(cause: Option<&Cause>) -> String {
+    let Some(cause) = cause else { return "failure".into() };
+    let without_response = match cause.kind {
+        CauseKind::Unreachable => "connection failure",
+        CauseKind::Dns => "DNS failure",
+        CauseKind::Certificate => "untrusted TLS certificate",
+        CauseKind::PrivateAddress => "private address not allowed",
+        CauseKind::Timeout => "timeout",
+        CauseKind::NotSent => "request not sent",
+        _ => "no HTTP response",
+    };
+    cause.status_code.map_or_else(|| without_response.into(), status_line)
+}

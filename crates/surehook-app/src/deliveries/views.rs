@@ -1,0 +1,119 @@
+//! The views of a delivery and its attempts.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::pushes::{PushSummary, Pushes};
+use crate::{App, AppError};
+
+row_view! {
+    /// The delivery of one event to one endpoint.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes) {
+        /// Sent as `X-Webhook-Id`, and the same in every attempt.
+        pub delivery_id: Uuid,
+        pub event_id: Uuid,
+        /// For a push, the repository's id.
+        pub aggregate_id: String,
+        /// For a push, the repository's name. Null if the event has expired.
+        pub aggregate_name: Option<String>,
+        /// Null if the event has expired.
+        pub event_type: Option<String>,
+        /// The event's name in the endpoint's format.
+        pub webhook_name: String,
+        pub endpoint_id: Uuid,
+        pub endpoint_name: String,
+        /// The endpoint's current URL.
+        pub webhook_url: String,
+        /// `pending`, `published` (delivered), `failed` (dead-lettered), `skipped` or `cancelled`.
+        #[schema(value_type = String)]
+        pub status: DeliveryStatus,
+        /// Attempts made, including those of replays.
+        pub attempts: i32,
+        pub last_error: Option<String>,
+        pub created_at: Timestamp,
+        pub published_at: Option<Timestamp>,
+        /// Set only if the delivery is first in its lane and not in flight.
+        pub next_attempt_at: Option<Timestamp>,
+        /// Whether it is first in its lane.
+        pub is_head: bool,
+        /// Whether it was replayed or redelivered.
+        pub replay: bool,
+        /// The lane: the ordered queue of one endpoint and ordering key.
+        pub lane_id: i64,
+        /// The position in the lane.
+        pub seq: i64,
+        #[serde(flatten)]
+        pub push: PushSummary = pushes.summary(delivery.event_id),
+    }
+}
+
+impl DeliveryView {
+    /// The name of the repository or other aggregate, or its id if the name is unknown.
+    pub fn source(&self) -> &str {
+        self.aggregate_name.as_deref().unwrap_or(&self.aggregate_id)
+    }
+}
+
+row_view! {
+    /// One attempt to send a delivery.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct AttemptView from (attempt: Attempt) {
+        /// The attempt's number. A replay starts again at 1.
+        pub attempt: i32,
+        /// `success`, `conflict` (duplicate), `strike` (rejected), `unanswered`, `busy`, `gone` or `not_sent`.
+        pub outcome: String,
+        /// The delivery's final status, if this attempt decided it.
+        pub ends: Option<String>,
+        /// The HTTP status. Null without a response.
+        pub status_code: Option<i32>,
+        pub error: Option<String>,
+        /// The stored part of the response body, at most 16 KiB.
+        pub response_body: Option<String>,
+        /// The names and values of the response headers, at most 4 KiB and without credentials.
+        #[serde(default)]
+        pub response_headers: Vec<(String, String)> = Vec::new(),
+        pub started_at: Timestamp,
+        pub duration_ms: i32,
+        pub worker: Option<Uuid>,
+        pub lane_id: i64,
+        pub seq: i64,
+    }
+}
+
+impl AttemptView {
+    /// Adds the response headers to the attempts of a delivery.
+    pub(crate) async fn load(app: &App, id: Uuid, attempts: Vec<Attempt>) -> Result<Vec<Self>, AppError> {
+        let mut headers = surehook_outbox::internal::response_headers(&app.database, id).await?;
+        let view = |attempt: Attempt| Self {
+            response_headers: headers.remove(&(attempt.seq, attempt.started_at)).unwrap_or_default(),
+            ..attempt.into()
+        };
+        Ok(attempts.into_iter().map(view).collect())
+    }
+
+    /// The outcome in plain words.
+    pub fn outcome_label(&self) -> &str {
+        match self.outcome.as_str() {
+            "success" => "delivered",
+            "conflict" => "duplicate",
+            "strike" => "rejected",
+            "unanswered" if self.status_code.is_some() => "unavailable",
+            "unanswered" => "no response",
+            "not_sent" => "not sent",
+            other => other,
+        }
+    }
+}
+
+/// A delivery with its attempts.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeliveryDetail {
+    #[serde(flatten)]
+    pub delivery: DeliveryView,
+    /// The latest 1,000 attempts, oldest first.
+    pub attempt_list: Vec<AttemptView>,
+}

@@ -1,0 +1,55 @@
+//! Checks for database conditions that block delivery or weaken its guarantees.
+
+use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Problem};
+use surehook_outbox::Database;
+use surehook_outbox::store::diagnostics;
+use surehook_store::lookup::Health;
+use surehook_store::{capacity, installation, privileges};
+
+use super::Finding;
+use crate::AppError;
+
+const TRANSACTION_AGE_MAX_S: f64 = 300.0;
+
+pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
+    let schema = health.schema_version.as_deref().unwrap_or("none");
+    let mut findings = vec![
+        Finding::ok("database", "reachable, and its schema is up to date"),
+        Finding::ok("PostgreSQL", format!("version {}, schema {schema}", health.server_version)),
+    ];
+    if let Some(cause) = capacity::probe(database).await? {
+        findings.push(Finding::problem(Problem::database_unwritable(cause)).with_check("database"));
+    } else if let Err(error) = diagnostics::probe_writes(database).await {
+        let mut error = AppError::of_database(error, database.settings());
+        error.message.insert_str(0, "cannot claim or record deliveries: ");
+        findings.push(Finding::of_error("workers", error));
+    }
+    let mut notice =
+        |kind, details: String| findings.push(Finding::problem(Problem::new(kind, DATABASE_SUBJECT, "", details)));
+    if database.skipped_certificate_verification() {
+        notice(Kind::TlsUnverified, "the database server's certificate is not verified".into());
+    }
+    if !installation::has_fsync(database).await? {
+        notice(Kind::FsyncOff, "fsync is off: a power failure can lose or corrupt committed data".into());
+    }
+    if health.oldest_transaction_s > TRANSACTION_AGE_MAX_S {
+        notice(Kind::LongTransaction, format!("a transaction has been open for {:.0} s", health.oldest_transaction_s));
+    }
+    findings.extend(check_privileges(database).await?);
+    Ok(findings)
+}
+
+async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppError> {
+    let (mut revokes, mut found) = (diagnostics::unsafe_public_grants(database).await?, Vec::new());
+    if !revokes.is_empty() {
+        found.push("PUBLIC can call or influence functions that run as the owner of the outbox".to_owned());
+    }
+    let (roles, statements): (Vec<_>, Vec<_>) = privileges::exposed_roles(database).await?.into_iter().unzip();
+    if !roles.is_empty() {
+        found.push(format!("other roles have privileges on surehook's tables: {}", roles.join(", ")));
+    }
+    revokes.extend(statements);
+    let problem = Problem::new(Kind::DatabasePrivileges, DATABASE_SUBJECT, "", found.join("; "));
+    let advice = format!("Run: {}\nA producer needs only EXECUTE on outbox_publish.", revokes.join(" "));
+    Ok((!found.is_empty()).then(|| Finding::problem(problem).with_advice(advice)))
+}

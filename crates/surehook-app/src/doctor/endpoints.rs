@@ -1,0 +1,216 @@
+//! Checks for endpoints that fail, are paused, are invalid, match nothing or have an expiring certificate, and that alerts can reach somebody.
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_capture::routing::Routing;
+use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
+use surehook_core::model::event::PushEvent;
+use surehook_core::model::filter::PushFilter;
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::internal::endpoints::{self, CertificateSummary, FailingEndpoint, StoredEndpoint};
+use surehook_outbox::store::operate::{DeliveryFilter, database_time, event_payloads, list_deliveries};
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::departures::{self, Departure};
+use surehook_store::lookup::Health;
+use surehook_store::scopes::{self, FormerName, UnmatchedEndpoint};
+use uuid::Uuid;
+
+use super::Finding;
+use crate::AppError;
+use crate::wording::count;
+
+/// Shorter failures are left to the retries.
+const FAILING_MAX_S: f64 = 60.0;
+/// How long before its expiry a client certificate is reported.
+const CERTIFICATE_NOTICE: SignedDuration = SignedDuration::from_hours(14 * 24);
+/// The number of recent deliveries that are searched for a match of a suspect pattern.
+const DELIVERIES_SEARCHED: i64 = 100;
+/// Payloads read per query, to bound memory use.
+const PAYLOAD_BATCH: usize = 10;
+
+pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
+    let all = endpoints::list(database, false).await?;
+    let empty = scopes::unmatched(&database.session().await?, &all).await?;
+    let mut departed = departures::with_missed_pushes(&database.session().await?).await?;
+    // An endpoint that matches nothing at all has an alert already.
+    let is_reported =
+        |id| empty.iter().any(|scope| scope.endpoint_id == id && scope.expects_pushes && !scope.has_other_matches);
+    departed.retain(|departure| !is_reported(departure.endpoint_id));
+    let mut findings = unmatched(empty);
+    findings.extend(departed.iter().filter_map(|departure| renamed(departure, &all)));
+    findings.extend(scopes::former_names(&database.session().await?, &all).await?.into_iter().map(former_name));
+    let now = database_time(database).await?;
+    findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, now)).map(Finding::problem));
+    match filters(database, &all).await {
+        // The check of secrets reports those that cannot be decrypted.
+        Err(DatabaseError::Unsuitable(_)) => {}
+        problems => findings.extend(problems?.into_iter().map(Finding::problem)),
+    }
+    let session = database.session().await?;
+    let mut problems = Vec::from_iter(endpoints::failing(&session).await?.iter().map(failing));
+    for name in &health.endpoints_paused {
+        problems.push(Problem::new(Kind::EndpointPaused, name, name, format!("{name} is paused")));
+    }
+    if !endpoints::has_alert_endpoint(&session).await? {
+        problems.push(Problem::new(Kind::NoAlertEndpoint, "alerts", "", "no endpoint receives alerts"));
+    }
+    findings.extend(problems.into_iter().map(Finding::problem));
+    Ok(findings)
+}
+
+fn former_name(FormerName { endpoint, former, current }: FormerName<'_>) -> Finding {
+    let name = endpoint.name.as_str();
+    let details = format!(
+        "endpoint {name} receives no pushes to the new repository {former}: it follows the earlier one, now named {current}"
+    );
+    let advice = format!(
+        "Subscribe it to the new repository with: surehook endpoint set {name} --repo {former}\n\
+         Or keep it with the earlier one: surehook endpoint set {name} --repo {current}\n\
+         Repeat --repo for each other scope to keep."
+    );
+    let subject = format!("{}:{former}", endpoint.endpoint_id);
+    Finding::problem(Problem::new(Kind::EndpointUnmatched, subject, name, details)).with_advice(advice)
+}
+
+fn renamed(departure: &Departure, endpoints: &[StoredEndpoint]) -> Option<Finding> {
+    let Departure { endpoint_id, repositories, name: repository, former_name, renamed_at } = departure;
+    let endpoint = endpoints.iter().find(|endpoint| endpoint.endpoint_id == *endpoint_id)?;
+    let name = endpoint.name.as_str();
+    let others = match repositories - 1 {
+        0 => String::new(),
+        others => format!("; this also affects {}", count(others, "other repository", "other repositories")),
+    };
+    let details = format!(
+        "endpoint {name} misses the pushes to {repository}, which left its scopes when {former_name} was renamed at {renamed_at:.0}{others}"
+    );
+    let advice = format!(
+        "Add the repository, or confirm the current scopes by setting them again: surehook endpoint set {name} --repo REPO\n\
+         Repeat --repo for each scope to keep."
+    );
+    let problem = Problem::new(Kind::EndpointUnmatched, format!("{endpoint_id}:(renamed)"), name, details);
+    scopes::takes_pushes(endpoint.settings.event_types.as_deref())
+        .then(|| Finding::problem(problem).with_advice(advice))
+}
+
+fn expiring_certificate(endpoint: &StoredEndpoint, now: Timestamp) -> Option<Problem> {
+    let expires_at = CertificateSummary::of(&endpoint.settings.client_identity.as_ref()?.certificate)?.expires_at;
+    let (name, verb) = (endpoint.name.as_str(), if expires_at < now { "expired" } else { "expires" });
+    let details = format!("the client certificate of endpoint {name} {verb} at {expires_at}");
+    (expires_at < now + CERTIFICATE_NOTICE)
+        .then(|| Problem::new(Kind::ClientCertificateExpiring, endpoint.endpoint_id, name, details))
+}
+
+/// Finds the filters that cannot be read, and those that no longer select the pushes that they used to.
+async fn filters(database: &Database, endpoints: &[StoredEndpoint]) -> Result<Vec<Problem>, DatabaseError> {
+    let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
+    let session = database.session().await?;
+    let routings = Routing::load_many(&session, &ids).await?;
+    let (mut problems, mut void, mut doubtful, mut named) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    for (endpoint, routing) in endpoints.iter().zip(&routings) {
+        if let Some(error) = &routing.error {
+            let details = format!("endpoint {} receives no pushes: {error}", endpoint.name);
+            problems.push(Problem::new(Kind::EndpointInvalid, endpoint.endpoint_id, endpoint.name.as_str(), details));
+        } else if relayed_events(endpoint).is_some() && !scopes::takes_pushes(endpoint.settings.event_types.as_deref())
+        {
+            // It expects no pushes.
+        } else if routing.filter.selects_nothing() || excludes_pushes(endpoint).is_some() {
+            void.push(endpoint.endpoint_id);
+        } else {
+            doubtful.extend(routing.filter.is_misspelled(&[]).then_some(endpoint.endpoint_id));
+            named.push((endpoint, routing.filter.refs.named_branches()));
+        }
+    }
+    named.retain(|(_, branches)| !branches.is_empty());
+    let branchless = scopes::without_branches(&session, &named).await?;
+    let was_push = scopes::last_event_was_push(&session, &[&void[..], &doubtful[..], &branchless[..]].concat()).await?;
+    drop(session);
+    for (endpoint, routing) in endpoints.iter().zip(&routings) {
+        let (id, name) = (endpoint.endpoint_id, endpoint.name.as_str());
+        let cause = if was_push.get(&id) != Some(&true) {
+            continue;
+        } else if void.contains(&id) {
+            "can never select a push"
+        } else if branchless.contains(&id) {
+            "names no branch that exists"
+        } else if is_misspelled(database, endpoint, &routing.filter).await? {
+            "seems to be in another tool's syntax, and matches none of its recent pushes"
+        } else {
+            continue;
+        };
+        let options = excludes_pushes(endpoint).unwrap_or_else(|| routing.filter.options().join(" "));
+        let details = format!("the filter of endpoint {name} {cause}: {options}");
+        problems.push(Problem::new(Kind::EndpointUnmatched, id, name, details));
+    }
+    Ok(problems)
+}
+
+/// A suspect pattern such as `origin/*` may be meant literally. A delivered push that it selects shows that it is.
+async fn is_misspelled(
+    database: &Database,
+    endpoint: &StoredEndpoint,
+    filter: &PushFilter,
+) -> Result<bool, DatabaseError> {
+    let recent = DeliveryFilter {
+        endpoint_id: Some(endpoint.endpoint_id),
+        limit: DELIVERIES_SEARCHED,
+        ..DeliveryFilter::default()
+    };
+    let event_ids = Vec::from_iter(list_deliveries(database, &recent).await?.iter().map(|delivery| delivery.event_id));
+    for batch in event_ids.chunks(PAYLOAD_BATCH) {
+        let payloads = event_payloads(database, batch).await?;
+        let pushes = payloads.iter().filter_map(|(_, payload)| serde_json::from_slice::<PushEvent>(payload).ok());
+        if !filter.is_misspelled(&Vec::from_iter(pushes)) {
+            return Ok(false);
+        }
+    }
+    // Once its deliveries have expired, a success under the current settings is the only evidence left.
+    Ok(!event_ids.is_empty() || endpoint.last_success_at < Some(endpoint.updated_at))
+}
+
+/// The option that keeps every push from an endpoint, other than an alert endpoint.
+fn excludes_pushes(endpoint: &StoredEndpoint) -> Option<String> {
+    let settings = &endpoint.settings;
+    let types = settings.event_types.as_deref().filter(|types| !scopes::takes_pushes(Some(*types)));
+    let aggregate = settings.aggregate_id.as_ref().filter(|id| id.parse::<Uuid>().is_err());
+    let option = types.map(|types| format!("--event-type {}", types.join(" --event-type ")));
+    option.or(aggregate.map(|id| format!("--aggregate {id}"))).filter(|_| !is_for_alerts(endpoint))
+}
+
+fn failing(endpoint: &FailingEndpoint) -> Problem {
+    let FailingEndpoint { endpoint_id, name, is_paused, is_dead, .. } = endpoint;
+    let state = match endpoint.status {
+        _ if *is_paused => "is paused".to_owned(),
+        Some(status) => format!("responds with HTTP {status}"),
+        None => "fails without an HTTP response".to_owned(),
+    };
+    let has_lasted = endpoint.failing_s.is_some_and(|failing_s| failing_s >= FAILING_MAX_S);
+    let (kind, details, is_certain) = if endpoint.is_for_alerts {
+        (Kind::AlertEndpointFailing, format!("alert endpoint {name} {state}"), has_lasted || *is_paused || *is_dead)
+    } else {
+        // An open circuit and dead letters have their own alerts.
+        (Kind::EndpointFailing, format!("endpoint {name} {state}"), has_lasted && !endpoint.is_circuit_open)
+    };
+    Problem { is_tentative: !is_certain, ..Problem::new(kind, endpoint_id, name, details) }
+}
+
+/// The endpoints that lost the same repository or group share one alert.
+fn unmatched(endpoints: Vec<UnmatchedEndpoint>) -> Vec<Finding> {
+    let (mut findings, mut by_scope) = (Vec::new(), BTreeMap::new());
+    for endpoint in endpoints {
+        if endpoint.expects_pushes {
+            by_scope.entry(endpoint.scope.clone()).or_insert((endpoint, -1)).1 += 1_i64;
+        } else {
+            let problem = Problem::new(Kind::EndpointUnused, endpoint.endpoint_id, endpoint.name, endpoint.problem);
+            findings.push(Finding::problem(problem).with_advice(endpoint.advice));
+        }
+    }
+    findings.extend(by_scope.into_iter().map(|(scope, (first, others))| {
+        let details = match others {
+            0 => first.problem,
+            _ => format!("{}; this also affects {}", first.problem, count(others, "other endpoint", "other endpoints")),
+        };
+        Finding::problem(Problem::new(Kind::EndpointUnmatched, scope, first.name, details)).with_advice(first.advice)
+    }));
+    findings
+}

@@ -1,0 +1,139 @@
+//! Checks that the server's account can use the files in its data directory that a push needs.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use surehook_capture::capture::storage::STORAGE_ID_FILE;
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_git::owner::{Owner, Relation};
+use surehook_git::{lock, ref_lock};
+use uuid::Uuid;
+
+use super::Finding;
+use super::disks::local_storages;
+use super::storage::on_disk;
+use crate::wording::shell_quote;
+use crate::{App, AppError};
+
+/// Files beyond this limit go unchecked. A push that needs them still reports its failure.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+const READ_WRITE: Access = Access::READ_OK.union(Access::WRITE_OK);
+const MODIFY_DIRECTORY: Access = READ_WRITE.union(Access::EXEC_OK);
+
+/// A file that the account cannot use.
+struct Denied(PathBuf, Errno);
+
+pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+    let (storages, is_server) = (local_storages(app).await?, app.served_storage_id().is_some());
+    on_disk(move || storages.iter().filter_map(|(id, root)| check_storage(*id, root, is_server)).collect()).await
+}
+
+fn check_storage(storage_id: Uuid, root: &Path, is_server: bool) -> Option<Finding> {
+    let data = root.parent()?;
+    let owner = Owner::of(data).ok()?;
+    let account = match owner.relation() {
+        Relation::Stranger if is_server => Owner::of_process(),
+        Relation::Stranger => return None,
+        Relation::Same | Relation::Root => owner,
+    };
+    let search = || {
+        // An owner that cannot reach its directory does not run the server.
+        access(data, Access::EXEC_OK)?;
+        let embedded = ["postgres.lock", "postgres.users", "postgres.log"];
+        let found = embedded.iter().try_for_each(|name| require(&data.join(name), READ_WRITE));
+        Ok::<_, io::Error>(found.and_then(|()| search_group(root, Instant::now() + SEARCH_TIME_MAX)).err())
+    };
+    let Denied(path, errno) = account.act(search).ok()??;
+    let tree = if path.starts_with(root) { root } else { &path };
+    let tree = shell_quote(tree);
+    let name = account.name();
+    let repair = match Owner::of(&path) {
+        _ if errno == Errno::ROFS => "remount its file system for writing".to_owned(),
+        Ok(found) if found.user == account.user => format!("run: chmod -R u+rwX {tree}"),
+        // The account has no name.
+        _ if name.contains(' ') => format!("as root, run: chown -R {}:{} {tree}", account.user, account.group),
+        _ => format!("as root, run: chown -R {name}: {tree}"),
+    };
+    let details = format!("{name} cannot use {} on {}; {repair}", path.display(), surehook_core::config::node_name());
+    let finding = Finding::problem(Problem::new(Kind::FilesInaccessible, storage_id, "", details));
+    Some(finding.with_advice(format!("To repair it, {repair}")).with_check("files"))
+}
+
+/// Searches the storage's root, or a directory that groups repositories.
+fn search_group(directory: &Path, deadline: Instant) -> Result<(), Denied> {
+    require(directory, MODIFY_DIRECTORY)?;
+    for (path, name, is_directory) in entries(directory).take_while(|_| Instant::now() < deadline) {
+        match name.as_str() {
+            ref_lock::FILE => require(&path, READ_WRITE)?,
+            STORAGE_ID_FILE if !is_directory => require(&path, Access::READ_OK)?,
+            _ if is_directory && name.ends_with(".git") => search_repository(&path)?,
+            _ if !is_directory || name.starts_with('.') || name == "lost+found" => {}
+            _ => search_group(&path, deadline)?,
+        }
+    }
+    Ok(())
+}
+
+/// Git replaces most files by renaming, so only directories, reflogs and the lock file must be writable.
+fn search_repository(git_dir: &Path) -> Result<(), Denied> {
+    require(git_dir, MODIFY_DIRECTORY)?;
+    require(&git_dir.join(lock::LOCK_FILE), Access::WRITE_OK)?;
+    for name in ["HEAD", "config", "packed-refs"] {
+        require(&git_dir.join(name), Access::READ_OK)?;
+    }
+    require(&git_dir.join("objects"), MODIFY_DIRECTORY)?;
+    for (path, name, is_directory) in entries(&git_dir.join("objects")) {
+        if is_directory && name.len() == 2 {
+            require(&path, MODIFY_DIRECTORY)?;
+        }
+    }
+    search_tree(&git_dir.join("objects/pack"), Access::READ_OK)?;
+    search_tree(&git_dir.join("refs"), Access::READ_OK)?;
+    search_tree(&git_dir.join("logs"), READ_WRITE)
+}
+
+fn search_tree(directory: &Path, file_access: Access) -> Result<(), Denied> {
+    require(directory, MODIFY_DIRECTORY)?;
+    for (path, name, is_directory) in entries(directory) {
+        if is_directory {
+            search_tree(&path, file_access)?;
+        } else if !name.starts_with("tmp_") && !name.ends_with(".lock") {
+            require(&path, file_access)?;
+        }
+    }
+    Ok(())
+}
+
+/// Each entry's path and name, and whether it is a directory.
+fn entries(directory: &Path) -> impl Iterator<Item = (PathBuf, String, bool)> + use<> {
+    directory.read_dir().into_iter().flatten().flatten().map(|entry| {
+        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        (entry.path(), entry.file_name().to_string_lossy().into_owned(), is_directory)
+    })
+}
+
+/// A missing file is no problem of this kind.
+fn require(path: &Path, needed: Access) -> Result<(), Denied> {
+    match access(path, needed) {
+        Err(errno @ (Errno::ACCESS | Errno::PERM | Errno::ROFS)) => Err(Denied(path.to_owned(), errno)),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_ends_at_its_deadline() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("app.git")).unwrap();
+        // Not even root can search a file.
+        std::fs::write(root.path().join("app.git/objects"), "").unwrap();
+        assert!(search_group(root.path(), Instant::now() + SEARCH_TIME_MAX).is_err());
+        assert!(search_group(root.path(), Instant::now()).is_ok());
+    }
+}

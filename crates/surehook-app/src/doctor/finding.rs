@@ -1,0 +1,141 @@
+//! The results of health checks.
+
+use serde::{Deserialize, Serialize};
+use surehook_core::model::problem::{Kind, Problem};
+use utoipa::ToSchema;
+
+use crate::AppError;
+
+/// Further findings of one kind are only counted.
+const LISTED_PER_KIND_MAX: usize = 10;
+
+/// The result of a check, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, strum::Display)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+#[schema(as = CheckResult)]
+pub enum Level {
+    Ok,
+    Warn,
+    Fail,
+}
+
+/// One observation about the installation.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Finding {
+    /// The subject of the check.
+    pub check: String,
+    pub result: Level,
+    /// The observation.
+    pub found: String,
+    /// The suggested fix, one step per line.
+    pub advice: Option<String>,
+    /// The kind of problem, as in alerts and metrics. Null for a summary.
+    pub(crate) kind: Option<String>,
+    #[serde(skip)]
+    pub(super) problem: Option<Problem>,
+}
+
+/// The findings of all checks.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DoctorReport {
+    /// The worst result.
+    pub result: Level,
+    /// At most 10 of one kind, then one that counts the others.
+    pub findings: Vec<Finding>,
+}
+
+impl DoctorReport {
+    pub fn of(all: Vec<Finding>) -> Self {
+        let result = all.iter().map(|finding| finding.result).max().unwrap_or(Level::Ok);
+        let (mut seen, mut findings) = (std::collections::HashMap::new(), Vec::new());
+        for finding in &all {
+            let position = seen.entry(&finding.kind).and_modify(|position| *position += 1).or_insert(0);
+            match &finding.kind {
+                Some(kind) if *position == LISTED_PER_KIND_MAX => {
+                    let more = all.iter().filter(|other| other.kind == finding.kind).count() - LISTED_PER_KIND_MAX;
+                    let found = format!("and {more} more of the kind {kind}");
+                    findings.push(Finding { found, advice: None, ..finding.clone() });
+                }
+                Some(_) if *position > LISTED_PER_KIND_MAX => {}
+                _ => findings.push(finding.clone()),
+            }
+        }
+        Self { result, findings }
+    }
+}
+
+impl Finding {
+    pub fn new(check: &str, result: Level, found: impl Into<String>, advice: Option<String>) -> Self {
+        Self { check: check.into(), result, found: found.into(), advice, kind: None, problem: None }
+    }
+
+    /// A problem, with the result and the advice of its kind. The server's health loop opens its alert.
+    pub(super) fn problem(problem: Problem) -> Self {
+        let Problem { kind, name, details, is_tentative, .. } = &problem;
+        let result = if *is_tentative { Level::Warn } else { level(*kind) };
+        let finding = Self::new(check_name(*kind), result, details, Some(kind.advice(name).join("\n")));
+        Self { kind: Some(kind.name().into()), problem: Some(problem), ..finding }
+    }
+
+    /// Replaces the advice of the kind with one for this case. Only `doctor` shows it.
+    pub(super) fn with_advice(self, advice: impl Into<String>) -> Self {
+        Self { advice: Some(advice.into()), ..self }
+    }
+
+    pub(super) fn with_check(self, check: &str) -> Self {
+        Self { check: check.into(), ..self }
+    }
+
+    pub(super) fn ok(check: &str, found: impl Into<String>) -> Self {
+        Self::new(check, Level::Ok, found, None)
+    }
+
+    /// A summary of a state whose alerts are opened elsewhere.
+    pub(super) fn warn(check: &str, found: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self::new(check, Level::Warn, found, Some(advice.into()))
+    }
+
+    /// Like [`Self::warn`].
+    pub(super) fn fail(check: &str, found: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self::new(check, Level::Fail, found, Some(advice.into()))
+    }
+
+    pub(super) fn of_error(check: &str, error: AppError) -> Self {
+        Self::new(check, Level::Fail, error.message, error.hint)
+    }
+}
+
+/// A problem fails the check if it keeps webhooks from arriving, or pushes from succeeding, now.
+fn level(kind: Kind) -> Level {
+    match kind {
+        Kind::Drift | Kind::DiskLow | Kind::DatabasePrivileges | Kind::RetentionFailing => Level::Warn,
+        _ if kind.severity().is_none() => Level::Warn,
+        _ => Level::Fail,
+    }
+}
+
+/// Scripts select findings by these names.
+fn check_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::EndpointFailing | Kind::EndpointUnmatched | Kind::EndpointInvalid => "endpoint",
+        Kind::EndpointPaused | Kind::EndpointUnused => "endpoint",
+        Kind::NoAlertEndpoint | Kind::AlertEndpointFailing => "alerts",
+        Kind::DatabasePrivileges => "privileges",
+        Kind::PartitionsMissing => "partitions",
+        Kind::RetentionFailing => "retention",
+        Kind::StorageUnavailable => "storage",
+        Kind::StorageUnserved | Kind::RepositoryUnfinished => "repository",
+        Kind::RepositoryUnavailable => "repository unavailable",
+        Kind::RepositoryHeld => "repository held",
+        Kind::RefsUnreadable | Kind::RefsSetAside => "refs",
+        Kind::RefLocked => "lock",
+        Kind::WatchSkipped | Kind::HookMissing | Kind::ReflogsOff => "watch",
+        Kind::PollsOverdue => "remotes",
+        Kind::SecretsExposed => "secrets",
+        Kind::FsyncOff => "durability",
+        Kind::TlsUnverified => "TLS",
+        Kind::LongTransaction => "transactions",
+        _ => kind.name(),
+    }
+}

@@ -1,0 +1,67 @@
+//! Checks that forge connections are listed on time, follow all their repositories, and accept their inbound hooks.
+
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::Database;
+use surehook_store::forges::{self, members};
+
+use super::Finding;
+use crate::AppError;
+use crate::forges::ForgeView;
+use crate::wording::{count, when};
+
+const NAMED_MAX: usize = 3;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let (session, mut findings) = (database.session().await?, Vec::new());
+    for forge in forges::list(&session).await? {
+        let (members, failure_persists) =
+            (members::of(&session, &[forge.connection_id]).await?, forge.failure_persists);
+        let forge = ForgeView::new(forge, &members);
+        let followed = count(forge.repositories, "repository", "repositories");
+        let summary = format!("{}: {followed} followed, {} gone", forge.name, forge.gone.len());
+        if forge.paused {
+            let name = &forge.name;
+            let advice = format!("Resume it with: surehook forge set {name} --paused false");
+            findings.push(Finding::warn("forges", format!("{} is paused", forge.name), advice));
+            continue;
+        }
+        let problems = [listing(&forge, failure_persists), skipped(&forge), hooks(&forge)];
+        findings.extend(problems.iter().all(Option::is_none).then(|| Finding::ok("forges", summary)));
+        findings.extend(problems.into_iter().flatten().map(Finding::problem));
+    }
+    Ok(findings)
+}
+
+fn problem(kind: Kind, forge: &ForgeView, details: &str) -> Problem {
+    Problem::new(kind, forge.connection_id, &forge.name, format!("{}: {details}", forge.name))
+}
+
+fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
+    if forge.status == "overdue" {
+        let details =
+            format!("its listing is overdue; the last one finished {}", when(forge.last_listing_at, forge.as_of));
+        return Some(problem(Kind::ForgeUnreachable, forge, &details));
+    }
+    let kind = if forge.status == "rejected" { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
+    Some(Problem { is_tentative: !failure_persists, ..problem(kind, forge, forge.last_error.as_ref()?) })
+}
+
+/// While the listing fails, its own problem explains the failed polls.
+fn skipped(forge: &ForgeView) -> Option<Problem> {
+    let mut skipped =
+        Vec::from_iter(forge.skipped.iter().filter(|skipped| skipped.is_persistent || forge.failures == 0));
+    skipped.sort_by_key(|skipped| !skipped.is_persistent);
+    let mut parts = Vec::new();
+    if forge.missing > 0 {
+        parts.push(format!("the forge no longer lists {} of the followed repositories", forge.missing));
+    }
+    parts.extend(skipped.iter().take(NAMED_MAX).map(|skipped| format!("{} ({})", skipped.name, skipped.reason)));
+    parts.extend((skipped.len() > NAMED_MAX).then(|| format!("and {} more", skipped.len() - NAMED_MAX)));
+    let is_tentative = forge.missing == 0 && !skipped.iter().any(|skipped| skipped.is_persistent);
+    (!parts.is_empty()).then(|| Problem { is_tentative, ..problem(Kind::ForgeIncomplete, forge, &parts.join("; ")) })
+}
+
+fn hooks(forge: &ForgeView) -> Option<Problem> {
+    let details = format!("inbound webhooks are rejected: {}", forge.hook_error.as_ref()?);
+    Some(problem(Kind::ForgeHooksRejected, forge, &details))
+}

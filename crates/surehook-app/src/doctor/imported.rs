@@ -1,0 +1,92 @@
+//! Checks an imported repository's hook, reflogs and permissions.
+
+use std::path::{Path, PathBuf};
+
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_git::command::{Git, GitSettings};
+use surehook_git::imported::{has_notify_hook, keeps_logs};
+use surehook_store::repositories::Repository;
+
+use super::Finding;
+use super::storage::on_disk;
+use crate::AppError;
+use crate::wording::shell_quote;
+
+/// Directory entries inspected per repository.
+const ENTRIES_MAX: usize = 100_000;
+/// Unreadable files reported per repository. Any others probably have the same cause.
+const NAMED_MAX: usize = 3;
+
+pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec<Finding>, AppError> {
+    let mut findings = Vec::new();
+    // An alert already reports a missing repository.
+    if !git_dir.join("config").is_file() {
+        return Ok(findings);
+    }
+    let Repository { repository_id, name, .. } = repository;
+    let problem = |kind, found: &str| Problem::new(kind, repository_id, name, format!("{name}: {found}"));
+    let mut add = |problem, advice: String| {
+        findings.push(Finding::problem(problem).with_check("imported").with_advice(advice));
+    };
+    let git = Git::new(GitSettings::default());
+    if !has_notify_hook(&git, git_dir, *repository_id).await {
+        let hook = git_dir.join("hooks/post-receive");
+        add(
+            problem(
+                Kind::HookMissing,
+                "no post-receive hook notifies the server, so webhooks wait for the periodic scan",
+            ),
+            format!("Add the line that the import printed to {}, or detach and import again.", hook.display()),
+        );
+    }
+    if !keeps_logs(&git, git_dir).await {
+        let found = "git does not log every change of a ref, so consecutive pushes may be merged into one event";
+        add(
+            problem(Kind::ReflogsOff, found),
+            format!("Run: git --git-dir={} config core.logAllRefUpdates always", shell_quote(git_dir)),
+        );
+    }
+    let directory = git_dir.to_owned();
+    // The capture opens the alert for these.
+    for path in on_disk(move || unreadable(&directory)).await? {
+        let found = format!("{name}: {} cannot be read, so its ref updates send no webhooks", path.display());
+        let advice = "Give the server's user read access, or run the server as the repository's owner or as root.";
+        findings.push(Finding::warn("imported", found, advice));
+    }
+    Ok(findings)
+}
+
+/// The refs, reflogs and directories that this user cannot read.
+fn unreadable(git_dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    let mut directories = vec![git_dir.join("refs"), git_dir.join("logs")];
+    let mut entries_left = ENTRIES_MAX;
+    while let Some(directory) = directories.pop() {
+        let entries = match std::fs::read_dir(&directory) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            Err(_) => {
+                found.push(directory);
+                continue;
+            }
+        };
+        for entry in entries.flatten() {
+            entries_left = entries_left.saturating_sub(1);
+            if entries_left == 0 || found.len() >= NAMED_MAX {
+                return found;
+            }
+            match entry.file_type() {
+                Ok(kind) if kind.is_dir() => directories.push(entry.path()),
+                Ok(kind) if kind.is_file() => {
+                    if let Err(error) = std::fs::File::open(entry.path())
+                        && error.kind() != std::io::ErrorKind::NotFound
+                    {
+                        found.push(entry.path());
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    found
+}

@@ -1,0 +1,13 @@
+//! Checks for replays and backfills that have failed or stalled.
+
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::Database;
+use surehook_outbox::internal::job_problems;
+
+use super::Finding;
+use crate::AppError;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let found = job_problems(&database.session().await?).await?.into_iter();
+    Ok(found.map(|job| Finding::problem(Problem::new(Kind::JobFailed, job.subject, job.name, job.details))).collect())
+}

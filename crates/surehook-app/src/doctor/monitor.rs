@@ -1,0 +1,131 @@
+//! Runs the health checks in a server or worker, and keeps their alerts up to date.
+
+use std::time::{Duration, Instant};
+
+use strum::IntoEnumIterator as _;
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::DatabaseError;
+use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
+use surehook_store::capacity;
+use surehook_store::lookup::{self, Health};
+use uuid::Uuid;
+
+use super::Check;
+use crate::{App, AppError};
+
+/// A check waits this many times as long as it took, so a large installation is checked less often.
+const REST_FACTOR: u32 = 20;
+const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
+/// A check is reported after this many consecutive failures.
+const FAILURES_MAX: u32 = 3;
+
+/// The schedule of the checks in one process.
+pub struct Monitor {
+    app: App,
+    /// The source of the alerts about this process, unless it is the active server of a storage.
+    process_source: String,
+    checks: Vec<Scheduled>,
+}
+
+struct Scheduled {
+    check: Check,
+    due_at: Instant,
+    last_duration: Duration,
+    failures: u32,
+}
+
+impl Monitor {
+    pub fn new(app: App) -> Self {
+        let checks = Check::iter().map(Scheduled::new).collect();
+        Self { app, process_source: format!("{PROCESS_SOURCE}{}", Uuid::new_v4()), checks }
+    }
+
+    /// Runs the checks that are due, and stores the problems that the process has reported.
+    pub async fn run_once(&mut self) -> Result<(), DatabaseError> {
+        let app = &self.app;
+        let storage_id = app.served_storage_id();
+        if storage_id.is_none() {
+            forget_storage_problems(app);
+        }
+        // Nothing could be stored, and a finding that is stored after the repair would be a second alert for the
+        // same cause. The watchdog reports it.
+        if capacity::is_read_only(&app.database).await? {
+            return Ok(());
+        }
+        let health = lookup::health(&app.database).await?;
+        let due = self.checks.iter_mut().filter(|scheduled| scheduled.due_at <= Instant::now());
+        for scheduled in due.filter(|scheduled| storage_id.is_some() || !scheduled.check.is_local()) {
+            let started = Instant::now();
+            let result = run_check(app, scheduled.check, &health, storage_id).await;
+            scheduled.record(result);
+            scheduled.due_at = started + scheduled.rest_after(started.elapsed());
+        }
+        // The next server of the storage has the same source, so it resolves these alerts.
+        let source = storage_id.map_or_else(|| self.process_source.clone(), |id| format!("server:{id}"));
+        let session = app.database.session().await?;
+        alert_changes::reconcile(&session, Scope::Source(&source), &app.problems.reported()).await
+    }
+
+    /// The checks that keep failing.
+    pub fn failing(&self) -> Vec<&'static str> {
+        let is_served = self.app.served_storage_id().is_some();
+        let active = self.checks.iter().filter(|scheduled| is_served || !scheduled.check.is_local());
+        active.filter(|scheduled| scheduled.failures >= FAILURES_MAX).map(|scheduled| scheduled.check.name()).collect()
+    }
+}
+
+impl Scheduled {
+    fn new(check: Check) -> Self {
+        Self { check, due_at: Instant::now(), last_duration: Duration::ZERO, failures: 0 }
+    }
+
+    /// Uses the shorter of the last two durations, so that one stall does not suspend the check for minutes.
+    fn rest_after(&mut self, duration: Duration) -> Duration {
+        let previous = std::mem::replace(&mut self.last_duration, duration);
+        duration.min(previous).min(CHECK_TIMEOUT / 4) * REST_FACTOR
+    }
+
+    fn record(&mut self, result: Result<(), AppError>) {
+        self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
+        if let (Err(error), FAILURES_MAX) = (result, self.failures) {
+            tracing::error!(check = self.check.name(), error = error.message, "a health check keeps failing");
+        }
+    }
+}
+
+/// After a server has lost its lease, nothing else would clear these problems.
+fn forget_storage_problems(app: &App) {
+    for check in Check::iter().filter(|check| check.is_local()) {
+        app.problems.replace(check.name(), Vec::new());
+    }
+    for problem in app.problems.reported() {
+        if matches!(problem.kind, Kind::CaptureFailing | Kind::PushesFailing) {
+            app.problems.clear(problem.kind, &problem.subject);
+        }
+    }
+}
+
+/// The alerts of a check that fails stay as they are.
+async fn run_check(app: &App, check: Check, health: &Health, storage_id: Option<Uuid>) -> Result<(), AppError> {
+    let findings = tokio::time::timeout(CHECK_TIMEOUT, check.run(app, health)).await;
+    let findings = findings.map_err(|_| AppError::unavailable("The check timed out."))??;
+    let problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
+    let source = match storage_id.filter(|_| check.is_local()) {
+        Some(storage_id) => format!("{}:{storage_id}", check.name()),
+        None => check.name().to_owned(),
+    };
+    app.problems.replace(check.name(), problems.iter().filter(|problem| !problem.is_tentative).cloned().collect());
+    Ok(alert_changes::reconcile(&app.database.session().await?, Scope::Source(&source), &problems).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_check_that_stays_slow_rests_for_long() {
+        let mut scheduled = Scheduled::new(Check::iter().next().unwrap());
+        let rests = [20, 1, 20, 20, 100, 100, 1].map(|took| scheduled.rest_after(Duration::from_secs(took)).as_secs());
+        assert_eq!(rests, [0, 20, 20, 400, 400, 600, 20]);
+    }
+}

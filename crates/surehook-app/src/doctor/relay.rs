@@ -1,0 +1,69 @@
+//! Checks that the webhooks which endpoints take from forges arrive, or can be recovered.
+
+use surehook_capture::routing::configure::relayed_events;
+use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::Database;
+use surehook_outbox::internal::endpoints;
+use surehook_store::relay::{self, RelayHealth};
+
+use super::Finding;
+use crate::AppError;
+use crate::wording::count;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let connections = relay::health(&database.session().await?).await?;
+    if connections.is_empty() {
+        return Ok(Vec::new());
+    }
+    let endpoints = endpoints::list(database, false).await?;
+    let kinds = Vec::from_iter(endpoints.iter().filter_map(relayed_events).map(|(forge, _)| forge.as_str()));
+    let mut findings = Vec::new();
+    // Without such an endpoint, a missed webhook only delays a poll.
+    for connection in connections.iter().filter(|connection| kinds.contains(&connection.kind.as_str())) {
+        if connection.kind == ForgeKind::Github.as_str() {
+            findings.extend(problems(connection).map(Finding::problem));
+        } else if connection.has_received_hooks {
+            findings.extend(outage(connection).map(Finding::problem));
+        }
+        if !connection.has_received_hooks {
+            let name = &connection.name;
+            let found = format!("forge {name} has sent no webhook yet, so none of its events has been relayed");
+            findings.push(Finding::warn(
+                "relay",
+                found,
+                format!("Add its hook URL to the forge: surehook forge show {name}"),
+            ));
+        }
+    }
+    Ok(findings)
+}
+
+/// Each outage is a subject of its own, so that a second one within the day is not hidden by the first one's alert.
+fn outage(connection: &RelayHealth) -> Option<Problem> {
+    let RelayHealth { connection_id, name, gap_since, gap_found_at, .. } = connection;
+    let (since, until) = gap_since.zip(*gap_found_at)?;
+    let details = format!(
+        "forge {name}: pull requests and other events that it sent between {since:.0} and {until:.0} may be lost, \
+         because no server was available or the database was restored"
+    );
+    Some(Problem::new(Kind::HooksLost, format!("{connection_id}/{}", until.as_second()), name, details))
+}
+
+fn problems(connection: &RelayHealth) -> impl Iterator<Item = Problem> {
+    let RelayHealth { connection_id, name, error, overdue, lost, gap_since, .. } = connection;
+    let webhooks = |number: i64| count(number, "webhook", "webhooks");
+    let failing = error.as_ref().map(|error| format!("missed webhooks cannot be recovered: {error}")).or_else(|| {
+        (*overdue > 0).then(|| format!("{} did not arrive after three requests for a redelivery", webhooks(*overdue)))
+    });
+    let gap = gap_since.map(|since| {
+        format!(
+            "deliveries were not listed for more than three days after {since:.0}, and GitHub has discarded the oldest"
+        )
+    });
+    let lost =
+        gap.or_else(|| (*lost > 0).then(|| format!("{} did not arrive within GitHub's three days", webhooks(*lost))));
+    [(Kind::RecoveryFailing, failing), (Kind::HooksLost, lost)].into_iter().filter_map(move |(kind, details)| {
+        Some(Problem::new(kind, connection_id, name, format!("forge {name}: {}", details?)))
+    })
+}

@@ -1,0 +1,56 @@
+//! Checks that followed repositories are polled on time and without errors, and that their inbound hooks are accepted.
+
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::telemetry::remotes::RemoteGauges;
+use surehook_outbox::Database;
+use surehook_store::remotes::{self, Remote, polls};
+
+use super::Finding;
+use crate::AppError;
+use crate::remotes::OVERDUE_AFTER_S;
+use crate::wording::{count, span_words};
+
+const FAILURES_LISTED_MAX: usize = 10;
+const FAILURES_READ_MAX: i64 = 1000;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let session = database.session().await?;
+    let RemoteGauges { followed, paused, failing, lag_s } = polls::gauges(&session).await?;
+    if followed == 0 {
+        return Ok(Vec::new());
+    }
+    let total = count(followed, "followed repository", "followed repositories");
+    let summary = format!("{total}, {failing} failing, {paused} paused");
+    let mut findings = vec![match failing + paused {
+        0 => Finding::ok("remotes", summary),
+        _ => Finding::warn("remotes", summary, "List them with: surehook repo remotes"),
+    }];
+    if lag_s > OVERDUE_AFTER_S {
+        let found = format!("a poll is overdue by {}", span_words(lag_s.unsigned_abs()));
+        findings.push(Finding::problem(Problem::new(Kind::PollsOverdue, "remotes", "", found)));
+    }
+    let failing = remotes::page(&session, true, "", FAILURES_READ_MAX).await?;
+    findings.extend(failing.iter().flat_map(problems).map(Finding::problem));
+    for remote in failing.into_iter().filter(|remote| remote.last_error.is_some()).take(FAILURES_LISTED_MAX) {
+        let name = remote.repository.name;
+        let advice = format!("Retry now with: surehook repo fetch {name}");
+        findings.extend(remote.last_error.map(|error| Finding::warn("remotes", format!("{name}: {error}"), advice)));
+    }
+    Ok(findings)
+}
+
+/// The problems that do not fail a poll.
+fn problems(remote: &Remote) -> impl Iterator<Item = Problem> {
+    let (id, name) = (remote.repository.repository_id, &remote.repository.name);
+    let hooks = remote.hook_error.as_ref().map(|error| {
+        let details = format!("{name}: inbound webhooks are rejected, so pushes wait for a poll: {error}");
+        Problem::new(Kind::HooksRejected, id, name, details)
+    });
+    // Capture opens and resolves the alert of this kind whose subject is the repository's id.
+    let subject = format!("{id}:remote");
+    let refs = remote
+        .set_aside
+        .as_ref()
+        .map(|refs| Problem::new(Kind::RefsSetAside, subject, name, format!("{name}: {refs}")));
+    hooks.into_iter().chain(refs)
+}

@@ -1,0 +1,66 @@
+//! Checks what the database knows about repositories that send no webhooks.
+
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::text::text;
+use surehook_outbox::Database;
+use surehook_store::evidence::{self, HeldRefs};
+use surehook_store::installation::{self, UnservedStorage};
+use surehook_store::leases::{self, Standby};
+use surehook_store::lookup::{self, Unfinished};
+use surehook_store::storages;
+use surehook_store::watches::{self, Watch};
+
+use super::Finding;
+use crate::AppError;
+use crate::wording::{count, shell_quote};
+
+const SKIPPED_NAMED_MAX: usize = 10;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let mut problems = Vec::from_iter(installation::unserved_storages(database).await?.into_iter().map(unserved));
+    for Unfinished { name, state } in lookup::unfinished_repositories(database).await? {
+        let details = format!("{name} has been in the state {state} for over 10 minutes");
+        problems.push(Problem::new(Kind::RepositoryUnfinished, &name, &name, details));
+    }
+    problems.extend(watches::list(&database.session().await?).await?.iter().filter_map(skipped));
+    problems.extend(evidence::held(&database.session().await?).await?.into_iter().map(held));
+    let standbys = leases::standbys(database).await?.into_iter().map(standby);
+    let lost = lost(&storages::lost_repositories(database).await?);
+    Ok(standbys.chain(lost).chain(problems.into_iter().map(Finding::problem)).collect())
+}
+
+fn standby(Standby { node, active_node }: Standby) -> Finding {
+    Finding::ok("standby", format!("{node} is a standby for the active server {active_node}"))
+}
+
+fn held(HeldRefs { repository_id, name, count: refs, example }: HeldRefs) -> Problem {
+    let (refs, example) = (count(refs, "ref", "refs"), text(&example));
+    let details =
+        format!("{refs} appeared in {name} without evidence of a push and sent no webhooks, including {example}");
+    Problem::new(Kind::RefsHeld, repository_id, &name, details)
+}
+
+/// An operator has forgotten their storage and every push to them fails, so this needs no alert.
+fn lost(names: &[String]) -> Option<Finding> {
+    let size = count(names.len(), "repository is", "repositories are");
+    let found = format!("{size} lost with a forgotten storage, including {}", names.first()?);
+    Some(Finding::warn("repositories", found, "Delete them, or run: surehook repo restore --all --from BACKUP"))
+}
+
+fn unserved(UnservedStorage { storage_id, node, example, repositories }: UnservedStorage) -> Problem {
+    let size = count(repositories, "repository", "repositories");
+    let details = format!("no server is known to host {example}, which is in a data directory with {size} on {node}");
+    Problem::new(Kind::StorageUnserved, storage_id, node, details)
+}
+
+/// One cause often affects many repositories of a forge, so a watch has one alert.
+fn skipped(watch: &Watch) -> Option<Problem> {
+    let skipped = &watch.status.skipped;
+    let named = skipped.iter().take(SKIPPED_NAMED_MAX);
+    let mut lines = Vec::from_iter(named.map(|(path, reason)| format!("{path} sends no webhooks: {reason}")));
+    if skipped.len() > lines.len() {
+        lines.push(format!("and {} more", skipped.len() - lines.len()));
+    }
+    let name = shell_quote(&watch.path);
+    (!lines.is_empty()).then(|| Problem::new(Kind::WatchSkipped, watch.watch_id, name, lines.join("; ")))
+}

@@ -1,0 +1,12 @@
+//! Checks the master key and the encrypted secrets.
+
+use surehook_core::model::problem::{Kind, Problem};
+
+use super::Finding;
+use crate::{App, AppError, encryption};
+
+pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+    let status = encryption::status(app).await?;
+    let warnings = status.warnings.iter().map(|found| Problem::new(Kind::SecretsExposed, found, "", found));
+    Ok(std::iter::once(Finding::ok("secrets", status.value.summary())).chain(warnings.map(Finding::problem)).collect())
+}

@@ -1,0 +1,54 @@
+//! Protects the credentials in endpoint settings from masked write-backs, and keeps them out of the audit log.
+
+use serde_json::{Value, json};
+use surehook_capture::routing::Routing;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use url::Url;
+
+use super::EndpointPatch;
+use crate::mask::{HIDDEN, Mask};
+use crate::{App, AppError};
+
+impl EndpointPatch {
+    /// Makes a URL or header value that is written back as it was displayed keep its stored value.
+    pub(super) async fn keep_displayed_values(&mut self, app: &App, stored: &StoredEndpoint) -> Result<(), AppError> {
+        for (name, value) in self.headers.iter_mut().flatten().filter(|(_, value)| *value == HIDDEN) {
+            if let Some((_, real)) = stored.settings.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))
+            {
+                value.clone_from(real);
+            }
+        }
+        let Some(url) = self.url.as_ref().filter(|url| !self.replace_url || url.contains(HIDDEN)) else {
+            return Ok(());
+        };
+        let routing = Routing::load(&app.database.session().await?, stored.endpoint_id).await?;
+        let with_template =
+            routing.template.path.map(|path| format!("{}{path}", stored.settings.url.trim_end_matches('/')));
+        if with_template.iter().chain([&stored.settings.url]).any(|real| url == real || *url == Mask::Hide.url(real)) {
+            self.url = None;
+        }
+        Ok(())
+    }
+
+    pub(super) fn reject_masked_values(&self) -> Result<(), AppError> {
+        let header_values = self.headers.iter().flatten().map(|(_, value)| value);
+        let mut values = header_values.chain(&self.secret).chain(&self.secret_next);
+        if values.any(|value| value == HIDDEN) || self.url.as_ref().is_some_and(|url| url.contains(HIDDEN)) {
+            return Err(AppError::invalid(format!("The URL, a header or a secret contains the mask {HIDDEN}."))
+                .hint("Enter the real value, or omit the setting to keep it."));
+        }
+        Ok(())
+    }
+
+    /// The names of the settings that are given, and the host that will receive the webhooks.
+    pub(super) fn audit_details(&self) -> Value {
+        let (given, omitted) = (json!(Self { replace_url: false, ..self.clone() }), json!(Self::default()));
+        let given = given.as_object().into_iter().flatten().filter(|(name, value)| omitted[name] != **value);
+        let url = self.url.as_deref().and_then(|url| Url::parse(url).ok());
+        json!({
+            "settings": given.map(|(name, _)| name).collect::<Vec<_>>(),
+            "host": url.as_ref().and_then(Url::host_str),
+            "repository": self.repository.clone().or_else(|| self.repositories.as_ref().map(|names| names.join(", "))),
+        })
+    }
+}

@@ -1,0 +1,157 @@
+//! Endpoints. Every use case accepts a name or an id; a removed endpoint is found only by its id.
+
+pub mod backfill;
+mod credentials;
+mod patch;
+mod preview;
+pub mod probe;
+mod read;
+mod record;
+mod save;
+mod scopes;
+mod status;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::routing::Routing;
+use surehook_capture::routing::configure::ConfigureError;
+use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
+use utoipa::ToSchema;
+
+pub use self::patch::EndpointPatch;
+pub(super) use self::preview::preview;
+pub use self::read::{EndpointDetail, EndpointView, list, list_of, show};
+pub use self::record::{EndpointRecord, OptionsView};
+pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
+pub use self::status::{ConcurrencyView, EndpointHealth};
+use super::mask::HIDDEN;
+use super::wording::count;
+use super::{App, AppError};
+
+pub const DEFAULT_PAUSE_REASON: &str = "paused by an operator";
+
+/// The result of removing an endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RemovedEndpoint {
+    #[serde(flatten)]
+    pub record: EndpointRecord,
+    /// Pending deliveries that were cancelled.
+    pub cancelled: i64,
+}
+
+/// The result of retrying an endpoint's deliveries.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RetriedEndpoint {
+    pub name: String,
+    /// Deliveries that were waiting for a retry or blocking their queue, and are due now. Those behind them follow.
+    pub retried: u64,
+    /// All pending deliveries.
+    pub pending: i64,
+}
+
+impl RetriedEndpoint {
+    pub fn message(&self) -> String {
+        let (name, pending) = (&self.name, count(self.pending, "pending delivery", "pending deliveries"));
+        match self.pending {
+            0 => format!("Endpoint {name} has no pending deliveries. Dead letters are sent only by a replay."),
+            _ => format!("Retrying {pending} of endpoint {name} now."),
+        }
+    }
+}
+
+/// Retries all waiting deliveries now, including dead letters that block them. Idempotent.
+pub async fn retry(app: &App, name: &str) -> Result<RetriedEndpoint, AppError> {
+    let endpoint = find(app, name).await?;
+    if let Some(notice) = paused_notice(&endpoint) {
+        return Err(AppError::conflict(notice));
+    }
+    let pending = show(app, name).await?.endpoint.pending;
+    let change = surehook_outbox::internal::retry_endpoint(&app.database, endpoint.endpoint_id);
+    let retried = app.audited("endpoint.retry", &endpoint.name, json!({}), change).await?;
+    app.wake_workers().await;
+    Ok(RetriedEndpoint { name: endpoint.name, retried, pending })
+}
+
+/// Holds an endpoint's deliveries until it is resumed. Idempotent.
+pub async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord, AppError> {
+    let target = find(app, name).await?.name;
+    let details = json!({ "reason": reason });
+    Ok(app
+        .audited("endpoint.pause", target, details, endpoints::set_paused(&app.database, name, Some(reason)))
+        .await?
+        .into())
+}
+
+/// Resumes delivery. Idempotent.
+pub async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
+    let StoredEndpoint { endpoint_id, name: target, settings, .. } = find(app, name).await?;
+    let template = Routing::load(&app.database.session().await?, endpoint_id).await?.template;
+    if settings.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
+        return Err(AppError::conflict(format!("The URL of endpoint {target} was discarded by a key reset."))
+            .hint("Set its URL and secret again, then resume it."));
+    }
+    let endpoint =
+        app.audited("endpoint.resume", target, json!({}), endpoints::set_paused(&app.database, name, None)).await?;
+    app.wake_workers().await;
+    Ok(endpoint.into())
+}
+
+/// Removes an endpoint and cancels its pending deliveries. Its history and dead letters are kept.
+pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
+    let target = find(app, name).await?.name;
+    let (endpoint, cancelled) =
+        app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
+    Ok(RemovedEndpoint { record: endpoint.into(), cancelled })
+}
+
+/// Finds an endpoint, or suggests a similar name to an administrator.
+pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+    let found = endpoints::find(&app.database.session().await?, name).await;
+    match found {
+        Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
+            let names: Vec<_> =
+                endpoints::list(&app.database, false).await?.into_iter().map(|found| found.name).collect();
+            Err(AppError::unknown_name("endpoint", name, &names, "surehook endpoint list"))
+        }
+        found => Ok(found?),
+    }
+}
+
+fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
+    (*state == EndpointState::Paused)
+        .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
+}
+
+impl From<EndpointError> for AppError {
+    fn from(error: EndpointError) -> Self {
+        match error {
+            EndpointError::Database(error) => error.into(),
+            EndpointError::Invalid(error) => Self::invalid(format!("Cannot save the endpoint: {error}."))
+                .hint("Correct that setting. For all options: surehook endpoint add --help"),
+            EndpointError::NameTaken(name) => Self::conflict(format!("An endpoint named {name} already exists."))
+                .hint(format!("Choose another name, or inspect it with: surehook endpoint show {name}")),
+            EndpointError::NotFound(name) => {
+                Self::not_found(format!("There is no endpoint {name}.")).hint("List them with: surehook endpoint list")
+            }
+        }
+    }
+}
+
+impl From<ConfigureError> for AppError {
+    fn from(error: ConfigureError) -> Self {
+        let problem = error.to_string();
+        let advice = match error {
+            ConfigureError::Database(error) => return error.into(),
+            ConfigureError::UnknownEventType { known, .. } => &format!("Choose from: {}.", known.join(", ")),
+            ConfigureError::FilterWithoutPushes => "Remove --branch, --tag, --ref, --path and --skip-ci.",
+            ConfigureError::TemplateInOtherFormat(_) => "Add an endpoint with --format template.",
+            ConfigureError::TemplateMissing => "Give --template or --template-file, or use {{ variables }} in --url.",
+            ConfigureError::InvalidTemplate(_) => {
+                "See docs/guides/templates.md for the variables. A body that is not JSON needs --content-type."
+            }
+        };
+        Self::invalid(problem).hint(advice)
+    }
+}

@@ -1,0 +1,251 @@
+//! A request to change an endpoint, and its conversion to the outbox's change and to routing settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::SignedDuration;
+use serde::{Deserialize, Serialize};
+use surehook_capture::payload::formats::template;
+use surehook_capture::routing::Routing;
+use surehook_capture::routing::configure::{self, ConfigureError};
+use surehook_core::model::build::ContextGlob;
+use surehook_core::model::filter::{Pattern, PushFilter};
+use surehook_outbox::internal::endpoints::{CertificateSummary, NewClientIdentity, SettingsChange, endpoint_options};
+use utoipa::ToSchema;
+
+use crate::{App, AppError, time};
+
+/// Per filter. Each pattern is compiled to a regular expression.
+const PATTERNS_MAX: usize = 256;
+/// How far the clock of a certificate's issuer may be ahead.
+const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
+
+macro_rules! define_patch {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        /// Endpoint settings. An omitted one keeps its value, or its default in a new endpoint. Lists replace the stored list.
+        #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+        #[serde(default, deny_unknown_fields)]
+        #[schema(as = EndpointSettings)]
+        pub struct EndpointPatch {
+            /// The URL that webhooks are sent to. Its path and query may be a template.
+            pub url: Option<String>,
+            /// Applies `url` even if it equals the displayed URL, which drops the stored userinfo and path template.
+            pub replace_url: bool,
+            /// A repository name, `GROUP/*`, a glob or `*`. Replaces every scope.
+            pub repository: Option<String>,
+            /// Several such scopes, instead of `repository`. An event that matches more than one is delivered once.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            pub repositories: Option<Vec<String>>,
+            /// Names that are stored as they are, instead of being rejected, if no repository has them.
+            #[serde(skip)]
+            pub optional_repositories: BTreeSet<String>,
+            /// An application's aggregate to subscribe to instead of a repository.
+            pub aggregate_id: Option<String>,
+            /// An empty list selects every type.
+            pub event_types: Option<Vec<String>>,
+            /// Custom request headers.
+            pub headers: Option<BTreeMap<String, String>>,
+            /// Replaces the signing secret and cancels a rotation.
+            pub secret: Option<String>,
+            /// Starts a rotation: requests are also signed with this secret.
+            pub secret_next: Option<String>,
+            /// Makes the second secret the only one.
+            pub end_rotation: bool,
+            /// The only private addresses or CIDR ranges that it may resolve to. Turns `allow_private` off.
+            pub allowed_ranges: Option<Vec<String>>,
+            /// Restores the default timeout, which grows when the receiver is slow.
+            pub adaptive_timeout: bool,
+            /// PEM certificates to trust in addition to the system roots.
+            pub ca_certificates: Option<String>,
+            /// Removes the stored certificates.
+            pub clear_ca_certificates: bool,
+            /// A PEM certificate to present to the receiver, followed by its intermediates.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            pub client_certificate: Option<String>,
+            /// Its PEM private key, which is never returned. Defaults to the key in `client_certificate`, then to the stored key.
+            #[serde(skip_serializing_if = "Option::is_none")]
+            pub client_key: Option<String>,
+            /// Removes the client certificate and its key.
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            pub clear_client_certificate: bool,
+            /// Removes the body template and its content type before new ones are applied.
+            #[serde(skip)]
+            pub clear_templates: bool,
+            /// Removes all filters before the following ones are applied.
+            pub clear_filters: bool,
+            /// Globs for branch names. A leading `!` excludes.
+            pub branches: Option<Vec<String>>,
+            /// Globs for tag names.
+            pub tags: Option<Vec<String>>,
+            /// Globs for full ref names.
+            pub refs: Option<Vec<String>>,
+            /// Globs for changed files or directories.
+            pub paths: Option<Vec<String>>,
+            /// Whether to drop pushes that ask to skip CI.
+            pub skip_ci: Option<bool>,
+            /// A Jinja template for the request body.
+            pub body_template: Option<String>,
+            /// The media type of the rendered body.
+            pub content_type: Option<String>,
+            $(
+                $(#[$doc])*
+                // An older server rejects a field that it does not know, even if it is null.
+                #[serde(skip_serializing_if = "Option::is_none")]
+                pub $name: Option<$input>,
+            )*
+        }
+
+        impl EndpointPatch {
+            fn option_changes(&self) -> SettingsChange {
+                SettingsChange { $($name: Clone::clone(&self.$name),)* ..SettingsChange::default() }
+            }
+        }
+    };
+}
+endpoint_options!(define_patch);
+
+impl EndpointPatch {
+    /// The change to the row of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
+    pub(super) async fn change(&self, app: &App, format: &str) -> Result<SettingsChange, AppError> {
+        self.check_exclusions()?;
+        self.reject_masked_values()?;
+        if let Some(Err(reason)) = self.expect_status.as_deref().map(ContextGlob::parse) {
+            return Err(AppError::invalid(format!("The expected status is not a valid glob: {reason}."))
+                .hint("For example: ci/* or {lint,test}"));
+        }
+        let event_types = self.event_types.clone().map(|types| (!types.is_empty()).then_some(types));
+        let sets_secret = self.secret.is_some() || self.secret_next.is_some();
+        Ok(SettingsChange {
+            url: self.split_url()?.map(|(url, _)| url.to_owned()),
+            scopes: self.scopes(app).await?,
+            client_identity: self.client_identity(app).await?,
+            event_types: event_types.map(|types| configure::event_types(format, types)).transpose()?,
+            headers: self.headers.clone(),
+            secret: self.secret.clone().map(Into::into),
+            secret_next: sets_secret.then(|| self.secret_next.clone().map(Into::into)),
+            ca_certificates: self.ca_certificates.clone().map(Some).or(self.clear_ca_certificates.then_some(None)),
+            // Each of these replaces the other, which would otherwise look like a restriction or defeat it.
+            allow_private: self.allow_private.or(self.has_ranges().then_some(false)),
+            allowed_ranges: self.allowed_ranges.clone().or((self.allow_private == Some(true)).then(Vec::new)),
+            reset_timeout: self.adaptive_timeout,
+            ..self.option_changes()
+        })
+    }
+
+    /// Applies the filter and template settings to the stored ones.
+    pub(super) fn routing(&self, stored: Routing) -> Result<Routing, AppError> {
+        let Routing { mut filter, mut template, error } = stored.clone();
+        if self.clear_filters {
+            filter = PushFilter::default();
+        }
+        replace_patterns(&mut filter.refs.branches, self.branches.as_deref(), Pattern::branch)?;
+        replace_patterns(&mut filter.refs.tags, self.tags.as_deref(), Pattern::tag)?;
+        replace_patterns(&mut filter.refs.refs, self.refs.as_deref(), Pattern::full_ref)?;
+        replace_patterns(&mut filter.paths, self.paths.as_deref(), Pattern::path)?;
+        filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
+        if self.clear_templates {
+            (template.body, template.content_type) = (None, None);
+        }
+        template.path = self.split_url()?.map_or(template.path, |(_, path)| path);
+        template.body = self.body_template.clone().or(template.body);
+        template.content_type = self.content_type.clone().or(template.content_type);
+        // Any other change would replace an unreadable filter with one that passes every ref.
+        let repairs = self.clear_filters
+            || !filter.refs.branches.is_empty()
+            || !filter.refs.tags.is_empty()
+            || !filter.refs.refs.is_empty();
+        match error.filter(|_| !repairs) {
+            Some(error) if template != stored.template || !filter.options().is_empty() => {
+                Err(AppError::conflict(format!("Cannot change a part of the endpoint's filter or templates: {error}."))
+                    .hint("Also select its refs, with --branch, --tag or --ref, or pass --no-filters."))
+            }
+            error => Ok(Routing { filter, template, error }),
+        }
+    }
+
+    fn has_ranges(&self) -> bool {
+        self.allowed_ranges.as_ref().is_some_and(|ranges| !ranges.is_empty())
+    }
+
+    fn check_exclusions(&self) -> Result<(), AppError> {
+        let exclusions = [
+            (self.allow_private == Some(true) && self.has_ranges(), "allow_private and allowed_ranges"),
+            (self.repository.is_some() && self.aggregate_id.is_some(), "repository and aggregate_id"),
+            (self.repositories.is_some() && self.repository.is_some(), "repositories and repository"),
+            (self.repositories.is_some() && self.aggregate_id.is_some(), "repositories and aggregate_id"),
+            (
+                self.clear_client_certificate && self.client_certificate.is_some(),
+                "clear_client_certificate and client_certificate",
+            ),
+            (self.end_rotation && (self.secret.is_some() || self.secret_next.is_some()), "end_rotation and a secret"),
+            (self.adaptive_timeout && self.timeout_ms.is_some(), "adaptive_timeout and timeout_ms"),
+            (self.clear_ca_certificates && self.ca_certificates.is_some(), "clear_ca_certificates and ca_certificates"),
+        ];
+        match exclusions.into_iter().find(|(has_both, _)| *has_both) {
+            Some((_, names)) => Err(AppError::invalid(format!("Cannot combine {names}.")).hint("Omit one of them.")),
+            None => Ok(()),
+        }
+    }
+
+    /// The fixed part of the URL, and the template of its path if it has one.
+    fn split_url(&self) -> Result<Option<(&str, Option<String>)>, ConfigureError> {
+        self.url
+            .as_deref()
+            .map(|url| template::split_url(url.trim()))
+            .transpose()
+            .map_err(ConfigureError::InvalidTemplate)
+    }
+
+    /// Checks the dates of a new certificate. The outbox checks the rest.
+    async fn client_identity(&self, app: &App) -> Result<Option<Option<NewClientIdentity>>, AppError> {
+        let Some(certificate) = self.client_certificate.clone() else {
+            if self.client_key.is_some() {
+                return Err(AppError::invalid("A client key needs its certificate.").hint("Pass both together."));
+            }
+            return Ok(self.clear_client_certificate.then_some(None));
+        };
+        let now = time::now(app).await?;
+        let problem = match CertificateSummary::of(&certificate) {
+            Some(chain) if chain.expires_at < now => format!("expired at {}", chain.expires_at),
+            Some(chain) if chain.valid_from > now + CLOCK_SKEW_MAX => {
+                format!("is not valid until {}", chain.valid_from)
+            }
+            _ => {
+                return Ok(Some(Some(NewClientIdentity { certificate, key: self.client_key.clone().map(Into::into) })));
+            }
+        };
+        Err(AppError::invalid(format!("The client certificate or one of its issuers {problem}."))
+            .hint("Use a certificate that is valid now."))
+    }
+}
+
+fn replace_patterns(
+    stored: &mut Vec<Pattern>,
+    globs: Option<&[String]>,
+    parse: fn(&str) -> Result<Pattern, String>,
+) -> Result<(), AppError> {
+    let parse =
+        |glob: &String| parse(glob).map_err(|reason| AppError::invalid(format!("Invalid glob {glob:?}: {reason}.")));
+    if let Some(globs) = globs {
+        if globs.len() > PATTERNS_MAX {
+            return Err(AppError::invalid(format!("A filter can have at most {PATTERNS_MAX} patterns."))
+                .hint("Combine some with * or {a,b}."));
+        }
+        *stored = globs.iter().map(parse).collect::<Result<_, _>>()?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn requests_are_validated_without_the_command_line() {
+        let settings = |value| from_value::<EndpointPatch>(value).unwrap();
+        assert!(from_value::<EndpointPatch>(json!({ "branch": ["main"] })).is_err());
+        assert!(settings(json!({ "repository": "a", "aggregate_id": "b" })).check_exclusions().is_err());
+        assert!(settings(json!({ "branches": ["^main$"] })).routing(Routing::default()).is_err());
+    }
+}

@@ -1,0 +1,24 @@
+//! Validates a new endpoint without keeping it.
+
+use surehook_capture::routing::{Routing, configure};
+use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
+
+use super::CreateEndpoint;
+use crate::{App, AppError};
+
+/// The endpoint as [`super::create`] would store it, with its routing and warnings.
+pub(crate) async fn preview(
+    app: &App,
+    request: &CreateEndpoint,
+) -> Result<(StoredEndpoint, Routing, Vec<String>), AppError> {
+    let routing = request.settings.routing(Routing::default())?;
+    let format = request.format(&routing)?;
+    let change = request.change(app, format).await?;
+    // A transaction that is rolled back applies every check, including the table's constraints.
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
+    let warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    transaction.rollback().await?;
+    Ok((endpoint, routing, warnings))
+}

@@ -1,0 +1,224 @@
+//! Sends test webhooks through the workers' sender, without recording or retrying them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::routing::preview;
+use surehook_outbox::Database;
+use surehook_outbox::http::{Exchange, Sender};
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::delivery::Delivery;
+use surehook_outbox::model::routing::{Decision, Webhook};
+use surehook_outbox::store::claim::target_of;
+use surehook_outbox::store::operate::{database_time, show_event};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{find, paused_notice};
+use crate::mask::Mask;
+use crate::{App, AppError};
+
+/// How many of an endpoint's newest events are searched for one that passes its filters.
+const SEARCHED_MAX: i64 = 1_000;
+
+/// The content of a test.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TestSubject {
+    /// A ping, or a sample push in formats that have none.
+    Ping,
+    /// The newest event that passes the endpoint's filters.
+    Latest,
+    Event(Uuid),
+}
+
+/// The result of a test.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TestReport {
+    /// Null for a ping.
+    pub(crate) event_id: Option<Uuid>,
+    /// Whether every request was accepted.
+    pub accepted: bool,
+    /// One event can be several webhooks, such as `create` and `push`.
+    pub attempts: Vec<TestAttempt>,
+    /// The lowercase names of the endpoint's custom headers, whose values may be credentials.
+    pub(crate) custom_headers: Vec<String>,
+    /// How to fix the first failure.
+    pub hint: Option<String>,
+    /// Present if real deliveries wait for the endpoint to be resumed.
+    pub paused_notice: Option<String>,
+}
+
+/// One request and its response.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TestAttempt {
+    pub accepted: bool,
+    pub error: Option<String>,
+    pub duration_ms: u64,
+    /// Null if the request could not be built.
+    pub request: Option<TestRequest>,
+    /// Null if no response arrived.
+    pub response: Option<TestResponse>,
+}
+
+/// A request as it was sent. Authentication headers are always redacted.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TestRequest {
+    pub url: String,
+    pub headers: Vec<(String, String)>,
+    pub body: String,
+}
+
+/// The receiver's response.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TestResponse {
+    pub status_code: u16,
+    pub headers: Vec<(String, String)>,
+    pub body: String,
+    /// Whether the body is incomplete.
+    pub truncated: bool,
+}
+
+impl TestReport {
+    /// Hides the credentials in URLs and custom headers.
+    pub fn masked(mut self, mask: Mask) -> Self {
+        for attempt in &mut self.attempts {
+            attempt.error = attempt.error.as_deref().map(|error| mask.text(error));
+            if let Some(request) = &mut attempt.request {
+                request.url = mask.url(&request.url);
+                request.body = mask_ping(&request.body, mask);
+                for (name, value) in request.headers.iter_mut().filter(|(name, _)| self.custom_headers.contains(name)) {
+                    *value = mask.header(name, value).to_owned();
+                }
+            }
+            let Some(response) = &mut attempt.response else { continue };
+            response.body = mask.text(&response.body);
+            for (name, value) in &mut response.headers {
+                *value = if name == "location" { mask.url(value) } else { mask.text(value) };
+            }
+        }
+        self
+    }
+}
+
+/// Renders the subject for the endpoint and sends each resulting webhook once. A rejection is a report, not an error.
+pub async fn send(app: &App, name: &str, subject: TestSubject) -> Result<TestReport, AppError> {
+    let endpoint = find(app, name).await?;
+    app.audited("endpoint.test", &endpoint.name, json!({ "subject": subject }), send_to(app, &endpoint, subject)).await
+}
+
+async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<TestReport, AppError> {
+    let (database, name) = (&app.database, &endpoint.name);
+    let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
+    let target = target.filter(|target| target.url.starts_with("http")).ok_or_else(|| {
+        AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))
+            .hint("Only HTTP endpoints can be tested.")
+    })?;
+    let (event_id, webhooks) = render(database, endpoint, subject).await?;
+    let event = match event_id {
+        Some(event_id) => show_event(database, event_id).await?,
+        None => None,
+    };
+    let (event_type, aggregate_id) = event.map(|(event, _)| (event.event_type, event.aggregate_id)).unwrap_or_default();
+    let sender = Sender::new();
+    let mut attempts = Vec::new();
+    for webhook in webhooks {
+        let now = database_time(database).await?;
+        let delivery = Delivery {
+            // A new id, so that the receiver drops neither the test nor the real delivery as a duplicate.
+            delivery_id: Uuid::new_v4(),
+            headers: webhook.headers_json(),
+            webhook_name: webhook.name,
+            replay: false,
+            event_id: event_id.unwrap_or_default(),
+            event_type: event_type.clone(),
+            aggregate_id: aggregate_id.clone(),
+            // The remaining fields do not affect the request.
+            seq: 0,
+            event_created_at: now,
+            aggregate_name: String::new(),
+            body: None,
+        };
+        attempts.push(TestAttempt::from(sender.inspect(&target, &delivery, webhook.body, now.as_second()).await));
+    }
+    let failed = attempts.iter().find(|attempt| !attempt.accepted);
+    Ok(TestReport {
+        event_id,
+        accepted: failed.is_none(),
+        hint: failed.map(|attempt| hint(name, subject, attempt)),
+        attempts,
+        custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
+        paused_notice: paused_notice(endpoint),
+    })
+}
+
+/// GitHub's ping repeats the endpoint's URL. The rest of the body stays as it was sent.
+fn mask_ping(body: &str, mask: Mask) -> String {
+    let ping: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
+    match ping["hook"]["config"]["url"].as_str() {
+        Some(url) => body.replace(&json!(url).to_string(), &json!(mask.url(url)).to_string()),
+        None => body.to_owned(),
+    }
+}
+
+fn hint(name: &str, subject: TestSubject, failed: &TestAttempt) -> String {
+    match (failed.response.as_ref().map(|response| response.status_code), subject) {
+        (None, _) => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
+        (Some(300..=399), _) => "Redirects are not followed. Set the endpoint's URL to the final location.".into(),
+        (Some(401 | 403), _) => "Check that the receiver has the same secret, and any credentials it requires.".into(),
+        (_, TestSubject::Ping) => "Check the URL, secret and format. Some receivers reject pings: try --latest.".into(),
+        _ => "Check the URL, secret and format against the response.".into(),
+    }
+}
+
+async fn render(
+    database: &Database,
+    endpoint: &StoredEndpoint,
+    subject: TestSubject,
+) -> Result<(Option<Uuid>, Vec<Webhook>), AppError> {
+    let only = match subject {
+        TestSubject::Ping => return Ok((None, vec![preview::ping(database, endpoint).await?])),
+        TestSubject::Latest => None,
+        TestSubject::Event(event_id) => Some(event_id),
+    };
+    let mut first_reason = None;
+    for event_id in
+        surehook_outbox::store::operate::list_subscribed_events(database, &endpoint.clone().into(), only, SEARCHED_MAX)
+            .await?
+    {
+        match preview::decide(database, endpoint.endpoint_id, event_id).await? {
+            Some(Decision::Send(webhooks)) => return Ok((Some(event_id), webhooks)),
+            Some(Decision::Skip(reason)) if first_reason.is_none() => first_reason = Some(reason),
+            _ => {}
+        }
+    }
+    let name = &endpoint.name;
+    let problem = match (first_reason, only) {
+        (None, None) => format!("There is no event for endpoint {name} yet."),
+        (None, Some(id)) => format!("Event {id} does not exist, or endpoint {name} does not subscribe to it."),
+        (Some(reason), None) => {
+            format!("No recent event passes the filters of endpoint {name}. The latest is skipped: {reason}.")
+        }
+        (Some(reason), Some(id)) => format!("Endpoint {name} skips event {id}: {reason}."),
+    };
+    Err(AppError::not_found(problem)
+        .hint(format!("Push a matching change, or send a ping with: surehook endpoint test {name}")))
+}
+
+impl From<Exchange> for TestAttempt {
+    fn from(exchange: Exchange) -> Self {
+        let Exchange { request, response_headers, response_truncated, accepted, sent, .. } = exchange;
+        let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();
+        Self {
+            accepted,
+            error: sent.error.filter(|_| !accepted),
+            duration_ms: sent.duration.as_millis().try_into().unwrap_or(u64::MAX),
+            request: request.map(|sent| TestRequest { url: sent.url, headers: sent.headers, body: text(&sent.body) }),
+            response: sent.status_code.map(|status_code| TestResponse {
+                status_code,
+                headers: response_headers,
+                body: text(&sent.response_body.unwrap_or_default()),
+                truncated: response_truncated,
+            }),
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Lists and shows endpoints.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_capture::payload::formats::Format;
+use surehook_capture::routing::{Routing, configure, warnings};
+use surehook_core::model::alert::ALERT_EVENT;
+use surehook_outbox::internal::endpoints::{self, MULTIPLE, Selector, StoredEndpoint};
+use surehook_outbox::store::Session;
+use surehook_outbox::store::concurrency;
+use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
+use surehook_store::scopes::{self, UnmatchedEndpoint};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::find;
+use super::record::{EndpointRecord, FilterView, TemplateView};
+use super::status::{BacklogView, ConcurrencyView, EndpointHealth};
+use crate::mask::Mask;
+use crate::{App, AppError, alerts, time};
+
+/// An endpoint's settings and health.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EndpointView {
+    #[serde(flatten)]
+    pub record: EndpointRecord,
+    pub filter: FilterView,
+    /// The filter as command-line options; empty if it passes everything.
+    pub filter_options: Vec<String>,
+    /// Whether its format drops other refs, because no filter selects any.
+    pub branches_and_tags_only: bool,
+    pub template: TemplateView,
+    /// The name of the repository with the id `aggregate_id`.
+    pub repository: Option<String>,
+    /// Every scope, as repository names and globs. Empty for alerts and for an application's aggregate.
+    #[serde(default)]
+    pub repositories: Vec<String>,
+    /// Why its scopes match no repository. If only some of them match none, that is one of the `warnings`.
+    pub scope_warning: Option<String>,
+    /// Why its event types may match nothing.
+    pub event_type_warning: Option<String>,
+    pub health: EndpointHealth,
+    /// Pending deliveries.
+    pub pending: i64,
+    /// Dead letters awaiting replay or dismissal.
+    pub dead_letters: i64,
+    /// Why its stored settings are invalid, or else the latest error of a pending delivery or a dead letter.
+    pub last_error: Option<String>,
+    pub last_error_at: Option<Timestamp>,
+    /// The database's time when this was read.
+    pub as_of: Timestamp,
+}
+
+/// An endpoint with the details of its backlog.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EndpointDetail {
+    #[serde(flatten)]
+    pub endpoint: EndpointView,
+    /// One entry per worker that has used the endpoint recently.
+    pub windows: Vec<ConcurrencyView>,
+    pub now: BacklogView,
+    /// Settings that are valid but probably unintended, and steps left for the operator.
+    pub warnings: Vec<String>,
+}
+
+impl EndpointView {
+    /// Hides the credentials in its URL, headers and error.
+    pub fn masked(mut self, mask: Mask) -> Self {
+        self.template.path = self.template.path.map(|path| mask.path_at(&self.record.url, &path));
+        self.record.url = mask.url(&self.record.url);
+        for (name, value) in &mut self.record.headers {
+            *value = mask.header(name, value).to_owned();
+        }
+        self.last_error = self.last_error.map(|error| mask.text(&error));
+        self
+    }
+
+    /// Its [`Self::scopes`] in one line.
+    pub fn scope(&self) -> String {
+        self.scopes().join(", ")
+    }
+
+    /// The repository names, globs or aggregate id that it subscribes to, or `alerts`.
+    pub fn scopes(&self) -> Vec<String> {
+        let scope = match (&self.record.aggregate_id, &self.record.aggregate_group) {
+            (Some(id), _) => self.repository.as_ref().unwrap_or(id).clone(),
+            (None, Some(group)) if group == MULTIPLE => return self.repositories.clone(),
+            (None, Some(group)) => format!("{group}/*"),
+            _ if self.record.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT]) => "alerts".into(),
+            _ => "*".into(),
+        };
+        vec![scope]
+    }
+}
+
+/// Lists endpoints by name, with removed ones last.
+pub async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>, AppError> {
+    views(app, endpoints::list(&app.database, include_removed).await?).await
+}
+
+/// The first `limit` endpoints whose scopes include a repository, and the number of all of them.
+pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
+    let session = app.database.session().await?;
+    let (ids, mut found) = (surehook_store::routes::endpoints_of(&session, repository_id).await?, Vec::new());
+    for id in ids.iter().take(limit) {
+        found.push(endpoints::find(&session, &id.to_string()).await?);
+    }
+    drop(session);
+    Ok((views(app, found).await?, ids.len()))
+}
+
+async fn views(app: &App, endpoints: Vec<StoredEndpoint>) -> Result<Vec<EndpointView>, AppError> {
+    let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
+    let backlogs = backlogs(&app.database, &ids).await?;
+    let reader = Reader::new(app, &endpoints).await?;
+    let routings = Routing::load_many(&reader.session, &ids).await?;
+    let mut views = Vec::with_capacity(ids.len());
+    for ((endpoint, backlog), routing) in endpoints.into_iter().zip(backlogs).zip(routings) {
+        views.push(reader.view(endpoint, routing, &backlog).await?);
+    }
+    Ok(views)
+}
+
+/// Shows the endpoint with this name or id.
+pub async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppError> {
+    detail(app, find(app, name).await?).await
+}
+
+pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
+    let id = endpoint.endpoint_id;
+    let alerts = alerts::open_for(app, &id.to_string()).await?;
+    let reader = Reader::new(app, std::slice::from_ref(&endpoint)).await?;
+    let session = &reader.session;
+    let backlog = endpoint_backlog(session, id).await?;
+    let routing = Routing::load(session, id).await?;
+    let windows = concurrency::of_endpoint(session, id).await?;
+    let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
+    let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
+    let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
+    let patterns = routing.filter.warnings();
+    let endpoint = reader.view(endpoint, routing, &backlog).await?;
+    let unmatched = reader.unmatched.get(&id).into_iter().flatten().map(ToString::to_string);
+    let others = [endpoint.event_type_warning.clone(), review_refs, unrouted].into_iter().flatten();
+    Ok(EndpointDetail {
+        endpoint,
+        windows: windows.into_iter().map(Into::into).collect(),
+        now: BacklogView::new(backlog, alerts),
+        warnings: invalid.into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
+    })
+}
+
+/// Builds views from data that is read once for all endpoints.
+struct Reader {
+    /// The name of each repository that a scope has the id of, and whether it still exists.
+    repositories: HashMap<String, (String, bool)>,
+    unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>>,
+    now: Timestamp,
+    session: Session,
+}
+
+impl Reader {
+    async fn new(app: &App, endpoints: &[StoredEndpoint]) -> Result<Self, AppError> {
+        let now = time::now(app).await?;
+        // Taken last: holding one connection while waiting for another can exhaust the pool.
+        let session = app.database.session().await?;
+        let mut unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>> = HashMap::new();
+        for scope in scopes::unmatched(&session, endpoints).await? {
+            unmatched.entry(scope.endpoint_id).or_default().push(scope);
+        }
+        Ok(Self { repositories: scopes::repository_names(&session, endpoints).await?, unmatched, now, session })
+    }
+
+    fn scope_names(&self, endpoint: &StoredEndpoint) -> Vec<String> {
+        let name = |scope: &Selector| match scope {
+            Selector::Aggregate(id) => self.repositories.get(id).map(|(name, _)| name.clone()),
+            Selector::Pattern(glob) if glob == "*" && configure::is_for_alerts(endpoint) => None,
+            Selector::Pattern(glob) => Some(glob.clone()),
+        };
+        endpoint.settings.scopes.iter().filter_map(name).collect()
+    }
+
+    async fn view(
+        &self,
+        endpoint: StoredEndpoint,
+        routing: Routing,
+        backlog: &Backlog,
+    ) -> Result<EndpointView, AppError> {
+        let repository = endpoint.settings.aggregate_id.as_ref().and_then(|id| self.repositories.get(id));
+        let mut unmatched = self.unmatched.get(&endpoint.endpoint_id).into_iter().flatten();
+        let (last_error_at, last_error) = backlog.latest_error().unzip();
+        let health = match EndpointHealth::of(&endpoint, backlog, self.now) {
+            health @ (EndpointHealth::Removed | EndpointHealth::Paused | EndpointHealth::Blocked) => health,
+            _ if routing.error.is_some() => EndpointHealth::Failing,
+            health => health,
+        };
+        Ok(EndpointView {
+            filter: FilterView::from(&routing.filter),
+            filter_options: routing.filter.options(),
+            branches_and_tags_only: Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
+                && !routing.filter.refs.has_inclusions()
+                && !configure::is_for_alerts(&endpoint),
+            template: routing.template.into(),
+            repository: repository.filter(|(_, exists)| *exists).map(|(name, _)| name.clone()),
+            repositories: self.scope_names(&endpoint),
+            scope_warning: unmatched.find(|scope| !scope.has_other_matches).map(|scope| scope.problem.clone()),
+            event_type_warning: warnings::event_type_warning(&self.session, &endpoint).await?,
+            health,
+            pending: backlog.pending,
+            dead_letters: backlog.dead_letters,
+            last_error: routing.error.or(last_error.map(Into::into)),
+            last_error_at,
+            as_of: self.now,
+            record: endpoint.into(),
+        })
+    }
+}

@@ -1,0 +1,178 @@
+//! Views of an endpoint's stored settings. Signing secrets are never included.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_capture::payload::formats::template::Template;
+use surehook_core::model::filter::{Pattern, PushFilter};
+use surehook_outbox::internal::endpoints::{CertificateSummary, Settings, StoredEndpoint, endpoint_options};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+/// An endpoint's identity, state and settings.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EndpointRecord {
+    pub endpoint_id: Uuid,
+    pub name: String,
+    /// The URL without its userinfo.
+    pub url: String,
+    /// The id of the one repository or aggregate that it subscribes to.
+    pub aggregate_id: Option<String>,
+    /// The group that it subscribes to. If this and `aggregate_id` are null, it subscribes to all. It is
+    /// `(multiple)` if only `repositories` can describe the scopes.
+    pub aggregate_group: Option<String>,
+    /// Null means every type except alerts.
+    pub event_types: Option<Vec<String>>,
+    /// The payload format.
+    pub format: String,
+    /// Custom request headers.
+    pub headers: BTreeMap<String, String>,
+    /// Whether requests are signed with two secrets.
+    pub rotating_secret: bool,
+    /// `active`, `paused` or `removed`.
+    pub state: String,
+    /// Why it is paused.
+    pub state_reason: Option<String>,
+    #[serde(flatten)]
+    pub options: OptionsView,
+    pub last_success_at: Option<Timestamp>,
+    pub created_at: Timestamp,
+    pub updated_at: Timestamp,
+}
+
+impl From<StoredEndpoint> for EndpointRecord {
+    fn from(endpoint: StoredEndpoint) -> Self {
+        let settings = endpoint.settings;
+        Self {
+            options: OptionsView::new(&settings, endpoint.current_timeout_ms),
+            endpoint_id: endpoint.endpoint_id,
+            name: endpoint.name,
+            url: settings.url,
+            aggregate_id: settings.aggregate_id,
+            aggregate_group: settings.aggregate_group,
+            event_types: settings.event_types,
+            format: endpoint.format,
+            headers: settings.headers,
+            rotating_secret: settings.secret_next.is_some(),
+            state: endpoint.state.to_string(),
+            state_reason: endpoint.state_reason,
+            last_success_at: endpoint.last_success_at,
+            created_at: endpoint.created_at,
+            updated_at: endpoint.updated_at,
+        }
+    }
+}
+
+macro_rules! define_view {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        /// Limits, and options that adapt delivery to a receiver.
+        #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+        pub struct OptionsView {
+            // The defaults let `--server` read the response of an older server.
+            $($(#[$doc])* #[serde(default)] #[schema(required = true)] pub $name: $stored,)*
+            /// The certificates that are trusted in addition to the system roots.
+            #[serde(default)] #[schema(required = true)]
+            pub ca_subjects: Vec<String>,
+            /// The certificate that is presented to the receiver.
+            #[serde(default)]
+            pub client_certificate: Option<ClientCertificateView>,
+            /// Private networks that the URL may resolve to without `allow_private`.
+            #[serde(default)] #[schema(required = true)]
+            pub allowed_ranges: Vec<String>,
+            /// Whether the URL was given with credentials.
+            #[serde(default)] #[schema(required = true)]
+            pub basic_auth: bool,
+            /// Whether the timeout grows when the receiver is slow.
+            #[serde(default)] #[schema(required = true)]
+            pub adaptive_timeout: bool,
+            /// The timeout of the next attempt.
+            #[serde(default)] #[schema(required = true)]
+            pub current_timeout_ms: i32,
+        }
+
+        impl OptionsView {
+            fn new(settings: &Settings, current_timeout_ms: i32) -> Self {
+                Self {
+                    $($name: Clone::clone(&settings.$name),)*
+                    ca_subjects: settings.ca_subjects(),
+                    client_certificate: ClientCertificateView::of(settings),
+                    allowed_ranges: settings.allowed_ranges.to_strings(),
+                    basic_auth: settings.url_credentials.is_some(),
+                    adaptive_timeout: settings.has_adaptive_timeout(),
+                    current_timeout_ms,
+                }
+            }
+        }
+    };
+}
+endpoint_options!(define_view);
+
+/// A TLS client certificate. Its key is never included.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ClientCertificateView {
+    pub(crate) subject: String,
+    /// When the first certificate of its chain expires.
+    pub(crate) expires_at: Timestamp,
+    /// Its fingerprint, in hexadecimal.
+    pub(crate) sha256: String,
+}
+
+impl ClientCertificateView {
+    fn of(settings: &Settings) -> Option<Self> {
+        let summary = CertificateSummary::of(&settings.client_identity.as_ref()?.certificate)?;
+        Some(Self { subject: summary.subject, expires_at: summary.expires_at, sha256: summary.sha256 })
+    }
+}
+
+impl std::fmt::Display for ClientCertificateView {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}, valid until {}", self.subject, self.expires_at)
+    }
+}
+
+/// The Jinja templates of a request.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TemplateView {
+    /// The path and query of the URL.
+    pub path: Option<String>,
+    /// Null sends the native payload.
+    pub body: Option<String>,
+    /// Null means JSON.
+    pub content_type: Option<String>,
+}
+
+impl From<Template> for TemplateView {
+    fn from(template: Template) -> Self {
+        Self { path: template.path, body: template.body, content_type: template.content_type }
+    }
+}
+
+/// The globs that a push must match. A leading `!` excludes.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct FilterView {
+    pub branches: Vec<String>,
+    pub tags: Vec<String>,
+    /// Full ref names.
+    pub refs: Vec<String>,
+    /// Changed files or directories.
+    pub paths: Vec<String>,
+    /// Whether pushes that ask to skip CI are dropped.
+    pub skip_ci: bool,
+}
+
+impl From<&PushFilter> for FilterView {
+    fn from(filter: &PushFilter) -> Self {
+        Self {
+            branches: globs(&filter.refs.branches),
+            tags: globs(&filter.refs.tags),
+            refs: globs(&filter.refs.refs),
+            paths: globs(&filter.paths),
+            skip_ci: filter.skip_ci,
+        }
+    }
+}
+
+fn globs(patterns: &[Pattern]) -> Vec<String> {
+    patterns.iter().map(Pattern::to_string).collect()
+}

@@ -1,0 +1,274 @@
+//! Creates and updates endpoints, and rotates their secrets.
+
+use secrecy::ExposeSecret as _;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::payload::formats::Format;
+use surehook_capture::payload::formats::template::Template;
+use surehook_capture::routing::{Routing, configure};
+use surehook_core::model::alert::{ALERT_EVENT, PAGERDUTY_URL};
+use surehook_outbox::Transaction;
+use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
+use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange, StoredEndpoint};
+use surehook_outbox::model::endpoint::Scope;
+use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::jobs::Backfill;
+use surehook_outbox::store::undelivered;
+use surehook_store::departures;
+use utoipa::ToSchema;
+
+use super::find;
+use super::patch::EndpointPatch;
+use super::read::{EndpointDetail, detail};
+use crate::jobs::{self, DEFAULT_RATE, StartedJob};
+use crate::time::TimeSpec;
+use crate::wording::count;
+use crate::{App, AppError};
+
+/// A new endpoint.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateEndpoint {
+    /// Up to 100 letters, digits, dots, underscores and hyphens.
+    pub name: String,
+    /// Cannot be changed later. Defaults to `template` if there is a template, and otherwise to `native`.
+    pub format: Option<String>,
+    /// Subscribes to alerts instead of a repository.
+    #[serde(default)]
+    pub alerts: bool,
+    /// First delivers the events recorded since this time.
+    pub backfill_since: Option<TimeSpec>,
+    /// A secret is generated if none is given.
+    pub settings: EndpointPatch,
+}
+
+/// An endpoint that was just created or updated.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct SavedEndpoint {
+    #[serde(flatten)]
+    pub detail: EndpointDetail,
+    /// The generated secret. It cannot be retrieved later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<String>,
+    /// The job that delivers earlier events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<StartedJob>,
+    /// Deliveries that are retried now instead of after their backoff.
+    pub retried: u64,
+}
+
+/// Creates an endpoint, which receives every matching event from then on.
+pub async fn create(app: &App, request: CreateEndpoint) -> Result<SavedEndpoint, AppError> {
+    app.audited("endpoint.create", &request.name, request.settings.audit_details(), insert(app, &request)).await
+}
+
+async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, AppError> {
+    let routing = request.settings.routing(Routing::default())?;
+    let format = request.format(&routing)?;
+    let change = request.change(app, format).await?;
+    let backfill = match request.backfill_since {
+        Some(since) => Some(Backfill { since: since.resolve(app).await?, rate: DEFAULT_RATE }),
+        None => None,
+    };
+
+    // One transaction, so that no event reaches the endpoint without its filter or ahead of its backfill.
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
+    let warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
+    let outdated = if endpoint.settings.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
+    let job = match &backfill {
+        Some(backfill) => Some(create_in(&transaction, &endpoint.clone().into(), backfill, outdated).await?),
+        None => None,
+    };
+    transaction.commit().await?;
+    drop(session);
+
+    let secret = request.settings.secret.is_none().then(|| endpoint.settings.secret.expose_secret().to_owned());
+    let backfill = match job {
+        Some(job) => Some(jobs::started(app, job).await?),
+        None => None,
+    };
+    Ok(SavedEndpoint { secret, backfill, ..saved(app, endpoint, warnings).await? })
+}
+
+/// Changes an endpoint's settings. If the change can fix a failure, waiting deliveries are retried immediately.
+pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Result<SavedEndpoint, AppError> {
+    let stored = find(app, name).await?;
+    settings.keep_displayed_values(app, &stored).await?;
+    // A client may write back a name that a manifest has stored.
+    for scope in &stored.settings.scopes {
+        if let Selector::Pattern(name) = scope {
+            settings.optional_repositories.insert(name.clone());
+        }
+    }
+    app.audited("endpoint.update", stored.name.clone(), settings.audit_details(), apply(app, stored, &settings)).await
+}
+
+async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, format, name, .. } = stored;
+    let change = settings.change(app, &format).await?;
+    let retries = change.affects_attempts() || settings.end_rotation;
+    if format == PAGERDUTY && (change.event_types.is_some() || change.scopes.is_some()) {
+        return Err(AppError::invalid(format!(
+            "Endpoint {name} uses the pagerduty format, which carries only alerts."
+        ))
+        .hint("Add another endpoint for pushes."));
+    }
+
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    let sets_scopes = change.scopes.is_some();
+    let mut endpoint = endpoints::update(&transaction, &endpoint_id.to_string(), change).await?;
+    if sets_scopes {
+        departures::forget(&transaction, endpoint_id).await?;
+    }
+    if settings.end_rotation {
+        endpoint = end_rotation(&transaction, endpoint).await?;
+    }
+    let stored = Routing::load(&transaction, endpoint_id).await?;
+    let was_invalid = stored.error.is_some();
+    let routing = settings.routing(stored)?;
+    let is_repaired = was_invalid && routing.error.is_none();
+    let mut warnings = Vec::new();
+    if routing.error.is_none() {
+        warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    }
+    if is_repaired && !configure::is_for_alerts(&endpoint) {
+        warnings.push(format!(
+            "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"
+        ));
+    }
+    transaction.commit().await?;
+    drop(session);
+
+    let changes_template = Format::parse(&format) == Some(Format::Template)
+        && (is_repaired
+            || settings.clear_templates
+            || settings.url.is_some()
+            || settings.body_template.is_some()
+            || settings.content_type.is_some());
+    if changes_template {
+        warnings.extend(render_undelivered(app, &endpoint).await?);
+    }
+    let mut retried = 0;
+    if retries {
+        retried = undelivered::retry_now(&app.database.session().await?, endpoint_id).await?;
+        app.wake_workers().await;
+    }
+    Ok(SavedEndpoint { retried, ..saved(app, endpoint, warnings).await? })
+}
+
+/// Starts a rotation with a generated secret. Requests are signed with both until an update sets `end_rotation`.
+pub async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint, AppError> {
+    let stored = find(app, name).await?;
+    app.audited("endpoint.rotate_secret", &stored.name, json!({}), add_secret(app, &stored)).await
+}
+
+async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint, AppError> {
+    let (id, name) = (stored.endpoint_id.to_string(), &stored.name);
+    let mut session = app.database.session().await?;
+    let transaction = session.transaction().await?;
+    // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
+    let current = endpoints::update(&transaction, &id, SettingsChange::default()).await?;
+    if current.format == PAGERDUTY {
+        return Err(AppError::invalid("Only PagerDuty can generate a routing key.")
+            .hint(format!("Enter the new key with: surehook endpoint set {name} --secret-file -")));
+    }
+    if current.settings.secret_next.is_some() {
+        return Err(AppError::conflict(format!("Endpoint {name} already has a second secret."))
+            .hint(format!("When the receiver uses it, run: surehook endpoint rotate-secret {name} --finish")));
+    }
+    let secret = surehook_outbox::internal::generate_secret()?.expose_text().to_owned();
+    let change = SettingsChange { secret_next: Some(Some(secret.clone().into())), ..SettingsChange::default() };
+    let endpoint = endpoints::update(&transaction, &id, change).await?;
+    transaction.commit().await?;
+    drop(session);
+    Ok(SavedEndpoint { secret: Some(secret), ..saved(app, endpoint, Vec::new()).await? })
+}
+
+impl CreateEndpoint {
+    pub(super) fn format(&self, routing: &Routing) -> Result<Format, AppError> {
+        let format = match &self.format {
+            Some(name) => Format::parse(name).ok_or_else(|| {
+                AppError::invalid(format!("Invalid format {name:?}."))
+                    .hint(format!("Choose from: {}.", Format::ALL.map(Format::as_str).join(", ")))
+            })?,
+            None if routing.template == Template::default() => Format::Native,
+            None => Format::Template,
+        };
+        let (problem, hint) = match format {
+            Format::Forge(_) if self.alerts => {
+                ("cannot carry alerts", "Use --format native, slack, template or pagerduty.")
+            }
+            Format::PagerDuty if !self.alerts => ("carries only alerts", "Use --alerts instead of --repo."),
+            Format::PagerDuty if self.settings.secret.is_none() => {
+                ("needs a routing key", "Pass the integration's key with --secret-file or SUREHOOK_SECRET.")
+            }
+            _ => return Ok(format),
+        };
+        Err(AppError::invalid(format!("The {} format {problem}.", format.as_str())).hint(hint))
+    }
+
+    pub(super) async fn change(&self, app: &App, format: Format) -> Result<SettingsChange, AppError> {
+        let mut settings = self.settings.change(app, format.as_str()).await?;
+        if self.settings.end_rotation {
+            return Err(AppError::invalid("A new endpoint has no rotation to end.").hint("Omit end_rotation."));
+        }
+        if self.alerts {
+            if settings.scopes.is_some() || settings.event_types.is_some() || self.backfill_since.is_some() {
+                return Err(AppError::invalid("An endpoint for alerts takes no repository, event types or backfill.")
+                    .hint("Add another endpoint for pushes."));
+            }
+            settings.scopes = Some(vec![Scope::All.into()]);
+            settings.event_types = Some(Some(vec![ALERT_EVENT.to_owned()]));
+        }
+        settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
+        settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
+        if settings.url.is_none() {
+            return Err(AppError::invalid("An endpoint needs a URL.").hint("Pass --url, or use --format pagerduty."));
+        }
+        if settings.scopes.is_none() {
+            return Err(
+                AppError::invalid("An endpoint needs a repository.").hint("Name a repository, GROUP/*, a glob or *.")
+            );
+        }
+        Ok(settings)
+    }
+}
+
+async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
+    let mut detail = detail(app, endpoint).await?;
+    detail.warnings.extend(warnings);
+    Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
+}
+
+async fn end_rotation(transaction: &Transaction<'_>, endpoint: StoredEndpoint) -> Result<StoredEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, name, settings, .. } = endpoint;
+    let secret_next = settings.secret_next;
+    if secret_next.is_none() {
+        return Err(AppError::conflict(format!("Endpoint {name} has no second secret."))
+            .hint(format!("Start a rotation with: surehook endpoint rotate-secret {name}")));
+    }
+    let change = SettingsChange { secret: secret_next, secret_next: Some(None), ..SettingsChange::default() };
+    Ok(endpoints::update(transaction, &endpoint_id.to_string(), change).await?)
+}
+
+/// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
+async fn render_undelivered(app: &App, endpoint: &StoredEndpoint) -> Result<Vec<String>, AppError> {
+    let result = configure::render_undelivered(&app.database, endpoint.endpoint_id).await?;
+    let mut warnings = Vec::new();
+    if result.dead_letters > 0 {
+        let letters = count(result.dead_letters, "dead letter was", "dead letters were");
+        warnings.push(format!(
+            "{letters} rendered again but not sent. Run: surehook dlq replay --endpoint {}",
+            endpoint.name
+        ));
+    }
+    if result.failed > 0 {
+        let webhooks = count(result.failed, "undelivered webhook", "undelivered webhooks");
+        warnings.push(format!("{webhooks} could not be rendered with the new template, and did not change."));
+    }
+    Ok(warnings)
+}

@@ -1,0 +1,64 @@
+//! Converts the repository names and globs of a request into an endpoint's scopes.
+
+use surehook_outbox::internal::endpoints::{MULTIPLE, SCOPES_MAX, Selector};
+
+use super::EndpointPatch;
+use crate::{App, AppError, ErrorKind, repositories};
+
+impl EndpointPatch {
+    /// Sets the scopes. One is sent as `repository`, which older servers also accept.
+    pub fn with_repositories(self, mut names: Vec<String>) -> Self {
+        match names.len() {
+            0 | 1 => Self { repository: names.pop(), ..self },
+            _ => Self { repositories: Some(names), ..self },
+        }
+    }
+
+    /// An exact name becomes the repository's id, so that it follows renames.
+    pub(super) async fn scopes(&self, app: &App) -> Result<Option<Vec<Selector>>, AppError> {
+        let names = match (&self.repositories, &self.repository) {
+            (Some(names), _) => names.as_slice(),
+            // A client that knows only `aggregate_group` writes back what it has read.
+            (None, Some(name)) if name.strip_suffix("/*") == Some(MULTIPLE) => return Ok(None),
+            (None, Some(name)) => std::slice::from_ref(name),
+            (None, None) => return Ok(self.aggregate_id.clone().map(|id| vec![Selector::Aggregate(id)])),
+        };
+        if !(1..=SCOPES_MAX).contains(&names.len()) {
+            return Err(AppError::invalid(format!("An endpoint needs 1 to {SCOPES_MAX} scopes."))
+                .hint("A glob such as team/svc-* selects many repositories, and * selects all."));
+        }
+        let mut scopes = Vec::with_capacity(names.len());
+        for name in names {
+            scopes.push(match scope(app, name).await {
+                Err(error) if error.kind == ErrorKind::NotFound && self.optional_repositories.contains(name) => {
+                    Selector::Pattern(name.clone())
+                }
+                scope => scope?,
+            });
+        }
+        Ok(Some(scopes))
+    }
+}
+
+async fn scope(app: &App, name: &str) -> Result<Selector, AppError> {
+    let invalid = |reason: &str| AppError::invalid(format!("{name:?} is not a valid scope: {reason}."));
+    if name.starts_with('!') {
+        return Err(invalid("scopes cannot exclude").hint("List the repositories or globs to include."));
+    }
+    if !Selector::is_glob(name) {
+        return Ok(Selector::Aggregate(repositories::find(app, name).await?.repository_id.to_string()));
+    }
+    if name.split('/').any(str::is_empty) {
+        return Err(invalid("a part of its path is empty").hint("Use a pattern such as team/* or team/svc-*."));
+    }
+    // The group of an application's aggregates can contain any character.
+    let is_group = name.strip_suffix("/*").is_some_and(|group| !Selector::is_glob(group));
+    let is_list = name.contains(char::is_whitespace) || (name.contains([',', '|']) && !name.contains(['{', '[']));
+    if !is_group && (is_list || name.starts_with('^') || name.ends_with('$') || name.contains("/.*")) {
+        return Err(invalid("it must be one glob, not a list or a regular expression")
+            .hint("Repeat --repo, or write a glob such as team/svc-* or {team,web}/*."));
+    }
+    let scope = Selector::Pattern(name.strip_suffix(".git").unwrap_or(name).into());
+    scope.to_json().map_err(|reason| invalid(&reason).hint("Globs can contain *, ?, [a-z] and {a,b}."))?;
+    Ok(scope)
+}

@@ -1,0 +1,122 @@
+//! The health and backlog of an endpoint.
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::concurrency::StoredConcurrency;
+use surehook_outbox::store::monitor::Backlog;
+use utoipa::ToSchema;
+
+use crate::alerts::AlertView;
+
+const DELAYED_AFTER: SignedDuration = SignedDuration::from_mins(1);
+
+/// Whether deliveries are reaching an endpoint. The first value that applies is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum EndpointHealth {
+    Removed,
+    Paused,
+    /// A dead letter blocks a lane until an operator acts.
+    Blocked,
+    /// A delivery is being retried, or nothing has succeeded since the last dead letter.
+    Failing,
+    /// A delivery has been pending for over a minute without an error.
+    Delayed,
+    /// Deliveries succeed, but dead letters remain.
+    Degraded,
+    /// Nothing has been delivered yet.
+    New,
+    Healthy,
+}
+
+impl EndpointHealth {
+    pub(crate) fn of(endpoint: &StoredEndpoint, backlog: &Backlog, now: Timestamp) -> Self {
+        match endpoint.state {
+            EndpointState::Removed => Self::Removed,
+            EndpointState::Paused => Self::Paused,
+            _ if backlog.lanes_blocked > 0 => Self::Blocked,
+            _ if backlog.lanes_failing > 0 || backlog.last_dead_at > endpoint.last_success_at => Self::Failing,
+            _ if backlog.oldest_pending_at.is_some_and(|at| now.duration_since(at) > DELAYED_AFTER) => Self::Delayed,
+            _ if backlog.dead_letters > 0 => Self::Degraded,
+            _ if endpoint.last_success_at.is_none() => Self::New,
+            EndpointState::Active => Self::Healthy,
+        }
+    }
+}
+
+/// An endpoint's undelivered work.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct BacklogView {
+    /// Pending deliveries, plus published events that await fan-out.
+    pub pending: i64,
+    pub oldest_pending_at: Option<Timestamp>,
+    /// Lanes with pending deliveries.
+    pub(crate) lanes_with_work: i64,
+    /// Lanes blocked by a dead letter.
+    pub lanes_blocked: i64,
+    /// Lanes whose first delivery has failed at least once.
+    pub(crate) lanes_failing: i64,
+    /// Lanes in which new events wait for a backfill.
+    pub lanes_held: i64,
+    /// The latest error of a pending delivery.
+    pub(crate) last_error: Option<String>,
+    pub(crate) last_error_at: Option<Timestamp>,
+    /// The earliest scheduled retry.
+    pub next_try_at: Option<Timestamp>,
+    /// Dead letters awaiting replay or dismissal.
+    pub dead_letters: i64,
+    /// Its open alerts.
+    pub alerts: Vec<AlertView>,
+}
+
+impl BacklogView {
+    pub(super) fn new(backlog: Backlog, alerts: Vec<AlertView>) -> Self {
+        Self {
+            pending: backlog.pending,
+            oldest_pending_at: backlog.oldest_pending_at,
+            lanes_with_work: backlog.lanes_with_work,
+            lanes_blocked: backlog.lanes_blocked,
+            lanes_failing: backlog.lanes_failing,
+            lanes_held: backlog.lanes_held,
+            last_error: backlog.last_error,
+            last_error_at: backlog.last_error_at,
+            next_try_at: backlog.next_try_at,
+            dead_letters: backlog.dead_letters,
+            alerts,
+        }
+    }
+}
+
+/// One worker's concurrency limit and circuit breaker for an endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ConcurrencyView {
+    /// The worker's host and process.
+    pub node: String,
+    pub in_flight: i32,
+    pub in_flight_limit: i32,
+    /// Consecutive transient failures.
+    pub silences_in_a_row: i64,
+    /// `closed`, or `open` while only probes are sent.
+    pub(crate) circuit: String,
+    pub opened_at: Option<Timestamp>,
+    pub next_probe_at: Option<Timestamp>,
+    pub(crate) updated_at: Timestamp,
+}
+
+impl From<StoredConcurrency> for ConcurrencyView {
+    fn from(window: StoredConcurrency) -> Self {
+        Self {
+            node: window.node,
+            in_flight: window.in_flight,
+            in_flight_limit: window.in_flight_limit,
+            silences_in_a_row: window.silences_in_a_row,
+            circuit: window.circuit,
+            opened_at: window.opened_at,
+            next_probe_at: window.next_probe_at,
+            updated_at: window.updated_at,
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Lists and shows events.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_capture::routing::explain;
+use surehook_core::model::json::Document;
+use surehook_outbox::store::audience;
+use surehook_outbox::store::history::{self, EventKey, EventSelection};
+use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
+use surehook_store::push_search::{self, PushFilter};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::pushes::{PushSummary, Pushes, parse_commit};
+use super::time::{self, TimeSpec};
+use super::{App, AppError, Page, PageRequest, filters};
+
+/// Selects events. All conditions that are set must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EventQuery {
+    /// A repository name.
+    pub repository: Option<String>,
+    /// An aggregate id, instead of `repository`.
+    pub aggregate_id: Option<String>,
+    /// The id of a pushed commit, or at least its first 7 digits.
+    pub commit: Option<String>,
+    /// A branch, a tag or a full ref name.
+    #[serde(rename = "ref")]
+    pub ref_name: Option<String>,
+    /// The lowest sequence number. Needs `repository`.
+    pub from_sequence: Option<i64>,
+    /// The highest sequence number. Needs `repository`.
+    pub to_sequence: Option<i64>,
+    /// Created at or after this time.
+    pub since: Option<TimeSpec>,
+    /// Created before this time.
+    pub until: Option<TimeSpec>,
+}
+
+row_view! {
+    /// A recorded event.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct EventView from (event: Event, statuses: &HashMap<Uuid, StatusCounts>, push: PushSummary) {
+        pub event_id: Uuid,
+        pub event_type: String,
+        /// The entity that the event is about. For a push, the repository's id.
+        pub aggregate_id: String,
+        /// For a push, the repository's name at the time.
+        pub aggregate_name: String,
+        /// Events with the same key are delivered in order.
+        pub ordering_key: String,
+        pub created_at: Timestamp,
+        pub payload_bytes: i32,
+        /// The number of deliveries, excluding replays.
+        pub deliveries: i64,
+        pub statuses: StatusCounts = statuses.get(&event.event_id).copied().unwrap_or_default(),
+        #[serde(flatten)]
+        pub push: PushSummary = push,
+    }
+}
+
+/// The number of an event's deliveries in each status.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StatusCounts {
+    pub pending: i64,
+    pub published: i64,
+    pub failed: i64,
+    pub skipped: i64,
+    pub cancelled: i64,
+}
+
+impl StatusCounts {
+    async fn load(app: &App, event_ids: &[Uuid]) -> Result<HashMap<Uuid, Self>, AppError> {
+        let mut by_event = HashMap::<Uuid, Self>::new();
+        for (event_id, status, count) in history::count_statuses(&app.database, event_ids).await? {
+            let counts = by_event.entry(event_id).or_default();
+            match status {
+                DeliveryStatus::Pending => counts.pending = count,
+                DeliveryStatus::Published => counts.published = count,
+                DeliveryStatus::Failed => counts.failed = count,
+                DeliveryStatus::Skipped => counts.skipped = count,
+                DeliveryStatus::Cancelled => counts.cancelled = count,
+            }
+        }
+        Ok(by_event)
+    }
+}
+
+/// An event with its payload and its outcome at each endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EventDetail {
+    #[serde(flatten)]
+    pub event: EventView,
+    pub endpoints: Vec<EventOutcome>,
+    /// The payload, or a base64 string if it is not JSON.
+    #[schema(value_type = Value)]
+    pub payload: Document,
+}
+
+/// The outcome of an event at one endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EventOutcome {
+    pub(crate) endpoint_id: Uuid,
+    /// The endpoint's name.
+    pub name: String,
+    pub deliveries: Vec<EventDelivery>,
+    /// Why there is no delivery.
+    pub reason: Option<String>,
+}
+
+row_view! {
+    /// One delivery of an event.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct EventDelivery from (delivery: audience::DeliveryStatus) {
+        pub delivery_id: Uuid,
+        /// The event's name in the endpoint's format.
+        pub webhook_name: String,
+        /// `pending`, `published`, `failed`, `skipped` or `cancelled`.
+        pub status: String,
+    }
+}
+
+/// Lists events, newest first.
+pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+    let (first, last) = (query.from_sequence, query.to_sequence);
+    let filter = PushFilter {
+        commit: query.commit.as_deref().map(parse_commit).transpose()?,
+        ref_name: query.ref_name,
+        sequences: first.or(last).map(|_| first.unwrap_or(0)..=last.unwrap_or(i64::MAX)),
+    };
+    if filter.sequences.is_some() && query.repository.is_none() && query.aggregate_id.is_none() {
+        return Err(AppError::invalid("Sequence numbers apply to one repository.").hint("Give the repository too."));
+    }
+    let mut selection = selection(filters::aggregate_ids(app, query.repository, query.aggregate_id).await?, &page)?;
+    let (since, until) = time::range(app, query.since, query.until).await?;
+    (selection.since, selection.after) = (since, selection.after.or(until.map(|until| (until, Uuid::max()))));
+    let keys = if filter == PushFilter::default() {
+        history::event_keys(&app.database, &selection).await?
+    } else {
+        push_search::keys(&app.database, &filter, &selection).await?
+    };
+    read_page(app, keys, &page).await
+}
+
+pub(super) fn selection(aggregate_ids: Option<Vec<String>>, page: &PageRequest) -> Result<EventSelection, AppError> {
+    let mut selection = EventSelection::new(aggregate_ids, page.rows_to_read());
+    selection.after = page.after()?;
+    Ok(selection)
+}
+
+/// Makes a page from keys in list order.
+pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest) -> Result<Page<EventView>, AppError> {
+    let Page { items: keys, next_cursor } = page.page(keys, |last| *last);
+    let ids: Vec<Uuid> = keys.iter().map(|(_, event_id)| *event_id).collect();
+    let statuses = StatusCounts::load(app, &ids).await?;
+    let pushes = Pushes::load(app, ids).await?;
+    let page = Page { items: history::events(&app.database, &keys).await?, next_cursor };
+    Ok(page.map(|event| {
+        let push = pushes.summary(event.event_id);
+        EventView::new(event, &statuses, push)
+    }))
+}
+
+pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
+    let (event, payload) = operate::show_event(&app.database, event_id).await?.ok_or_else(|| not_found(event_id))?;
+    let endpoints = outcomes(app, &event).await?;
+    Ok(EventDetail {
+        event: EventView::new(event, &StatusCounts::load(app, &[event_id]).await?, PushSummary::of(&payload)),
+        endpoints,
+        payload: Document::or_base64(&payload),
+    })
+}
+
+/// The outcome at every endpoint that exists or has a delivery of the event. Those in scope come first.
+async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppError> {
+    let endpoints = audience::endpoint_matches(&app.database.session().await?, event).await?;
+    let mut absences = explain::absences(&app.database, event, &endpoints).await?;
+    let mut outcomes = Vec::with_capacity(endpoints.len());
+    for endpoint in endpoints {
+        let reason = absences.remove(&endpoint.endpoint_id).map(explain::Absence::into_reason);
+        let deliveries = endpoint.deliveries.into_iter().map(Into::into).collect();
+        outcomes.push(EventOutcome { endpoint_id: endpoint.endpoint_id, name: endpoint.name, deliveries, reason });
+    }
+    Ok(outcomes)
+}
+
+pub(super) fn not_found(event_id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no event {event_id}."))
+        .hint("It may be older than the retention period. List events with: surehook event list")
+}

@@ -1,0 +1,193 @@
+//! The deadline check of one server.
+//!
+//! It learns of deliveries from the attempt feed, so the delivery path does no work for it. Each step can be repeated.
+
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::build::ExpectationState;
+use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_outbox::internal::feed_cursor_at;
+use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::build_checks::{self, BuildCheck};
+use surehook_store::expected_builds::{self, Delivered, ExpectedBuild};
+use uuid::Uuid;
+
+/// A row can commit this long after its timestamp and still be noticed before the deadline.
+pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
+const ATTEMPTS_PER_PAGE: i64 = 200;
+/// After this long, the rest of a backlog of attempts is left to the next run.
+const READ_TIME_MAX: Duration = Duration::from_secs(20);
+const BEAT_EVERY: Duration = Duration::from_secs(3);
+const PRUNE_EVERY: Duration = Duration::from_secs(3600);
+
+pub struct Checker {
+    database: Database,
+    storage_id: Uuid,
+    retention_days: u16,
+    /// Set at the start and after an error: statuses may have been refused.
+    was_interrupted: bool,
+    is_idle: bool,
+    beat_at: Instant,
+    prune_at: Instant,
+}
+
+impl Checker {
+    pub fn new(database: Database, storage_id: Uuid, retention_days: u16) -> Self {
+        let now = Instant::now();
+        Self {
+            database,
+            storage_id,
+            retention_days,
+            was_interrupted: true,
+            is_idle: false,
+            beat_at: now,
+            prune_at: now,
+        }
+    }
+
+    /// The arguments of [`read_forges`](super::read_forges), which runs beside this check.
+    pub fn scope(&self) -> (Database, Uuid) {
+        (self.database.clone(), self.storage_id)
+    }
+
+    pub async fn run_once(&mut self) -> Result<(), DatabaseError> {
+        let result = self.check().await;
+        self.was_interrupted = result.is_err();
+        result?;
+        if self.prune_at <= Instant::now() && !build_checks::prune(&self.database, self.retention_days.into()).await? {
+            self.prune_at = Instant::now() + PRUNE_EVERY;
+        }
+        Ok(())
+    }
+
+    async fn check(&mut self) -> Result<(), DatabaseError> {
+        let deadlines = self.deadlines().await?;
+        if !(self.is_idle && deadlines.is_empty()) {
+            build_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&deadlines)).await?;
+        }
+        self.is_idle = deadlines.is_empty();
+        let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(()) };
+        let first_cursor = serde_json::json!(feed_cursor_at(enabled_at)).to_string();
+        let mut check =
+            build_checks::beat(&self.database, self.storage_id, self.was_interrupted, &first_cursor).await?;
+        self.beat_at = Instant::now();
+        let is_complete = self.read_deliveries(&mut check).await?;
+        let since = check.checked_at.checked_sub(COMMIT_DELAY_MAX).unwrap_or(Timestamp::UNIX_EPOCH);
+        let period = (since, check.alive_at);
+        let builds = expected_builds::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
+        let groups = Vec::from_iter(builds.chunk_by(|one, other| group_of(one) == group_of(other)));
+        for group in groups {
+            if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == group[0].endpoint_id) {
+                self.examine(group, deadline, &check).await?;
+            }
+        }
+        if is_complete {
+            check.checked_at = check.alive_at;
+        }
+        build_checks::save(&self.database, self.storage_id, &check).await
+    }
+
+    /// Expects a build for each new delivery of a push. Returns whether it has read all attempts up to the present.
+    async fn read_deliveries(&mut self, check: &mut BuildCheck) -> Result<bool, DatabaseError> {
+        let started = Instant::now();
+        while started.elapsed() < READ_TIME_MAX {
+            let cursor = serde_json::from_str(&check.feed_cursor).unwrap_or_else(|_| feed_cursor_at(check.checked_at));
+            let FeedPage { mut attempts, cursor, has_more, .. } =
+                history::feed(&self.database, None, None, Some(cursor), ATTEMPTS_PER_PAGE).await?;
+            // Read after the attempts, so that an endpoint that has just got a deadline misses none.
+            let deadlines = self.deadlines().await?;
+            attempts.retain(|attempt| is_awaited(attempt, &deadlines, &check.endpoint_ids));
+            self.expect(&attempts, check).await?;
+            let previous = std::mem::replace(&mut check.feed_cursor, serde_json::json!(cursor).to_string());
+            if !has_more {
+                // The feed does not advance while a transaction that records attempts stays open.
+                let has_advanced = previous != check.feed_cursor;
+                if has_advanced {
+                    check.endpoint_ids = endpoint_ids(&deadlines);
+                }
+                return Ok(has_advanced);
+            }
+            self.keep_alive(check).await?;
+        }
+        Ok(false)
+    }
+
+    async fn expect(&mut self, attempts: &[RecordedAttempt], check: &BuildCheck) -> Result<(), DatabaseError> {
+        if attempts.is_empty() {
+            return Ok(());
+        }
+        let event_ids = Vec::from_iter(attempts.iter().map(|attempt| attempt.event_id));
+        let pushes = expected_builds::targets(&self.database, &event_ids).await?;
+        for attempt in attempts {
+            let Some(push) = pushes.iter().find(|push| push.event_id == attempt.event_id) else { continue };
+            let delivered = Delivered {
+                endpoint_id: attempt.endpoint_id,
+                delivery_id: attempt.delivery_id,
+                delivered_at: attempt.recorded_at,
+                is_secondary: attempt.webhook_name == "create",
+                push,
+            };
+            expected_builds::expect(&self.database, &delivered).await?;
+            self.keep_alive(check).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the builds that one endpoint expects for one ref.
+    async fn examine(
+        &mut self,
+        builds: &[ExpectedBuild],
+        deadline: &BuildDeadline,
+        check: &BuildCheck,
+    ) -> Result<(), DatabaseError> {
+        let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
+        let reports = expected_builds::reports(&self.database, &pushes, None).await?.matching(&deadline.context);
+        for build in builds {
+            let limits = (deadline.within_s, deadline.result_within_s);
+            let coverage = reports.coverage(&build.push);
+            let next = build.expectation.advance(coverage, limits, build.known_until(check.alive_at));
+            if next != build.expectation {
+                let decided_by = coverage.status.map(|status| status.sha.as_str());
+                expected_builds::save(&self.database, build, next, decided_by).await?;
+                if next.state == ExpectationState::Missing {
+                    let (endpoint, commit) = (deadline.name.as_str(), build.push.commit_sha.as_str());
+                    tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
+                }
+            }
+            self.keep_alive(check).await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps a long run from counting as an interruption.
+    async fn keep_alive(&mut self, check: &BuildCheck) -> Result<(), DatabaseError> {
+        if self.beat_at.elapsed() >= BEAT_EVERY {
+            build_checks::beat(&self.database, self.storage_id, false, &check.feed_cursor).await?;
+            self.beat_at = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn deadlines(&self) -> Result<Vec<BuildDeadline>, DatabaseError> {
+        endpoints::build_deadlines(&self.database).await
+    }
+}
+
+/// Whether the attempt delivered a webhook while its endpoint had a deadline. `known` had one before the attempt.
+fn is_awaited(attempt: &RecordedAttempt, deadlines: &[BuildDeadline], known: &[Uuid]) -> bool {
+    attempt.attempt.ends.as_deref() == Some("published")
+        && deadlines.iter().any(|deadline| {
+            deadline.endpoint_id == attempt.endpoint_id
+                && (attempt.recorded_at >= deadline.updated_at || known.contains(&deadline.endpoint_id))
+        })
+}
+
+fn group_of(build: &ExpectedBuild) -> (Uuid, Uuid, &str) {
+    (build.endpoint_id, build.push.repository_id, &build.push.ref_name)
+}
+
+fn endpoint_ids(deadlines: &[BuildDeadline]) -> Vec<Uuid> {
+    deadlines.iter().map(|deadline| deadline.endpoint_id).collect()
+}

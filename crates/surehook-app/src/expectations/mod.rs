@@ -1,0 +1,106 @@
+//! The builds that endpoints expect: lists them, and dismisses missing ones.
+
+mod checker;
+mod forge;
+mod view;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+pub use surehook_core::model::build::ExpectationState;
+use surehook_core::model::problem::Kind;
+use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_store::alerts;
+use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+pub use self::checker::Checker;
+pub use self::forge::read_forges;
+pub(crate) use self::view::{BuildState, BuildView, builds_of};
+use super::time::{self, TimeSpec};
+use super::{App, AppError, Page, PageRequest, endpoints, filters};
+
+/// Selects expected builds. All conditions that are set must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BuildQuery {
+    /// `expected`, `running`, `finished`, `missing` or `dismissed`.
+    #[schema(value_type = Option<String>)]
+    pub state: Option<ExpectationState>,
+    /// An endpoint's name or id.
+    pub endpoint: Option<String>,
+    /// Delivered at or after this time.
+    pub since: Option<TimeSpec>,
+    /// Delivered before this time.
+    pub until: Option<TimeSpec>,
+}
+
+row_view! {
+    /// A push that was delivered to an endpoint with `expect_status`.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct ExpectedBuildView from (build: ExpectedBuild, endpoint_name: String) {
+        pub endpoint_id: Uuid,
+        pub endpoint_name: String = endpoint_name,
+        pub event_id: Uuid = build.push.event_id,
+        /// Redeliver this to request the build again.
+        pub delivery_id: Uuid,
+        pub repository: String,
+        #[serde(rename = "ref")]
+        pub ref_name: String = build.push.ref_name,
+        pub commit: String = build.push.commit_sha,
+        /// `finished` stands for any result, including that of a later push to the ref.
+        pub state: ExpectationState = build.expectation.state,
+        pub pushed_at: Timestamp = build.push.pushed_at,
+        pub delivered_at: Timestamp,
+        /// When the first status that covers the push arrived.
+        pub started_at: Option<Timestamp> = build.expectation.started_at,
+    }
+}
+
+/// Selects the missing builds to dismiss.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DismissBuilds {
+    /// An endpoint's name or id.
+    pub endpoint: String,
+    /// Only the build of this push.
+    pub event_id: Option<Uuid>,
+}
+
+/// The result of dismissing missing builds.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DismissedBuilds {
+    pub dismissed: i64,
+    /// The endpoint's builds that are still missing.
+    pub remaining: i64,
+}
+
+/// Lists expected builds, most recently delivered first.
+pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Page<ExpectedBuildView>, AppError> {
+    let (only, deadlines) = (filters::endpoint_id(app, query.endpoint).await?, build_deadlines(&app.database).await?);
+    let endpoint_ids = deadlines.iter().map(|deadline| deadline.endpoint_id);
+    let endpoint_ids = endpoint_ids.filter(|id| only.is_none_or(|only| only == *id)).collect();
+    let (since, until) = time::range(app, query.since, query.until).await?;
+    let after = page.after()?.or(until.map(|until| (until, Uuid::nil(), Uuid::nil())));
+    let filter = Filter { endpoint_ids, state: query.state, after };
+    let mut builds = expected_builds::list(&app.database, filter, page.rows_to_read()).await?;
+    builds.retain(|build| Some(build.delivered_at) >= since);
+    Ok(page.page(builds, |last| (last.delivered_at, last.push.event_id, last.endpoint_id)).map(|build| {
+        let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
+        ExpectedBuildView::new(build, endpoint.map(|endpoint| endpoint.name.clone()).unwrap_or_default())
+    }))
+}
+
+/// Stops waiting for missing builds. The endpoint's alert resolves when none remains. Idempotent.
+pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuilds, AppError> {
+    let change = async {
+        let endpoint_id = endpoints::find(app, &request.endpoint).await?.endpoint_id;
+        let (dismissed, remaining) = expected_builds::dismiss(&app.database, endpoint_id, request.event_id).await?;
+        if remaining == 0 {
+            alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
+        }
+        Ok::<_, AppError>(DismissedBuilds { dismissed, remaining })
+    };
+    app.audited("build.dismiss", &request.endpoint, json!({ "event_id": request.event_id }), change).await
+}

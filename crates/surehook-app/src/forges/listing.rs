@@ -1,0 +1,109 @@
+//! One listing of a connection: read its repositories, reconcile them, and record the outcome. Safe to cancel at any point.
+
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::forge::{ForgeError, ForgeRepository};
+use surehook_core::model::remote::PollError;
+use surehook_forge::Client;
+use surehook_outbox::DatabaseError;
+use surehook_store::forges::listings::{self, CLAIM_DURATION, Claim, Listed};
+use surehook_store::forges::{self, Forge};
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::listing_error;
+use super::reconcile::{ReconcileError, Reconciler};
+use crate::{App, AppError};
+
+const CLAIM_WAIT_MAX: Duration = Duration::from_secs(120);
+const CLAIM_RETRY_AFTER: Duration = Duration::from_millis(100);
+/// A forge reports its time in whole seconds, so a smaller difference between the clocks is not measurable.
+const CLOCK_ERROR: SignedDuration = SignedDuration::from_secs(3);
+
+/// A complete listing.
+pub(super) struct Listing {
+    pub(super) repositories: Vec<ForgeRepository>,
+    /// Its start, by the forge's clock.
+    pub(super) listed_at: Timestamp,
+}
+
+impl Listing {
+    pub(super) async fn read(client: &Client, now: Timestamp) -> Result<Self, ForgeError> {
+        let started = Instant::now();
+        let repositories = client.repositories().await?;
+        let by_forge = client.clock().and_then(|clock| clock.checked_sub(started.elapsed()).ok());
+        let listed_at = by_forge.filter(|at| at.duration_since(now).abs() > CLOCK_ERROR).unwrap_or(now);
+        Ok(Self { repositories, listed_at })
+    }
+}
+
+/// Claims a connection whose listing is due.
+pub async fn claim_due(app: &App) -> Result<Option<Claim>, DatabaseError> {
+    listings::claim(&app.database.session().await?, None).await
+}
+
+/// Frees the API clients of removed connections.
+pub async fn drop_unused_clients(app: &App) -> Result<(), DatabaseError> {
+    let all = forges::list(&app.database.session().await?).await?;
+    Client::retain(&Vec::from_iter(all.iter().map(|forge| forge.connection_id)));
+    Ok(())
+}
+
+/// Lists a connection in this process, after any listing that is running.
+pub(super) async fn run_now(app: &App, id: Uuid, prune: bool) -> Result<(), AppError> {
+    app.open_storage().await?;
+    let started = Instant::now();
+    while started.elapsed() < CLAIM_WAIT_MAX {
+        let claimed = listings::claim(&app.database.session().await?, Some(id)).await?;
+        if let Some(claim) = claimed {
+            // Only the server knows the configured threshold, and applies it at its next listing.
+            return run(app, &claim, prune, Duration::MAX).await;
+        }
+        sleep(CLAIM_RETRY_AFTER).await;
+    }
+    Err(AppError::conflict("Another listing of this connection is still running.").hint("Try again later."))
+}
+
+/// Lists a claimed connection and ends the claim. A failure gets an alert once it has lasted for `alert_after`.
+pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -> Result<(), AppError> {
+    let (forge, database) = (&claim.forge, &app.database);
+    let renew = async {
+        loop {
+            sleep(CLAIM_DURATION / 5).await;
+            if !claim.renew(database).await? {
+                return Ok::<_, DatabaseError>(());
+            }
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = list(app, forge, prune) => outcome,
+        lost = renew => {
+            lost?;
+            return Err(AppError::conflict("The connection was removed, or another process has taken over its listing."));
+        }
+    };
+    let (recorded, wait, reported) = match outcome {
+        Ok(listed) => return Ok(claim.record_success(database, &listed).await?),
+        Err(ReconcileError::Local(error)) => (PollError::unreachable(error.message.clone()), None, error),
+        Err(ReconcileError::Forge(error)) => match &error {
+            ForgeError::Rejected(message) | ForgeError::NotFound(message) => {
+                (PollError::rejected(message), None, listing_error(&error))
+            }
+            ForgeError::RateLimited(wait) => {
+                (PollError::unreachable(error.to_string()), Some(*wait), listing_error(&error))
+            }
+            ForgeError::Unreachable(message) => (PollError::unreachable(message), None, listing_error(&error)),
+        },
+    };
+    let interval = Duration::from_secs(forge.settings.interval_s.unsigned_abs().into());
+    let backoff = recorded.backoff(interval, forge.failures.unsigned_abs() + 1).unwrap_or(interval);
+    claim.record_failure(database, &recorded, wait.unwrap_or_default().max(backoff), alert_after).await?;
+    Err(reported)
+}
+
+async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, ReconcileError> {
+    let client = forge.client(&app.database.session().await?).await??;
+    let listing = Listing::read(&client, forge.as_of).await?;
+    Reconciler::new(app, forge, client).await?.run(listing, prune).await
+}

@@ -1,0 +1,310 @@
+//! Forge connections, which follow every repository of an organization with one token and one inbound hook.
+//!
+//! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
+
+pub mod listing;
+mod reconcile;
+pub mod recovery;
+pub mod relay;
+mod requests;
+mod views;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::json;
+use surehook_capture::repository::remote::PollMode;
+use surehook_core::model::first_fetch::FirstFetch;
+use surehook_core::model::forge::{ForgeError, ForgeSettings};
+use surehook_forge::Client;
+use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, members};
+use surehook_store::storages::{self, StorageStatus};
+use surehook_store::{remotes, repositories};
+use uuid::Uuid;
+
+use self::listing::Listing;
+pub(crate) use self::reconcile::Coverage;
+pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
+pub use self::views::{ForgeView, RemovedForge, SavedForge};
+use super::remotes::hook::generate_secret;
+use super::repositories::lifecycle::{self, DeleteRepository};
+use super::{App, AppError, WithWarnings};
+
+/// The first fetches that a command runs at a time.
+const FETCHES_MAX: usize = 4;
+const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+/// A progress report reads all repositories, so reports get rarer with each of this many.
+const PROGRESS_SCALE: usize = 500;
+const WARNINGS_MAX: usize = 10;
+
+/// Adds a connection and registers its repositories, but does not clone them. Adds nothing unless they can be listed.
+pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge>, AppError> {
+    let ((settings, token), name) = (request.resolve(app)?, request.name.as_str());
+    require_unique(app, name, &settings, None).await?;
+    app.open_storage().await?;
+    let (id, hook_secret) = (Uuid::new_v4(), generate_secret()?);
+    let insert = async {
+        let now = super::time::now(app).await?;
+        let listing =
+            Listing::read(&Client::new(&settings, &token), now).await.map_err(|error| listing_error(&error))?;
+        let existing = listing
+            .repositories
+            .iter()
+            .map(|found| (found.id, Unfollowed::Waiting(FirstFetch::existing(found, now))))
+            .collect();
+        let mut session = app.database.session().await?;
+        let transaction = session.transaction().await?;
+        if !forges::insert(&transaction, (id, name), &settings, listing.listed_at, &existing).await? {
+            return Err(AppError::conflict("Another command has just added this connection."));
+        }
+        forges::set_secret(&transaction, id, SecretKind::Credential, &token).await?;
+        forges::set_secret(&transaction, id, SecretKind::Hook, &hook_secret).await?;
+        transaction.commit().await.map_err(AppError::from)
+    };
+    app.audited("forge.add", name, audit_details(&settings), insert).await?;
+    let mut saved = saved(app, id, name, true, Some(hook_secret)).await?;
+    saved.warnings.extend(exposure(&settings));
+    Ok(saved)
+}
+
+/// Lists connections by name.
+pub async fn list(app: &App) -> Result<Vec<ForgeView>, AppError> {
+    let all = forges::list(&app.database.session().await?).await?;
+    let mut views = Vec::new();
+    for forge in all {
+        views.push(view(app, forge).await?);
+    }
+    Ok(views)
+}
+
+pub async fn show(app: &App, name: &str) -> Result<ForgeView, AppError> {
+    view(app, find(app, name).await?).await
+}
+
+/// Changes a connection and makes a listing due. A new token or new access settings are saved only if they work.
+pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithWarnings<SavedForge>, AppError> {
+    let Forge { connection_id: id, settings: current, .. } = find(app, name).await?;
+    let (settings, new_token) = request.resolve(current.clone())?;
+    require_unique(app, name, &settings, Some(id)).await?;
+    let hook_secret = request.rotate_hook_secret.then(generate_secret).transpose()?;
+    let access = |of: &ForgeSettings| (of.org.clone(), of.allow_private, of.ca_certificates.clone());
+    let changes_access = new_token.is_some() || access(&settings) != access(&current);
+    let save = async {
+        if changes_access {
+            let token = match &new_token {
+                Some(token) => token.clone(),
+                None => token(app, id).await?,
+            };
+            Client::new(&settings, &token).repositories().await.map_err(|error| listing_error(&error))?;
+        }
+        let mut session = app.database.session().await?;
+        let transaction = session.transaction().await?;
+        if forges::lock(&transaction, id).await?.is_none_or(|locked| locked.settings != current) {
+            return Err(AppError::conflict(format!("Another command has changed {name}.")).hint("Try again."));
+        }
+        forges::update(&transaction, id, &settings).await?;
+        for (kind, secret) in [(SecretKind::Credential, &new_token), (SecretKind::Hook, &hook_secret)] {
+            if let Some(secret) = secret {
+                forges::set_secret(&transaction, id, kind, secret).await?;
+            }
+        }
+        transaction.commit().await.map_err(AppError::from)
+    };
+    let mut details = audit_details(&settings);
+    details["token_changed"] = new_token.is_some().into();
+    details["hook_rotated"] = hook_secret.is_some().into();
+    app.audited("forge.update", name, details, save).await?;
+    let changes_coverage = !settings.paused && (changes_access || settings.excludes != current.excludes);
+    let mut saved = saved(app, id, name, changes_coverage, hook_secret).await?;
+    saved.warnings.extend(new_token.and(exposure(&settings)));
+    let dropped =
+        current.excludes.iter().filter(|glob| !settings.excludes.is_empty() && !settings.excludes.contains(glob));
+    saved
+        .warnings
+        .extend(dropped.map(|glob| format!("{glob} is no longer excluded: --exclude replaces the whole list")));
+    Ok(saved)
+}
+
+/// Gives a connection a valid, unused name. It keeps its mirrors, its hook's URL and its secrets.
+pub(crate) async fn rename(app: &App, name: &str, new_name: &str) -> Result<(), AppError> {
+    let id = find(app, name).await?.connection_id;
+    let rename = async { forges::rename(&app.database.session().await?, id, new_name).await };
+    app.audited("forge.rename", name, json!({ "new_name": new_name }), rename).await
+}
+
+/// Lists the repositories now, even if the connection is paused. New ones are registered, but not cloned.
+pub async fn sync(app: &App, name: &str, request: SyncForge) -> Result<ForgeView, AppError> {
+    let id = find(app, name).await?.connection_id;
+    app.audited("forge.sync", name, json!(request), listing::run_now(app, id, request.prune)).await?;
+    show(app, name).await
+}
+
+/// Removes a connection with its secrets. Its mirrors keep their endpoints, and a new connection takes them over.
+pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithWarnings<RemovedForge>, AppError> {
+    let id = find(app, name).await?.connection_id;
+    let remove = async {
+        let mut session = app.database.session().await?;
+        let transaction = session.transaction().await?;
+        let released = forges::remove(&transaction, id).await?;
+        transaction.commit().await.map(|()| released)
+    };
+    let released = app.audited("forge.remove", name, json!(request), remove).await?;
+    let (mut mirrors_deleted, mut warnings) = (0, Vec::new());
+    for id in released.iter().filter(|_| request.delete_mirrors) {
+        let Some(mirror) = repositories::find_by_id(&app.database, *id).await? else { continue };
+        match lifecycle::delete(app, &mirror.name, DeleteRepository { expected_id: Some(*id), ..Default::default() })
+            .await
+        {
+            Ok(_) => mirrors_deleted += 1,
+            Err(error) => warnings.push(format!("{} was not deleted: {error}", mirror.name)),
+        }
+    }
+    let value = RemovedForge { name: name.to_owned(), mirrors_kept: released.len() - mirrors_deleted, mirrors_deleted };
+    Ok(WithWarnings { value, warnings })
+}
+
+/// Lets the first fetches make progress: runs a few if no server does, and otherwise waits a moment.
+pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
+    let id = find(app, name).await?.connection_id;
+    let served = storages::list(&app.database).await?.into_iter().filter(StorageStatus::is_served);
+    let served = Vec::from_iter(served.map(|storage| storage.storage_id));
+    let session = app.database.session().await?;
+    let (all, mut unserved) = (members::of(&session, &[id]).await?, Vec::new());
+    let rounds = 1 + all.len() / PROGRESS_SCALE;
+    for member in all.iter().filter(|member| member.is_pending).take(rounds * FETCHES_MAX) {
+        let remote = remotes::find(&session, member.repository_id).await?;
+        unserved.extend(remote.filter(|remote| !served.contains(&remote.repository.storage_id)));
+    }
+    drop(session);
+    if unserved.is_empty() {
+        tokio::time::sleep(PROGRESS_EVERY * rounds as u32).await;
+    }
+    for round in unserved.chunks(FETCHES_MAX) {
+        let poller = super::remotes::poller(app).await?;
+        let polled = join_all(round.iter().map(|remote| poller.poll(remote, PollMode::Fetch))).await;
+        for (remote, outcome) in round.iter().zip(polled) {
+            // The failure to move a mirror here is not recorded, so it would stay pending.
+            if let (Err(error), true) = (outcome?, remote.repository.storage_id != poller.storage.storage_id) {
+                return Err(AppError::unavailable(format!("Cannot fetch {}: {error}.", remote.repository.name)));
+            }
+        }
+    }
+    show(app, name).await
+}
+
+/// Lists a connection if its last listing left repositories unregistered. A failure is recorded in the connection.
+pub(crate) async fn resume_listing(app: &App, name: &str) -> Result<(), AppError> {
+    let forge = find(app, name).await?;
+    let is_left = |state: &Unfollowed| matches!(state, Unfollowed::Waiting(_) | Unfollowed::Failed { .. });
+    if !forge.settings.paused && (forge.failures > 0 || forge.unfollowed.values().any(is_left)) {
+        let _ = listing::run_now(app, forge.connection_id, false).await;
+    }
+    Ok(())
+}
+
+/// The stored token of a connection.
+pub(crate) async fn token(app: &App, connection_id: Uuid) -> Result<SecretString, AppError> {
+    forges::secret(&app.database.session().await?, connection_id, SecretKind::Credential).await?.ok_or_else(|| {
+        AppError::conflict("The connection's token was discarded.")
+            .hint("Set it with: surehook forge set NAME --token-file FILE")
+    })
+}
+
+/// The names of the repositories that a connection with these settings would follow. Changes nothing.
+pub(crate) async fn preview(settings: &ForgeSettings, token: &SecretString) -> Result<Vec<String>, AppError> {
+    let (listed, coverage) = (Client::new(settings, token).repositories().await, Coverage::of(settings));
+    let names = listed.map_err(|error| listing_error(&error))?.into_iter().map(|found| found.full_name);
+    Ok(names.filter(|name| coverage.includes(name)).collect())
+}
+
+/// Fails if a connection polls the repository, because the next listing would undo a change to it.
+pub(crate) async fn require_unmanaged(app: &App, repository_id: Uuid) -> Result<(), AppError> {
+    match remotes::find(&app.database.session().await?, repository_id).await? {
+        Some(remotes::Remote { forge: Some(forge), stopped: None, repository, .. }) => Err(AppError::conflict(
+            format!("The forge connection {forge} manages {}.", repository.name),
+        )
+        .hint(format!("Change it in the forge, or first leave it out: surehook forge set {forge} --exclude GLOB"))),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) async fn find(app: &App, name: &str) -> Result<Forge, AppError> {
+    let session = app.database.session().await?;
+    if let Some(forge) = forges::find_by_name(&session, name).await? {
+        return Ok(forge);
+    }
+    let names: Vec<String> = forges::list(&session).await?.into_iter().map(|forge| forge.name).collect();
+    Err(AppError::unknown_name("forge connection", name, &names, "surehook forge list"))
+}
+
+async fn view(app: &App, forge: Forge) -> Result<ForgeView, AppError> {
+    let members = members::of(&app.database.session().await?, &[forge.connection_id]).await?;
+    Ok(ForgeView::new(forge, &members))
+}
+
+/// The result of a saved change. A failed listing must not hide the hook's secret, which is shown once.
+async fn saved(
+    app: &App,
+    id: Uuid,
+    name: &str,
+    needs_listing: bool,
+    hook_secret: Option<SecretString>,
+) -> Result<WithWarnings<SavedForge>, AppError> {
+    let mut warnings = Vec::new();
+    if needs_listing && let Err(error) = listing::run_now(app, id, false).await {
+        warnings.push(format!("the server will list the repositories later: {error}"));
+    }
+    let forge = show(app, name).await?;
+    if needs_listing {
+        let skipped = forge.skipped.iter().filter(|skipped| skipped.is_persistent).take(WARNINGS_MAX);
+        warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason)));
+    }
+    let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());
+    Ok(WithWarnings { value: SavedForge { forge, hook_secret }, warnings })
+}
+
+pub(crate) async fn require_unique(
+    app: &App,
+    name: &str,
+    settings: &ForgeSettings,
+    own_id: Option<Uuid>,
+) -> Result<(), AppError> {
+    let all = forges::list(&app.database.session().await?).await?;
+    for other in all.iter().filter(|other| Some(other.connection_id) != own_id) {
+        let hint = format!("Change it with: surehook forge set {}", other.name);
+        if other.name == name {
+            return Err(AppError::conflict(format!("A forge connection named {name} already exists.")).hint(hint));
+        }
+        if other.settings.url == settings.url && other.settings.org.eq_ignore_ascii_case(&settings.org) {
+            return Err(AppError::conflict(format!("The connection {} already follows {}.", other.name, settings.org))
+                .hint(hint));
+        }
+    }
+    Ok(())
+}
+
+fn audit_details(settings: &ForgeSettings) -> serde_json::Value {
+    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, paused, .. } = settings;
+    json!({
+        "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
+        "allow_private": allow_private, "paused": paused,
+    })
+}
+
+fn exposure(settings: &ForgeSettings) -> Option<String> {
+    let is_plain = settings.url.as_str().starts_with("http:");
+    is_plain.then(|| "the token is sent unencrypted; use an https:// URL if possible".to_owned())
+}
+
+fn listing_error(error: &ForgeError) -> AppError {
+    let message = format!("Cannot list the repositories: {error}.");
+    match error {
+        ForgeError::Rejected(_) | ForgeError::NotFound(_) => AppError::invalid(message)
+            .hint("Check the kind, the URL, the organization and the token's permissions. See docs/guides/forges.md."),
+        ForgeError::RateLimited(_) => AppError::unavailable(message).hint("Try again then."),
+        ForgeError::Unreachable(_) => {
+            AppError::unavailable(message).hint("Check the kind, the URL and the network, and try again.")
+        }
+    }
+}

@@ -1,0 +1,378 @@
+//! Makes the repositories of a connection match a listing. The forge's id identifies a repository, and its name follows.
+//!
+//! Each repository is changed on its own, so a failure affects no other, and the next listing completes an interrupted one.
+
+use std::collections::{BTreeMap, HashSet};
+use std::os::unix::ffi::OsStrExt as _;
+
+use serde_json::json;
+use surehook_capture::repository::hosted::Storage;
+use surehook_core::model::filter::Pattern;
+use surehook_core::model::first_fetch::{FirstFetch, Provenance};
+use surehook_core::model::forge::{ForgeError, ForgeRepository, ForgeSettings, name_in};
+use surehook_core::model::remote::RemoteUrl;
+use surehook_forge::Client;
+use surehook_git::backend::ObjectFormat;
+use surehook_git::name::RepoName;
+use surehook_outbox::DatabaseError;
+use surehook_store::forges::listings::Listed;
+use surehook_store::forges::members::{self, Member, Stopped};
+use surehook_store::forges::{self, Forge, Unfollowed};
+use surehook_store::remotes::{self, Remote};
+use surehook_store::repositories::{self, NewRepository, Origin};
+use uuid::Uuid;
+
+use super::listing::Listing;
+use crate::repositories::lifecycle::{self, DeleteRepository};
+use crate::{App, AppError};
+
+/// More repositories than this can go at once without confirmation only if most remain.
+const GONE_AT_ONCE_MAX: usize = 5;
+
+/// Which repositories a connection is to follow.
+pub(crate) struct Coverage {
+    org: String,
+    excludes: Vec<Pattern>,
+}
+
+impl Coverage {
+    pub(crate) fn of(settings: &ForgeSettings) -> Self {
+        let excludes = settings.excludes.iter().filter_map(|glob| Pattern::path(&glob.to_ascii_lowercase()).ok());
+        Self { org: settings.org.to_ascii_lowercase(), excludes: excludes.collect() }
+    }
+
+    /// Whether a repository belongs to the organization and is not excluded. Case is ignored, as forges do.
+    pub(crate) fn includes(&self, full_name: &str) -> bool {
+        let full_name = full_name.to_ascii_lowercase();
+        let name = name_in(&full_name, &self.org);
+        let is_excluded = |name: &str, glob: &Pattern| {
+            // `acme*` would otherwise match every full name in the organization acme.
+            glob.covers(name) || (glob.covers(&full_name) && !glob.covers(&self.org))
+        };
+        name.is_some_and(|name| !self.excludes.iter().any(|glob| is_excluded(name, glob)))
+    }
+}
+
+/// Why a listing failed as a whole.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReconcileError {
+    #[error(transparent)]
+    Forge(#[from] ForgeError),
+    #[error(transparent)]
+    Local(#[from] AppError),
+}
+
+impl From<DatabaseError> for ReconcileError {
+    fn from(error: DatabaseError) -> Self {
+        Self::Local(error.into())
+    }
+}
+
+pub(super) struct Reconciler<'a> {
+    app: &'a App,
+    forge: &'a Forge,
+    client: Client,
+    storage: Storage,
+    /// The other connections to the same forge.
+    siblings: BTreeMap<Uuid, Coverage>,
+    /// The repositories of all of them, by their id in the forge.
+    members: BTreeMap<i64, Member>,
+    /// The repositories to follow.
+    wanted: BTreeMap<i64, ForgeRepository>,
+}
+
+impl<'a> Reconciler<'a> {
+    pub(super) async fn new(app: &'a App, forge: &'a Forge, client: Client) -> Result<Self, AppError> {
+        let storage = app.open_storage().await?;
+        let session = app.database.session().await?;
+        let mut siblings = BTreeMap::new();
+        for other in forges::list(&session).await? {
+            if other.settings.url == forge.settings.url && other.connection_id != forge.connection_id {
+                siblings.insert(other.connection_id, Coverage::of(&other.settings));
+            }
+        }
+        let ids: Vec<Uuid> = siblings.keys().copied().chain([forge.connection_id]).collect();
+        let mut all = members::of(&session, &ids).await?;
+        // If overlapping connections have the same repository, this one's wins.
+        all.sort_by_key(|member| member.connection_id == forge.connection_id);
+        let members = all.into_iter().map(|member| (member.upstream_id, member)).collect();
+        Ok(Self { app, forge, client, storage, siblings, members, wanted: BTreeMap::new() })
+    }
+
+    pub(super) async fn run(mut self, listing: Listing, prune: bool) -> Result<Listed, ReconcileError> {
+        let Listing { mut repositories, listed_at } = listing;
+        let missing = self.confirm_absences(&mut repositories, prune).await?;
+        let (coverage, listed) = (Coverage::of(&self.forge.settings), repositories.len() as i32);
+        let mut unfollowed = BTreeMap::new();
+        for found in repositories {
+            let known = self.members.get(&found.id);
+            let member = known.filter(|member| member.stopped.is_none());
+            let sibling = member.and_then(|member| self.siblings.get(&member.connection_id));
+            if sibling.is_some_and(|sibling| sibling.includes(&found.full_name)) {
+                unfollowed.insert(found.id, Unfollowed::Elsewhere);
+            } else if coverage.includes(&found.full_name) {
+                self.wanted.insert(found.id, found);
+            } else {
+                let member = known.filter(|member| matches!(member.stopped, None | Some(Stopped::Hidden)));
+                if let Some(member) = member.filter(|member| member.connection_id == self.forge.connection_id) {
+                    self.stop(member, Stopped::Excluded).await?;
+                }
+                unfollowed.insert(found.id, Unfollowed::Excluded);
+            }
+        }
+        // Renames come first, because they free names.
+        let mut ordered: Vec<&ForgeRepository> = self.wanted.values().collect();
+        ordered.sort_by_key(|found| !self.members.contains_key(&found.id));
+        let mut registered = 0;
+        for found in ordered {
+            let (first_fetch, outcome) = match self.members.get(&found.id) {
+                Some(member) => (None, self.update(member, found).await),
+                None => {
+                    let first_fetch = self.first_fetch(found).await?;
+                    if found.is_importing {
+                        unfollowed.insert(found.id, Unfollowed::Waiting(first_fetch));
+                        continue;
+                    }
+                    let outcome = self.register(found, &first_fetch).await;
+                    if outcome.is_ok() {
+                        registered += 1;
+                        repositories::refresh_plans(&self.app.database, registered, "remotes").await;
+                    }
+                    (Some(first_fetch), outcome)
+                }
+            };
+            if let Err(AppError { message, .. }) = outcome {
+                let (name, reason) = (found.full_name.clone(), message.trim_end_matches('.').to_owned());
+                if !matches!(self.forge.unfollowed.get(&found.id), Some(Unfollowed::Failed { .. })) {
+                    tracing::warn!(forge = self.forge.name, repository = name, reason, "cannot follow a repository");
+                }
+                unfollowed.insert(found.id, Unfollowed::Failed { name, reason, first_fetch });
+            }
+        }
+        Ok(Listed { listed_at, listed, missing: missing as i32, unfollowed })
+    }
+
+    /// Looks up the followed repositories that are not `listed`. Adds those that remain, and stops polling the others.
+    ///
+    /// If all or most are absent, the token has more likely lost access. Returns how many are left for an operator.
+    async fn confirm_absences(&self, listed: &mut Vec<ForgeRepository>, prune: bool) -> Result<usize, ReconcileError> {
+        let ids: HashSet<i64> = listed.iter().map(|found| found.id).collect();
+        let names: HashSet<String> = listed.iter().map(|found| found.full_name.clone()).collect();
+        let mut absent: Vec<&Member> = self.members.values().collect();
+        absent.retain(|member| member.connection_id == self.forge.connection_id);
+        let followed = absent.iter().filter(|member| member.stopped.is_none()).count();
+        absent.retain(|member| !ids.contains(&member.upstream_id));
+        for member in absent.iter().filter(|member| member.stopped == Some(Stopped::Hidden)) {
+            let reason = self.reason_for_absence(member, prune);
+            if reason != Stopped::Hidden {
+                self.stop(member, reason).await?;
+            }
+        }
+        absent.retain(|member| member.stopped.is_none());
+        let total = absent.len();
+        if !prune && ((listed.is_empty() && total > 1) || (total > GONE_AT_ONCE_MAX && total * 2 > followed)) {
+            // One whose name another repository has taken must not be polled.
+            absent.retain(|member| member.is_removed || names.contains(&member.name));
+        }
+        let unconfirmed = total - absent.len();
+        for member in absent {
+            match self.client.look_up(member.upstream_id).await {
+                Ok(Some(found)) if found.name_in(&self.forge.settings.org).is_some() => listed.push(found),
+                Ok(Some(found)) => self.transfer(member, &found).await?,
+                Ok(None) => self.stop(member, Stopped::Gone).await?,
+                Err(ForgeError::NotFound(_)) => self.stop(member, self.reason_for_absence(member, prune)).await?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(unconfirmed)
+    }
+
+    /// A forge answers the same for a deleted repository as for one that the token may not see.
+    fn reason_for_absence(&self, member: &Member, prune: bool) -> Stopped {
+        let settings = &self.forge.settings;
+        if prune || member.is_removed {
+            Stopped::Gone
+        } else if name_in(&member.name, &settings.org).is_some() && !Coverage::of(settings).includes(&member.name) {
+            Stopped::Excluded
+        } else {
+            Stopped::Hidden
+        }
+    }
+
+    /// Stops polling a repository that has another owner. If a sibling is to follow it, that gets it with its endpoints.
+    async fn transfer(&self, member: &Member, found: &ForgeRepository) -> Result<(), AppError> {
+        let sibling = self.siblings.iter().find(|(_, sibling)| sibling.includes(&found.full_name));
+        if let Some((sibling, _)) = sibling {
+            // Otherwise a new repository with its old name would replace it. The sibling retries, and reports a failure.
+            let _ = self.rename(member.repository_id, &found.full_name).await;
+            forges::signal(&self.app.database.session().await?, *sibling).await?;
+        }
+        Ok(self.stop(member, Stopped::Gone).await?)
+    }
+
+    async fn stop(&self, member: &Member, reason: Stopped) -> Result<(), DatabaseError> {
+        tracing::info!(forge = self.forge.name, repository = member.name, ?reason, "stopped polling a repository");
+        members::stop(&self.app.database.session().await?, member, reason).await
+    }
+
+    async fn first_fetch(&self, found: &ForgeRepository) -> Result<FirstFetch, ForgeError> {
+        let forge = self.forge;
+        match forge.unfollowed.get(&found.id) {
+            Some(Unfollowed::Waiting(first) | Unfollowed::Failed { first_fetch: Some(first), .. }) => {
+                return Ok(first.clone());
+            }
+            Some(_) => return Ok(FirstFetch::existing(found, forge.as_of)),
+            None => {}
+        }
+        let mut first = FirstFetch::found(found, [forge.first_listed_at, forge.listed_at], forge.as_of);
+        if first.provenance == Provenance::Copy && Some(first.since) == found.created_at {
+            let parent = match &found.parent {
+                Some(parent) => Some(parent.clone()),
+                // GitHub's listing does not name the parent.
+                None => self.client.repository(found.id).await?.and_then(|found| found.parent),
+            };
+            let url = parent.and_then(|parent| forge.settings.url.clone_url(&parent, None));
+            first.parent_url = url.map(|url| url.as_str().to_owned());
+        }
+        Ok(first)
+    }
+
+    /// Applies a rename or transfer, or resumes polling. Polls move to the new URL even if the name cannot change.
+    async fn update(&self, member: &Member, found: &ForgeRepository) -> Result<(), AppError> {
+        let is_renamed = member.name != found.full_name;
+        let renamed = if is_renamed { self.rename_to_listed(member, found).await } else { Ok(()) };
+        let is_current = member.connection_id == self.forge.connection_id
+            && member.stopped.is_none()
+            && member.url == found.clone_url.as_str()
+            && member.web_url.as_ref() == Some(&found.web_url)
+            && member.ssh_url == found.ssh_url;
+        if !is_current || (is_renamed && renamed.is_ok()) {
+            let was_excluded = member.stopped == Some(Stopped::Excluded);
+            let first_fetch = was_excluded.then(|| FirstFetch::existing(found, self.forge.as_of));
+            self.link(member.repository_id, None, found, first_fetch.as_ref()).await?;
+        }
+        renamed
+    }
+
+    async fn rename_to_listed(&self, member: &Member, found: &ForgeRepository) -> Result<(), AppError> {
+        if self.free_name(found).await?.is_some() {
+            return Err(name_taken());
+        }
+        self.rename(member.repository_id, &found.full_name).await
+    }
+
+    /// Follows a repository in a new mirror, or in the one that follows it individually.
+    async fn register(&self, found: &ForgeRepository, first_fetch: &FirstFetch) -> Result<(), AppError> {
+        let name = parse_name(&found.full_name)?;
+        let base_url = self.forge.settings.url.as_str();
+        let released = members::find_released(&self.app.database.session().await?, base_url, found.id).await?;
+        match (self.free_name(found).await?, released) {
+            (Some(id), _) => self.link(id, None, found, None).await?,
+            // It was renamed while no connection followed it.
+            (None, Some(id)) => {
+                self.rename(id, &found.full_name).await?;
+                self.link(id, None, found, None).await?;
+            }
+            (None, None) => self.link(Uuid::new_v4(), Some(&name), found, Some(first_fetch)).await?,
+        }
+        tracing::info!(forge = self.forge.name, repository = found.full_name, "following a repository");
+        Ok(())
+    }
+
+    /// Makes the name of `found` available, unless a mirror of `found` has it. Returns that one's id.
+    async fn free_name(&self, found: &ForgeRepository) -> Result<Option<Uuid>, AppError> {
+        let Some(holder) = repositories::find_by_name(&self.app.database, &found.full_name).await? else {
+            return Ok(None);
+        };
+        let id = holder.repository_id;
+        let remote = remotes::find(&self.app.database.session().await?, id).await?.ok_or_else(name_taken)?;
+        let is_ours =
+            |connection: Uuid| connection == self.forge.connection_id || self.siblings.contains_key(&connection);
+        let is_replaced = match (remote.connection_id, remote.upstream_id) {
+            (None, Some(upstream_id)) if upstream_id == found.id => return Ok(Some(id)),
+            (None, None) if has_url(&remote, found) => return Ok(Some(id)),
+            // The mirror that a removed connection left.
+            (None, _) => has_url(&remote, found),
+            // Another process registered it while this one was stalled. A second mirror would send its refs again.
+            (Some(connection), Some(upstream_id)) if is_ours(connection) && upstream_id == found.id => {
+                return Ok(Some(id));
+            }
+            (Some(connection), Some(upstream_id)) if is_ours(connection) && self.wanted.contains_key(&upstream_id) => {
+                // It gets another name in this listing, as in a swap.
+                return self.rename(id, &format!("{}/renaming-{id}", self.forge.settings.org)).await.map(|()| None);
+            }
+            (Some(connection), _) => is_ours(connection) && remote.stopped.is_some(),
+        };
+        if !is_replaced {
+            return Err(name_taken());
+        }
+        lifecycle::delete(self.app, &holder.name, DeleteRepository { expected_id: Some(id), ..Default::default() })
+            .await?;
+        tracing::info!(repository = holder.name, "moved a mirror to the trash, because a new repository has its name");
+        Ok(None)
+    }
+
+    async fn rename(&self, id: Uuid, name: &str) -> Result<(), AppError> {
+        let (name, repository) = (parse_name(name)?, repositories::find_by_id(&self.app.database, id).await?);
+        let repository = repository.ok_or_else(|| AppError::conflict("its mirror was deleted"))?;
+        let details = json!({ "new_name": name.as_str(), "forge": self.forge.name });
+        self.app.audited("repository.rename", &repository.name, details, self.storage.rename(&repository, &name)).await
+    }
+
+    /// Commits the row, if there is a `new_name`, together with its remote and its endpoints.
+    async fn link(
+        &self,
+        id: Uuid,
+        new_name: Option<&RepoName>,
+        found: &ForgeRepository,
+        first_fetch: Option<&FirstFetch>,
+    ) -> Result<(), AppError> {
+        let mut session = self.app.database.session().await?;
+        let transaction = session.transaction().await?;
+        if let Some(name) = new_name {
+            let path = name.relative_path();
+            let row = NewRepository {
+                repository_id: id,
+                name: name.as_str(),
+                storage_id: self.storage.storage_id,
+                path: path.as_os_str().as_bytes(),
+                origin: Origin::Hosted,
+                object_format: ObjectFormat::Sha1.as_str(),
+            };
+            if !members::insert_repository(&transaction, &row).await? {
+                return Err(name_taken());
+            }
+        }
+        if !members::link(&transaction, self.forge.connection_id, id, found, first_fetch).await? {
+            return Err(AppError::conflict("the connection was removed"));
+        }
+        for endpoint in members::take_over_endpoints(&transaction, id).await? {
+            tracing::info!(
+                endpoint,
+                repository = found.full_name,
+                "an endpoint now receives from a replacement repository"
+            );
+        }
+        Ok(transaction.commit().await?)
+    }
+}
+
+/// Whether a remote has one of the clone URLs of `found`, in any spelling.
+fn has_url(remote: &Remote, found: &ForgeRepository) -> bool {
+    let page = |url: &RemoteUrl| url.web_url().map(|url| url.to_ascii_lowercase());
+    let ssh_url = found.ssh_url.as_deref().and_then(|url| RemoteUrl::parse(url).ok());
+    page(&remote.settings.url)
+        .is_some_and(|ours| [page(&found.clone_url), ssh_url.as_ref().and_then(page)].contains(&Some(ours)))
+}
+
+fn parse_name(name: &str) -> Result<RepoName, AppError> {
+    match RepoName::parse(name) {
+        Ok(parsed) if parsed.as_str() == name => Ok(parsed),
+        Ok(_) => Err(AppError::invalid("a repository name must not end with .git")),
+        Err(error) => Err(AppError::invalid(error.to_string())),
+    }
+}
+
+fn name_taken() -> AppError {
+    AppError::conflict("another repository has this name; rename or delete it")
+}

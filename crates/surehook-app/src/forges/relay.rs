@@ -1,0 +1,242 @@
+//! Accepts the webhooks of a forge connection. Ref updates trigger a poll, and other events go into the outbox.
+
+use http::HeaderMap;
+use sha2::{Digest as _, Sha256};
+use surehook_capture::payload::formats::Forge as ForgeFormat;
+use surehook_capture::payload::relayed::{self, Change, Relayed, Subject};
+use surehook_capture::routing::EventRouter;
+use surehook_core::model::forge::{ForgeKind, name_in};
+use surehook_outbox::store::enqueue::NewEvent;
+use surehook_outbox::store::routing::enqueue_routed;
+use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::forges::{self, Forge, SecretKind, members};
+use surehook_store::relay::{self, ID_BYTES_MAX};
+use surehook_store::remotes;
+use uuid::Uuid;
+
+use super::Coverage;
+use crate::remotes::hook::{Proof, SECRET_DISCARDED, Verifier, unknown};
+use crate::{App, AppError};
+
+/// Capture sends these, from the mirror. GitLab's system hooks include pushes.
+pub(super) const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "system"];
+/// These can change the list of repositories.
+const LISTING_EVENTS: [&str; 4] = ["repository", "fork", "project", "subgroup"];
+const NAME_BYTES_MAX: usize = 512;
+const HASHED_BYTES_PER_TURN: usize = 256 * 1024;
+
+/// The effect of a valid webhook. The forge shows it in its log of deliveries.
+#[derive(Clone, Copy, strum::Display)]
+pub enum HookOutcome {
+    #[strum(to_string = "Stored for the endpoints that select this event.")]
+    Stored,
+    #[strum(to_string = "This delivery was already accepted.")]
+    Duplicate,
+    #[strum(to_string = "Accepted. Ref updates are sent after a fetch.")]
+    RefUpdate,
+    #[strum(to_string = "Accepted, but not relayed: no endpoint can select this event.")]
+    OtherEvent,
+    #[strum(to_string = "Accepted, but not relayed: it is not about a repository of this connection.")]
+    OtherRepository,
+}
+
+/// A connection's webhook that is being received.
+pub struct ConnectionHook {
+    forge: Forge,
+    verifier: Verifier,
+}
+
+/// The repository to which an event belongs.
+struct Target {
+    upstream_id: i64,
+    /// `None` until a listing has found it.
+    repository_id: Option<Uuid>,
+    name: String,
+}
+
+impl ConnectionHook {
+    /// `None` if no connection has this id.
+    pub async fn open(app: &App, id: Uuid) -> Result<Option<Self>, AppError> {
+        let session = app.database.session().await?;
+        let Some(forge) = forges::find(&session, id).await? else { return Ok(None) };
+        let Some(secret) = forges::secret(&session, id, SecretKind::Hook).await? else {
+            forges::count_rejected_hook(&session, id, SECRET_DISCARDED).await?;
+            return Err(unknown());
+        };
+        Ok(Some(Self { forge, verifier: Verifier::new(secret) }))
+    }
+
+    /// Counts the webhook as rejected.
+    pub async fn reject(self, app: &App, reason: &str) -> Result<(), AppError> {
+        Ok(forges::count_rejected_hook(&app.database.session().await?, self.forge.connection_id, reason).await?)
+    }
+
+    /// Verifies the webhook, and commits its id together with its event. May be repeated.
+    pub async fn accept(
+        self,
+        app: &App,
+        proof: Proof<'_>,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Result<HookOutcome, AppError> {
+        let Self { forge, mut verifier } = self;
+        for chunk in body.chunks(HASHED_BYTES_PER_TURN) {
+            verifier.update(chunk);
+            tokio::task::yield_now().await;
+        }
+        let id = forge.connection_id;
+        let request = verifier.verify(proof).and_then(|()| Request::read(forge.settings.kind, headers, body));
+        let mut session = app.database.session().await?;
+        let request = match request {
+            Ok(request) => request,
+            Err((reason, error)) => {
+                forges::count_rejected_hook(&session, id, reason).await?;
+                return Err(error);
+            }
+        };
+        // These precede the transaction, which would otherwise lock the connection's row against its other webhooks.
+        forges::record_hook(&session, id).await?;
+        let target = locate(&session, &forge, &request).await?;
+
+        let transaction = session.transaction().await?;
+        let outcome = match (relay::store_id(&transaction, id, &request.delivery_id).await?, request.relayed(), target)
+        {
+            (false, ..) => HookOutcome::Duplicate,
+            (true, Some(relayed), Some(target)) => {
+                // A lane of its own, so that outsiders' events cannot delay pushes. It stays when the mirror appears.
+                let key = format!("{id}/{}", target.upstream_id);
+                let aggregate_id = target.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
+                let event_type = relayed.event_type();
+                let event = NewEvent {
+                    event_type: &event_type,
+                    aggregate_id: &aggregate_id,
+                    payload: body,
+                    // Receivers see the same id if it is recovered after a restore of the database.
+                    event_id: Some(Uuid::new_v5(&id, request.delivery_id.as_bytes())),
+                    aggregate_name: Some(&target.name),
+                    ordering_key: Some(&key),
+                    idempotency_key: None,
+                };
+                enqueue_routed(&transaction, &EventRouter, &[event], &[]).await?;
+                HookOutcome::Stored
+            }
+            (true, _, None) => HookOutcome::OtherRepository,
+            (true, None, _) if request.is_ref_update() => HookOutcome::RefUpdate,
+            (true, None, _) => HookOutcome::OtherEvent,
+        };
+        transaction.commit().await?;
+        drop(session);
+        if matches!(outcome, HookOutcome::Stored) {
+            app.wake_workers().await;
+        }
+        Ok(outcome)
+    }
+}
+
+/// Finds the repository of a webhook, and triggers the poll or listing that it calls for.
+async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Result<Option<Target>, DatabaseError> {
+    let (id, subject) = (forge.connection_id, request.subject.as_ref());
+    let name = subject.and_then(|subject| subject.full_name.as_deref());
+    let is_storable = |name: &&str| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
+    let name = name.filter(is_storable);
+    let mut needs_listing =
+        LISTING_EVENTS.contains(&request.name.as_str()) || (request.is_ref_update() && name.is_none());
+    let mut target = None;
+    if let Some(upstream_id) = subject.and_then(|subject| subject.id) {
+        let (repository_id, mirror_name) = forges::repository_of(client, id, upstream_id).await?.unzip();
+        let is_in_org = |name: &&str| name_in(name, &forge.settings.org).is_some();
+        match repository_id.zip(subject.and_then(|subject| subject.change.as_ref())) {
+            Some((_, Change::Transferred(name))) if is_in_org(&name.as_str()) => needs_listing = true,
+            Some((repository_id, Change::Deleted | Change::Transferred(_))) => {
+                members::record_removal(client, repository_id).await?;
+                needs_listing = true;
+            }
+            Some((repository_id, Change::Pushed(name))) if is_storable(&name.as_str()) => {
+                members::record_push(client, repository_id, name).await?;
+            }
+            _ => {}
+        }
+        // The forge's name is newer than the mirror's: Gitea sends no webhook for a rename.
+        let current = match (name.filter(is_in_org), repository_id) {
+            (Some(name), _) => Coverage::of(&forge.settings).includes(name).then(|| name.to_owned()),
+            (None, Some(repository_id)) => {
+                let is_followed =
+                    remotes::find(client, repository_id).await?.is_some_and(|remote| remote.stopped.is_none());
+                mirror_name.clone().filter(|_| is_followed)
+            }
+            (None, None) => None,
+        };
+        if let Some(current) = current {
+            needs_listing |= name.is_some() && name != mirror_name.as_deref();
+            if request.is_ref_update() {
+                needs_listing |= !forges::signal_repository(client, id, upstream_id).await?;
+            }
+            target = Some(Target { upstream_id, repository_id, name: current });
+        }
+    }
+    if needs_listing {
+        forges::signal(client, id).await?;
+    }
+    Ok(target)
+}
+
+/// GitLab's system hooks name their event only in the body.
+fn is_merge_request(body: &[u8]) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Fields {
+        object_kind: String,
+    }
+    serde_json::from_slice(body).is_ok_and(|fields: Fields| fields.object_kind == "merge_request")
+}
+
+/// What a verified request says about its event.
+struct Request<'a> {
+    format: ForgeFormat,
+    name: String,
+    subtype: Option<&'a str>,
+    delivery_id: String,
+    subject: Option<Subject>,
+}
+
+impl<'a> Request<'a> {
+    /// The error is the reason to record, and the response.
+    fn read(kind: ForgeKind, headers: &'a HeaderMap, body: &[u8]) -> Result<Self, (&'static str, AppError)> {
+        let first =
+            |names: &[&str]| -> Option<&'a str> { names.iter().find_map(|name| headers.get(*name)?.to_str().ok()) };
+        let (format, event, id) = match kind {
+            ForgeKind::Github => (ForgeFormat::GitHub, first(&["x-github-event"]), first(&["x-github-delivery"])),
+            ForgeKind::Gitea => (
+                ForgeFormat::Gitea,
+                first(&["x-gitea-event", "x-forgejo-event"]),
+                first(&["x-gitea-delivery", "x-forgejo-delivery"]),
+            ),
+            ForgeKind::Gitlab => (ForgeFormat::GitLab, first(&["x-gitlab-event"]), first(&["idempotency-key"])),
+        };
+        let name = event.map(|event| relayed::normalize(format, event)).ok_or_else(|| {
+            let error = AppError::invalid(format!("The webhook has no event header of {kind}."));
+            ("it has no event header of this kind of forge", error.hint("Check the type of the webhook in the forge."))
+        })?;
+        let name = if name == "system" && is_merge_request(body) { "merge_request".to_owned() } else { name };
+        let subject = Subject::read(format, &name, body).map_err(|error| {
+            let error = AppError::invalid(format!("The body is not a JSON object of {kind}: {error}."));
+            ("the body is not the forge's JSON", error.hint("Set the webhook's method to POST, and use no template."))
+        })?;
+        let delivery_id = match id {
+            Some(id) if (1..=ID_BYTES_MAX).contains(&id.len()) => id.to_owned(),
+            // Different webhooks can share GitLab's event UUID, so it only separates equal bodies.
+            _ => {
+                let id = id.or(first(&["x-gitlab-event-uuid"])).unwrap_or_default();
+                hex::encode(Sha256::new().chain_update(format!("{name}\n{id}\n")).chain_update(body).finalize())
+            }
+        };
+        Ok(Self { format, name, subtype: first(&["x-gitea-event-type", "x-forgejo-event-type"]), delivery_id, subject })
+    }
+
+    fn is_ref_update(&self) -> bool {
+        REF_EVENTS.contains(&self.name.as_str())
+    }
+
+    fn relayed(&self) -> Option<Relayed<'_>> {
+        Relayed::new(self.format, &self.name, self.subtype)
+    }
+}

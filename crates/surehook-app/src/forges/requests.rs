@@ -1,0 +1,152 @@
+//! Requests about forge connections, and their validation. Those that carry a token do not implement `Debug`.
+
+use secrecy::SecretString;
+use serde::{Deserialize, Serialize};
+use surehook_core::model::filter::Pattern;
+use surehook_core::model::forge::{ForgeKind, ForgeSettings, ForgeUrl, parse_org};
+use surehook_core::model::remote::Transport;
+use utoipa::ToSchema;
+
+use crate::access::Channel;
+use crate::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged, merged_certificates};
+use crate::{App, AppError};
+
+const NAME_BYTES_MAX: usize = 100;
+const EXCLUDES_MAX: usize = 1000;
+
+/// An organization, group or user whose repositories to follow.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddForge {
+    /// The connection's name in commands.
+    pub name: String,
+    pub kind: ForgeKind,
+    /// The forge's address. The default for `github` and `gitlab` is the hosted service.
+    pub url: Option<String>,
+    /// The organization, group or user.
+    pub org: String,
+    /// An access token that can list and clone the repositories.
+    pub token: String,
+    /// The time between polls of each repository; 60 by default.
+    pub interval_s: Option<i32>,
+    /// Globs of the repositories to leave out, with or without the organization.
+    #[serde(default)]
+    pub excludes: Vec<String>,
+    /// Whether the host may resolve to a loopback or private address; false by default.
+    pub allow_private: Option<bool>,
+    /// Certificate authorities to trust, as PEM.
+    pub ca_certificates: Option<String>,
+    /// Adds it without polling.
+    #[serde(default)]
+    pub paused: bool,
+}
+
+/// Changes to a connection. Omitted fields keep their values. Its kind and URL cannot change.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct UpdateForge {
+    /// The new name of an organization that was renamed.
+    pub org: Option<String>,
+    pub token: Option<String>,
+    /// The time between polls of each repository.
+    pub interval_s: Option<i32>,
+    /// Replaces all globs.
+    pub excludes: Option<Vec<String>>,
+    pub allow_private: Option<bool>,
+    /// An empty string removes them.
+    pub ca_certificates: Option<String>,
+    /// Suspends or resumes listings and polls.
+    pub paused: Option<bool>,
+    /// Replaces the secret of the inbound hook, and returns the new one.
+    pub rotate_hook_secret: bool,
+}
+
+/// Options of an immediate listing.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SyncForge {
+    /// Confirm that all repositories which the token no longer sees were deleted or transferred.
+    pub prune: bool,
+}
+
+/// Options for removing a connection.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RemoveForge {
+    /// Also move its mirrors to the trash. Otherwise they remain, and are no longer polled.
+    pub delete_mirrors: bool,
+}
+
+impl AddForge {
+    /// Validates the request without contacting the forge, and returns the settings and the token.
+    pub(crate) fn resolve(&self, app: &App) -> Result<(ForgeSettings, SecretString), AppError> {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        let name = &self.name;
+        if name.len() > NAME_BYTES_MAX
+            || !name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            || !name.chars().all(is_allowed)
+        {
+            return Err(AppError::invalid("Invalid connection name.").hint(format!(
+                "Use up to {NAME_BYTES_MAX} letters, digits, dots, underscores and hyphens, starting with a letter or digit."
+            )));
+        }
+        let url = self.url.as_deref().or(self.kind.default_url()).ok_or_else(|| {
+            AppError::invalid(format!("A {} connection needs a URL.", self.kind))
+                .hint("For example: --url https://git.example.com")
+        })?;
+        let defaults = ForgeSettings {
+            kind: self.kind,
+            url: ForgeUrl::parse(url).map_err(|reason| AppError::invalid(format!("Invalid forge URL: {reason}.")))?,
+            org: String::new(),
+            interval_s: DEFAULT_INTERVAL_S,
+            excludes: Vec::new(),
+            // As for a remote, only a command on the server itself reaches private addresses by default.
+            allow_private: matches!(app.actor().channel, Channel::Cli),
+            ca_certificates: None,
+            paused: self.paused,
+        };
+        let Self { org, token, interval_s, excludes, allow_private, ca_certificates, .. } = self.clone();
+        let (org, token, excludes) = (Some(org), Some(token), Some(excludes));
+        let given =
+            UpdateForge { org, token, interval_s, excludes, allow_private, ca_certificates, ..UpdateForge::default() };
+        Ok((given.resolve(defaults)?.0, self.token.trim().to_owned().into()))
+    }
+}
+
+impl UpdateForge {
+    /// Validates the request, and returns the new settings and the new token, if there is one.
+    pub(crate) fn resolve(&self, current: ForgeSettings) -> Result<(ForgeSettings, Option<SecretString>), AppError> {
+        let (token, ca_certificates) = (self.token.clone(), self.ca_certificates.clone());
+        if token.as_ref().is_some_and(|token| token.trim().is_empty()) {
+            return Err(AppError::invalid("The token is empty.").hint("Create an access token in the forge."));
+        }
+        let transport = if current.url.as_str().starts_with("https:") { Transport::Https } else { Transport::Http };
+        RemoteAccess { token, ca_certificates, ..RemoteAccess::default() }.check(transport)?;
+        let org = parse_org(current.kind, self.org.as_ref().unwrap_or(&current.org));
+        let settings = ForgeSettings {
+            org: org.map_err(|reason| AppError::invalid(format!("Invalid organization: {reason}.")))?,
+            interval_s: check_interval(self.interval_s.unwrap_or(current.interval_s))?,
+            excludes: parse_excludes(self.excludes.as_ref().unwrap_or(&current.excludes))?,
+            allow_private: self.allow_private.unwrap_or(current.allow_private),
+            ca_certificates: merged_certificates(self.ca_certificates.as_deref(), current.ca_certificates.clone()),
+            paused: self.paused.unwrap_or(current.paused),
+            ..current
+        };
+        Ok((settings, merged(self.token.as_deref(), None)))
+    }
+}
+
+fn parse_excludes(globs: &[String]) -> Result<Vec<String>, AppError> {
+    if globs.len() > EXCLUDES_MAX {
+        return Err(AppError::invalid(format!("At most {EXCLUDES_MAX} globs can be excluded.")));
+    }
+    let parse = |text: &str| {
+        let glob = text.strip_suffix(".git").unwrap_or(text);
+        let parsed =
+            if glob.starts_with('!') { Err("an exclusion cannot be negated".into()) } else { Pattern::path(glob) };
+        parsed
+            .map(|_| glob.to_owned())
+            .map_err(|reason| AppError::invalid(format!("Invalid exclusion {text:?}: {reason}.")))
+    };
+    globs.iter().map(|glob| glob.trim()).filter(|glob| !glob.is_empty()).map(parse).collect()
+}

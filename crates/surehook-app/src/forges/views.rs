@@ -1,0 +1,163 @@
+//! The views of a forge connection. None contains its token.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_core::model::forge::ForgeKind;
+use surehook_store::forges::members::{Member, Stopped};
+use surehook_store::forges::{Forge, Unfollowed};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::remotes::hook::HOOK_PATH;
+
+/// A listing that is later than this is reported as overdue.
+const OVERDUE_AFTER_S: i64 = 300;
+
+/// A forge connection and the state of its repositories.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ForgeView {
+    pub connection_id: Uuid,
+    pub name: String,
+    pub kind: ForgeKind,
+    /// The forge's address.
+    pub url: String,
+    /// The organization, group or user.
+    pub org: String,
+    /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete` or `hooks_rejected`.
+    pub status: String,
+    /// The time between polls of each repository.
+    pub interval_s: i32,
+    /// Globs of the repositories that are left out.
+    pub excludes: Vec<String>,
+    pub paused: bool,
+    /// Whether the host may resolve to a loopback or private address.
+    pub allow_private: bool,
+    /// The number of followed repositories.
+    pub repositories: usize,
+    /// How many of them await their first fetch.
+    pub pending: usize,
+    /// How many of them the last listing lacked, if that needs confirmation.
+    pub missing: i32,
+    /// The number of repositories that are left out.
+    pub excluded: usize,
+    /// The number of repositories that the forge is still importing.
+    pub importing: usize,
+    /// The mirrors of repositories that were deleted or transferred. They are not polled.
+    pub gone: Vec<String>,
+    /// The repositories that cannot be followed, renamed or fetched, or that the token no longer sees.
+    pub skipped: Vec<SkippedRepository>,
+    /// The URL to which the forge can send its webhooks.
+    pub hook_url: String,
+    /// When the last valid inbound webhook arrived.
+    pub last_hook_at: Option<Timestamp>,
+    /// The number of consecutive rejected inbound webhooks, up to three.
+    pub hooks_rejected: i32,
+    /// Why they were rejected. Null unless three in a row were.
+    pub hook_error: Option<String>,
+    pub(crate) last_listing_at: Timestamp,
+    /// When the last successful listing started.
+    pub last_success_at: Timestamp,
+    /// Null while paused.
+    pub next_listing_at: Option<Timestamp>,
+    /// The number of consecutive failed listings.
+    pub failures: i32,
+    /// Null after a successful listing.
+    pub last_error: Option<String>,
+    pub(crate) created_at: Timestamp,
+    /// The database's time when this was read.
+    pub as_of: Timestamp,
+}
+
+/// A repository that a connection cannot follow as it should.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SkippedRepository {
+    pub name: String,
+    pub reason: String,
+    /// False while a failed fetch may be transient, the forge itself may be at fault, or a webhook may yet report a deletion.
+    pub is_persistent: bool,
+}
+
+/// A new or changed connection.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct SavedForge {
+    #[serde(flatten)]
+    pub forge: ForgeView,
+    /// The secret of the inbound hook, if one was just generated. It is not shown again.
+    pub hook_secret: Option<String>,
+}
+
+/// The result of removing a connection.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RemovedForge {
+    pub name: String,
+    /// The number of mirrors that remain, and are no longer polled.
+    pub mirrors_kept: usize,
+    /// The number of mirrors that were moved to the trash.
+    pub mirrors_deleted: usize,
+}
+
+impl ForgeView {
+    pub(crate) fn new(forge: Forge, members: &[Member]) -> Self {
+        let Forge { connection_id, settings, unfollowed, next_listing_at, as_of, .. } = forge;
+        let skipped = skipped(unfollowed.values(), members);
+        let status = match &forge.last_error {
+            _ if settings.paused => "paused",
+            _ if as_of.duration_since(next_listing_at).as_secs() > OVERDUE_AFTER_S => "overdue",
+            Some(error) => error.problem.as_str(),
+            None if forge.missing > 0 || !skipped.is_empty() => "incomplete",
+            None if forge.hook_error.is_some() => "hooks_rejected",
+            None => "healthy",
+        };
+        let gone = members.iter().filter(|member| member.stopped == Some(Stopped::Gone));
+        Self {
+            connection_id,
+            name: forge.name,
+            kind: settings.kind,
+            url: settings.url.as_str().to_owned(),
+            org: settings.org,
+            status: status.to_owned(),
+            interval_s: settings.interval_s,
+            excludes: settings.excludes,
+            paused: settings.paused,
+            allow_private: settings.allow_private,
+            repositories: members.iter().filter(|member| member.stopped.is_none()).count(),
+            pending: members.iter().filter(|member| member.is_pending).count(),
+            missing: forge.missing,
+            excluded: unfollowed.values().filter(|state| matches!(state, Unfollowed::Excluded)).count(),
+            importing: unfollowed.values().filter(|state| matches!(state, Unfollowed::Waiting(_))).count(),
+            gone: gone.map(|member| member.name.clone()).collect(),
+            skipped,
+            hook_url: format!("{}{HOOK_PATH}/{connection_id}", forge.public_url),
+            last_hook_at: forge.last_hook_at,
+            hooks_rejected: forge.hooks_rejected,
+            hook_error: forge.hook_error,
+            last_listing_at: forge.last_listing_at,
+            last_success_at: forge.last_success_at,
+            next_listing_at: (!settings.paused).then_some(next_listing_at),
+            failures: forge.failures,
+            last_error: forge.last_error.map(|error| error.message),
+            created_at: forge.created_at,
+            as_of,
+        }
+    }
+}
+
+fn skipped<'a>(unfollowed: impl Iterator<Item = &'a Unfollowed>, members: &[Member]) -> Vec<SkippedRepository> {
+    let unregistered = unfollowed.filter_map(|state| match state {
+        Unfollowed::Failed { name, reason, .. } => {
+            Some(SkippedRepository { name: name.clone(), reason: reason.clone(), is_persistent: true })
+        }
+        Unfollowed::Excluded | Unfollowed::Elsewhere | Unfollowed::Waiting(_) => None,
+    });
+    let unfetched = members.iter().filter_map(|member| {
+        let reason = format!("cannot fetch it: {}", member.last_error.as_ref()?);
+        Some(SkippedRepository { name: member.name.clone(), reason, is_persistent: member.failure_persists })
+    });
+    let hidden = members.iter().filter(|member| member.stopped == Some(Stopped::Hidden));
+    let hidden = hidden.map(|member| SkippedRepository {
+        name: member.name.clone(),
+        reason: "the token no longer sees it; restore its access, or confirm that it was deleted".into(),
+        is_persistent: !member.awaits_hook,
+    });
+    unregistered.chain(unfetched).chain(hidden).collect()
+}

@@ -1,0 +1,173 @@
+//! Lists, cancels, resumes and runs background jobs: bulk replays and backfills.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::payload::subject::subject_of;
+use surehook_capture::routing::EventRouter;
+pub use surehook_outbox::store::jobs::JobState;
+use surehook_outbox::store::jobs::{self, Job, JobKind, JobOutcome, Stepped};
+use surehook_outbox::store::operate::DeadLetterReason;
+use surehook_outbox::store::workers;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::time::{self, TimeSpec};
+use super::{App, AppError, Page, PageRequest};
+
+/// Items per second: 10,000 take under two minutes, and new events are not crowded out.
+pub const DEFAULT_RATE: i32 = 100;
+const RATE_MAX: i32 = 100_000;
+
+/// Bounds of the wait for a job that is rate-limited, or that another process is running.
+const POLL_MIN: Duration = Duration::from_millis(100);
+const POLL_MAX: Duration = Duration::from_secs(1);
+
+/// Selects jobs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct JobQuery {
+    /// `running`, `done`, `cancelled` or `failed`.
+    #[schema(value_type = Option<String>)]
+    pub state: Option<JobState>,
+    /// Created at or after this time.
+    pub since: Option<TimeSpec>,
+    /// Created before this time.
+    pub until: Option<TimeSpec>,
+}
+
+row_view! {
+    /// A background job and its progress.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct JobView from (job: Job) {
+        pub job_id: Uuid,
+        /// `replay` or `backfill`.
+        #[schema(value_type = String)]
+        pub kind: JobKind,
+        /// `running`, `done`, `cancelled` or `failed`.
+        #[schema(value_type = String)]
+        pub state: JobState,
+        /// The endpoint that the job is limited to.
+        pub endpoint_id: Option<Uuid>,
+        pub endpoint_name: Option<String>,
+        /// The aggregate that the job is limited to.
+        pub aggregate_id: Option<String>,
+        /// The dead-letter reason that a replay is limited to.
+        #[schema(value_type = Option<String>)]
+        pub reason: Option<DeadLetterReason>,
+        pub since: Option<Timestamp>,
+        pub until: Option<Timestamp>,
+        /// Whether outdated dead letters are replayed too.
+        pub anyway: bool,
+        /// Whether replays get new delivery ids.
+        pub new_ids: bool,
+        /// Maximum items per second.
+        pub rate: i32,
+        pub items_total: i64,
+        /// Items queued for delivery.
+        pub items_done: i64,
+        /// New events that a backfill held back and then queued, to preserve order.
+        pub items_taken_up: i64,
+        /// Skipped items, by reason.
+        pub skipped: BTreeMap<String, i64>,
+        /// When the next step is due.
+        pub next_at: Timestamp,
+        /// Consecutive failed steps.
+        pub failures: i32,
+        pub last_error: Option<String>,
+        /// The process that ran the last step.
+        pub worked_by: Option<String>,
+        pub created_at: Timestamp,
+        pub updated_at: Timestamp,
+        pub ended_at: Option<Timestamp>,
+    }
+}
+
+impl JobView {
+    pub fn items_skipped(&self) -> i64 {
+        self.skipped.values().sum()
+    }
+}
+
+/// A job that has just been created.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StartedJob {
+    #[serde(flatten)]
+    pub job: JobView,
+    /// The number of running workers. Without one, the job waits.
+    pub workers: i64,
+}
+
+/// Lists jobs, newest first.
+pub async fn list(app: &App, query: JobQuery, page: PageRequest) -> Result<Page<JobView>, AppError> {
+    let (since, until) = time::range(app, query.since, query.until).await?;
+    let after = page.after()?.or(until.map(|until| (until, Uuid::max())));
+    let mut rows = jobs::list_after(&app.database, query.state, page.rows_to_read(), after).await?;
+    rows.retain(|job| Some(job.created_at) >= since);
+    Ok(page.page(rows, |last| (last.created_at, last.job_id)).map(JobView::from))
+}
+
+pub async fn show(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    jobs::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
+}
+
+/// Stops a running job, or dismisses a failed one. Deliveries that it has queued are still sent.
+pub async fn cancel(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    let change = async {
+        changed(job_id, jobs::cancel(&app.database, job_id).await?, "Only a running or failed job can be cancelled.")
+    };
+    app.audited("job.cancel", job_id, json!({}), change).await
+}
+
+pub async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    let change = async {
+        changed(job_id, jobs::resume(&app.database, job_id).await?, "Only a cancelled or failed job can be resumed.")
+    };
+    app.audited("job.resume", job_id, json!({}), change).await
+}
+
+/// Runs a job's next step in this process, or waits briefly if none is due. Workers may be running the job too.
+pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
+    let process = surehook_core::config::process_name();
+    let wait = match jobs::step_routed(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
+        Stepped::Did { .. } => None,
+        Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
+        Stepped::Failed { .. } => Some(POLL_MIN),
+    };
+    let job = show(app, job_id).await?;
+    if let (Some(wait), JobState::Running) = (wait, job.state) {
+        tokio::time::sleep(wait).await;
+    }
+    Ok(job)
+}
+
+pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
+    Ok(StartedJob { job: job.into(), workers: workers::count_alive(&app.database).await? })
+}
+
+/// Validates a requested rate, or returns the default.
+pub(super) fn rate(requested: Option<i32>) -> Result<i32, AppError> {
+    match requested.unwrap_or(DEFAULT_RATE) {
+        rate @ 1..=RATE_MAX => Ok(rate),
+        _ => Err(AppError::invalid(format!("The rate must be between 1 and {RATE_MAX} per second."))),
+    }
+}
+
+fn changed(job_id: Uuid, outcome: JobOutcome, rule: &str) -> Result<JobView, AppError> {
+    match outcome {
+        JobOutcome::Done(job) => Ok((*job).into()),
+        JobOutcome::AlreadySo(job) => {
+            Err(AppError::conflict(format!("The state of job {job_id} is {}.", job.state)).hint(rule))
+        }
+        JobOutcome::Refused { why } => Err(AppError::conflict(format!("Job {job_id} cannot continue: {why}."))
+            .hint("To start a new one, see: surehook endpoint backfill --help")),
+        JobOutcome::Unknown => Err(not_found(job_id)),
+    }
+}
+
+fn not_found(job_id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no job {job_id}.")).hint("List jobs with: surehook job list")
+}

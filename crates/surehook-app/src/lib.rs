@@ -1,0 +1,109 @@
+//! The use cases, one module per noun.
+//!
+//! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
+//! validates its input, and neither prints nor depends on how it was called.
+//!
+//! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
+#![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
+
+#[macro_use]
+mod row_view;
+
+pub mod access;
+pub mod alerts;
+pub mod audit;
+pub mod backup;
+pub mod builds;
+pub mod causes;
+pub mod dead_letters;
+pub mod deliveries;
+pub mod diagnosis;
+pub mod doctor;
+pub mod encryption;
+pub mod endpoints;
+mod error;
+pub mod events;
+pub mod expectations;
+pub mod feed;
+mod filters;
+pub mod forges;
+pub mod ids;
+pub mod jobs;
+pub mod manifest;
+pub mod mask;
+pub mod migrations;
+pub mod overview;
+mod paging;
+pub mod publish;
+pub mod pull;
+pub mod pushes;
+pub mod remotes;
+pub mod replay;
+pub mod repositories;
+pub mod search;
+pub mod sessions;
+pub mod statistics;
+pub mod statuses;
+mod storage;
+pub mod storages;
+pub mod time;
+pub mod tokens;
+mod warnings;
+pub mod watches;
+pub mod wording;
+
+use std::sync::Arc;
+
+pub use access::Caller;
+pub use error::{AppError, ErrorKind};
+pub use paging::{Page, PageRequest};
+use surehook_core::model::problem::LocalProblems;
+use surehook_outbox::Database;
+use surehook_outbox::worker::notifications;
+use surehook_store::leases::Lease;
+pub use warnings::WithWarnings;
+
+/// The resources of the use cases, and the permission to run them (see [`access`]). Cheap to clone.
+#[derive(Clone)]
+pub struct App {
+    database: Database,
+    storage: Option<storage::StorageAccess>,
+    /// Set in a server.
+    lease: Option<Lease>,
+    actor: access::Actor,
+    /// Set for a repository token.
+    readable: Option<Arc<surehook_store::access::Readable>>,
+    /// Empty outside a server or worker.
+    problems: LocalProblems,
+}
+
+impl App {
+    pub fn new(database: Database) -> Self {
+        Self {
+            database,
+            storage: None,
+            lease: None,
+            actor: access::Actor::local(),
+            readable: None,
+            problems: LocalProblems::default(),
+        }
+    }
+
+    /// Shares the problems that the serving process detects.
+    pub fn with_problems(self, problems: LocalProblems) -> Self {
+        Self { problems, ..self }
+    }
+
+    /// Restricts access to the storage to the time in which the server is active.
+    pub fn with_lease(self, lease: Option<Lease>) -> Self {
+        Self { lease, ..self }
+    }
+
+    /// Notifies workers that something has become due. A failure only delays the work until their next poll.
+    async fn wake_workers(&self) {
+        if let Err(error) = notifications::notify(&self.database).await {
+            tracing::debug!(error = &error as &dyn std::error::Error, "cannot notify workers");
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Parses a manifest into entries that remember their lines. Errors never quote a value, which may be a secret.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use toml::de::{DeTable, DeValue};
+
+use super::values::{HEADER_PREFIX, SECRET_KEYS, Values, closest};
+use super::{Kind, Problems};
+use crate::AppError;
+use crate::mask::HIDDEN;
+
+/// Shorter values would also match ordinary words of a message.
+const SCRUBBED_BYTES_MIN: usize = 8;
+
+/// One table of a manifest, such as `[endpoints.ci]`.
+pub(super) struct Entry {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) values: Values,
+    /// The settings whose values the client supplies.
+    pub(super) references: BTreeMap<String, Reference>,
+    line: usize,
+    lines: BTreeMap<String, usize>,
+}
+
+/// A value that is kept outside the manifest.
+#[derive(Clone)]
+pub struct Reference {
+    pub source: Source,
+    /// Whether an unset variable means the stored value.
+    pub(crate) keep: bool,
+    pub line: usize,
+}
+
+/// The place of a referenced value.
+#[derive(Clone)]
+pub enum Source {
+    File(String),
+    Env(String),
+}
+
+impl Source {
+    /// Its key in the `references` of a request.
+    pub fn id(&self) -> String {
+        match self {
+            Self::File(path) => format!("file:{path}"),
+            Self::Env(name) => format!("env:{name}"),
+        }
+    }
+}
+
+/// The references that a client must resolve. Fails if the manifest is malformed.
+pub fn references(text: &str) -> Result<Vec<Reference>, AppError> {
+    Ok(parse(text)?.into_iter().flat_map(|entry| entry.references.into_values()).collect())
+}
+
+/// The entries, in the order in which they can be created.
+pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
+    // Multi-line strings would otherwise keep the line endings of a Windows checkout.
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    // A command that failed may have left this. Even the export of an empty installation has comments.
+    if text.trim().is_empty() {
+        return Err(
+            AppError::invalid("The manifest is empty.").hint("Check the file, or the command that produced it.")
+        );
+    }
+    let mut parser = Parser { text: &text, problems: Problems::default() };
+    let root = DeTable::parse(&text).map_err(|error| AppError::invalid(parser.syntax_error(&error)))?;
+    let mut entries = Vec::new();
+    for (section, tables) in root.get_ref() {
+        entries.extend(parser.section(section.get_ref(), section.span().start, tables.get_ref()));
+    }
+    entries.sort_by_key(|entry| (entry.kind, entry.line));
+    for (index, entry) in entries.iter().enumerate() {
+        if let Some(first) = entries[..index].iter().find(|earlier| earlier.clashes_with(entry)) {
+            let problem = format!("The name is already used at line {}.", first.line);
+            parser.problems.add(entry.line, format!("{}: {problem}", entry.subject()));
+        }
+    }
+    parser.problems.into_result(entries)
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    problems: Problems,
+}
+
+impl Parser<'_> {
+    fn line_at(&self, offset: usize) -> usize {
+        1 + self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+    }
+
+    fn syntax_error(&self, error: &toml::de::Error) -> String {
+        let line = self.line_at(error.span().map_or(0, |span| span.start));
+        let source = self.text.lines().nth(line - 1).unwrap_or_default();
+        let cause = if source.contains(['“', '”', '‘', '’']) {
+            " Replace the typographic quotes with straight ones."
+        } else if source.contains(|c: char| c == '\u{feff}' || (c.is_whitespace() && !c.is_ascii())) {
+            " Remove the non-breaking or invisible space."
+        } else if source.starts_with("```") {
+            " Remove the Markdown fence."
+        } else if source.contains('\r') {
+            " Save the file with LF or CRLF line endings."
+        } else if source.starts_with('[') && source.contains('/') && !source.contains('"') {
+            " Quote a name that has a slash, as in [repositories.\"team/app\"]."
+        } else {
+            ""
+        };
+        format!("line {line}: Invalid TOML: {}.{cause}", error.message())
+    }
+
+    fn section(&mut self, section: &str, offset: usize, tables: &DeValue<'_>) -> Vec<Entry> {
+        let line = self.line_at(offset);
+        let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.section() == section) else {
+            let sections = Kind::ALL.map(Kind::section);
+            let hint = match closest(section, sections) {
+                Some(known) => format!("Did you mean [{known}.NAME]?"),
+                None => format!("A manifest has {}.", sections.map(|known| format!("[{known}.NAME]")).join(", ")),
+            };
+            self.problems.add(line, format!("Unknown section {section}. {hint}"));
+            return Vec::new();
+        };
+        let mut entries = Vec::new();
+        let expected = format!("Write each {kind} as a table with its name: [{section}.NAME].");
+        let Some(tables) = tables.as_table() else {
+            self.problems.add(line, expected);
+            return entries;
+        };
+        for (name, table) in tables {
+            match table.get_ref().as_table() {
+                Some(table) => entries.push(self.entry(kind, name.get_ref(), name.span().start, table)),
+                None => self.problems.add(self.line_at(name.span().start), expected.clone()),
+            }
+        }
+        entries
+    }
+
+    fn entry(&mut self, kind: Kind, name: &str, offset: usize, table: &DeTable<'_>) -> Entry {
+        let name = if kind.is_repository() { name.strip_suffix(".git").unwrap_or(name) } else { name };
+        let (values, references, lines) = Default::default();
+        let mut entry = Entry { kind, name: name.into(), line: self.line_at(offset), values, references, lines };
+        let known = kind.defaults();
+        for (key, value) in table {
+            let (line, key, value) = (self.line_at(key.span().start), key.get_ref().to_string(), value.get_ref());
+            let settings = match value.as_table() {
+                _ if !known.contains_key(&key) => vec![(line, Err(unknown_key(&key, value, &known)))],
+                Some(headers) if key == "headers" => Vec::from_iter(headers.iter().map(|(name, value)| {
+                    let key = format!("{HEADER_PREFIX}{}", name.get_ref());
+                    (self.line_at(name.span().start), Ok((key, value.get_ref())))
+                })),
+                None if key == "headers" => vec![(line, Err("Write each header as headers.NAME = \"value\".".into()))],
+                _ => vec![(line, Ok((key, value)))],
+            };
+            for (line, setting) in settings {
+                if let Err(problem) = setting.and_then(|(key, value)| entry.set(key, value, line)) {
+                    self.problems.add(line, format!("{}: {problem}", entry.subject()));
+                }
+            }
+        }
+        entry
+    }
+}
+
+impl Entry {
+    fn set(&mut self, key: String, value: &DeValue<'_>, line: usize) -> Result<(), String> {
+        self.lines.insert(key.clone(), line);
+        if value.is_table() || SECRET_KEYS.contains(&key.as_str()) {
+            let expected = || format!("Write {key} = {{ file = \"PATH\" }} or {key} = {{ env = \"VARIABLE\" }}.");
+            let reference = value.as_table().and_then(|table| reference(table, line)).ok_or_else(expected)?;
+            self.references.insert(key, reference);
+        } else {
+            let value = plain(value).ok_or_else(|| format!("{key} cannot be a fraction, a date or a table."))?;
+            self.values.insert(key, value);
+        }
+        Ok(())
+    }
+
+    fn subject(&self) -> String {
+        format!("{} {}", self.kind, self.name)
+    }
+
+    fn clashes_with(&self, other: &Self) -> bool {
+        self.name == other.name
+            && (self.kind == other.kind || (self.kind.is_repository() && other.kind.is_repository()))
+    }
+
+    /// The line that an error concerns, and its text without referenced values or command-line options.
+    pub(super) fn locate(&self, error: &AppError) -> (usize, String) {
+        let hint = error.hint.as_deref().filter(|hint| !hint.contains("--")).unwrap_or_default();
+        let mut text = format!("{} {hint}", error.message)
+            .replace("Cannot save the endpoint: ", "")
+            .replace("--allow-private true", "--allow-private")
+            .replace("--allow-private", "allow_private = true")
+            .replace("--allow-range", "allowed_ranges");
+        let line = self.mentioned_line(&error.message).unwrap_or(self.line);
+        for value in self.references.keys().filter_map(|key| self.values.get(key)?.as_str()) {
+            if value.trim().len() >= SCRUBBED_BYTES_MIN {
+                text = text.replace(value.trim(), HIDDEN);
+            }
+        }
+        (line, format!("{}: {}", self.subject(), text.trim_end()))
+    }
+
+    /// The use cases know nothing of lines, but their messages quote the value or name the setting.
+    fn mentioned_line(&self, message: &str) -> Option<usize> {
+        let words = |text: &str| format!(" {} ", text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), " "));
+        let sentence = words(message);
+        let mention = |key: &String| {
+            let value = self.values.get(key).unwrap_or(&Value::Null);
+            let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+            let mut texts = items.iter().filter_map(Value::as_str).chain(key.strip_prefix(HEADER_PREFIX));
+            let quote = |text: &str| message.find(&format!("{text:?}")).or(message.find(&format!(" named {text}.")));
+            let quoted = texts.find_map(quote);
+            let named = sentence.find(&words(key));
+            let in_part = key.split('_').filter(|word| word.len() > 2).find_map(|word| sentence.find(&words(word)));
+            [quoted, named, in_part].into_iter().enumerate().find_map(|(rank, position)| Some((rank, position?)))
+        };
+        self.lines.iter().filter_map(|(key, line)| Some((mention(key)?, *line))).min().map(|(_, line)| line)
+    }
+}
+
+fn reference(table: &DeTable<'_>, line: usize) -> Option<Reference> {
+    let (mut sources, mut keep) = (Vec::new(), false);
+    for (key, value) in table {
+        match (&**key.get_ref(), value.get_ref()) {
+            ("file", DeValue::String(path)) => sources.push(Source::File(path.to_string())),
+            ("env", DeValue::String(name)) => sources.push(Source::Env(name.to_string())),
+            ("keep", DeValue::Boolean(value)) => keep = *value,
+            _ => return None,
+        }
+    }
+    sources.pop().filter(|_| sources.is_empty()).map(|source| Reference { source, keep, line })
+}
+
+fn plain(value: &DeValue<'_>) -> Option<Value> {
+    match value {
+        DeValue::String(text) => Some(text.to_string().into()),
+        DeValue::Boolean(value) => Some((*value).into()),
+        // Every setting rejects the substitute for an overflow as out of range.
+        DeValue::Integer(number) => {
+            Some(i64::from_str_radix(number.as_str(), number.radix()).unwrap_or(i64::MIN).into())
+        }
+        DeValue::Array(items) => items.iter().map(|item| plain(item.get_ref())).collect(),
+        _ => None,
+    }
+}
+
+fn unknown_key(key: &str, value: &DeValue<'_>, known: &Values) -> String {
+    let hint = match closest(key, known.keys().map(String::as_str)) {
+        _ if key == "name" => "The name belongs in the table's header.".into(),
+        _ if key == "paused" => "Pausing is not a setting: apply neither pauses nor resumes anything.".into(),
+        Some(known) if key.ends_with("file") => format!("Write {known} = {{ file = \"PATH\" }}."),
+        Some(known) => format!("Did you mean {known}?"),
+        None if value.is_table() => "Quote a name that has a dot, as in [endpoints.\"ci.eu\"].".into(),
+        None => format!("Available: {}.", Vec::from_iter(known.keys().map(String::as_str)).join(", ")),
+    };
+    format!("Unknown key {key}. {hint}")
+}

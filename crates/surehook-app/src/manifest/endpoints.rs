@@ -1,0 +1,255 @@
+//! Endpoints in a manifest. A new row in `endpoint_options` needs no change here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::{Value, json};
+use surehook_capture::payload::formats::Format;
+use surehook_capture::routing::{Routing, configure};
+use surehook_outbox::internal::endpoints::{self as rows, Selector, Settings, StoredEndpoint, endpoint_options};
+use surehook_store::scopes;
+use uuid::Uuid;
+
+use super::ResourceChange;
+use super::plan::{Plan, Step};
+use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX};
+use super::values::{HEADER_PREFIX, Values, members, request, take};
+use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
+use crate::{App, AppError};
+
+/// Marks an endpoint whose stored filter is unknown, so that its export is not taken for one without a filter.
+const UNREADABLE_FILTER: &str = "unreadable_filter";
+
+/// A change to one of these replaces the others of its group.
+const GROUPS: [[&str; 2]; 3] =
+    [["secret", "secret_next"], ["client_certificate", "client_key"], ["body_template", "content_type"]];
+
+macro_rules! define_options {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        /// An option that is not set appears as the input that removes it.
+        fn options(settings: &Settings) -> Values {
+            let or = |value: Value, unset: Value| if value.is_null() { unset } else { value };
+            Values::from([$((stringify!($name).into(), or(json!(settings.$name), json!(<$input>::default())))),*])
+        }
+    };
+}
+endpoint_options!(define_options);
+
+pub(super) fn defaults() -> Values {
+    let mut values = describe(&Settings::default(), Format::Native, Routing::default());
+    values.extend(members(json!({ "headers": null, "repositories": [], "aggregate_id": null, "alerts": false })));
+    values.insert(ALLOW_MISSING.into(), false.into());
+    values
+}
+
+/// Everything but the scopes.
+fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
+    let expose = |secret: &SecretString| secret.expose_secret().to_owned();
+    let Routing { filter, template, error } = routing;
+    let mut url = settings.url.clone();
+    if let Some(path) = template.path {
+        url = format!("{}{path}", url.trim_end_matches('/'));
+    }
+    if let Some(credentials) = &settings.url_credentials {
+        url = url.replacen("://", &format!("://{}@", expose(credentials)), 1);
+    }
+    let event_types =
+        settings.event_types.clone().filter(|_| settings.event_types != configure::default_event_types(format));
+    let identity = settings.client_identity.as_ref();
+    let mut values = options(settings);
+    values.extend(members(json!({
+        "url": url,
+        "format": format.as_str(),
+        "event_types": event_types.unwrap_or_default(),
+        "secret": expose(&settings.secret),
+        "secret_next": settings.secret_next.as_ref().map(expose),
+        "ca_certificates": settings.ca_certificates.as_deref().map(str::trim),
+        "client_certificate": identity.map(|identity| identity.certificate.trim()),
+        "client_key": identity.map(|identity| identity.key.expose_secret().trim()),
+        "allowed_ranges": if settings.allow_private { Vec::new() } else { settings.allowed_ranges.to_strings() },
+        "timeout_ms": (!settings.has_adaptive_timeout()).then_some(settings.timeout_ms),
+        "conflict": settings.conflict.replace("strike", "reject"),
+        "branches": filter.refs.branches,
+        "tags": filter.refs.tags,
+        "refs": filter.refs.refs,
+        "paths": filter.paths,
+        "skip_ci": filter.skip_ci,
+        "body_template": template.body,
+        "content_type": template.content_type,
+    })));
+    values.extend(settings.headers.iter().map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), json!(value))));
+    values.extend(error.map(|error| (UNREADABLE_FILTER.to_owned(), json!(error))));
+    values
+}
+
+/// `repositories` has the names of the endpoint's scopes, and is empty for an application's aggregate.
+fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BTreeSet<String>) -> Option<Values> {
+    let mut values = describe(&endpoint.settings, Format::parse(&endpoint.format)?, routing);
+    values.extend(members(match &endpoint.settings.aggregate_id {
+        Some(id) if repositories.is_empty() => json!({ "aggregate_id": id }),
+        _ if configure::is_for_alerts(endpoint) && repositories.iter().all(|name| name == "*") => {
+            json!({ "alerts": true, "event_types": [] })
+        }
+        _ => json!({ "repositories": repositories }),
+    }));
+    Some(values)
+}
+
+/// Leaves out the endpoints in an application's own format.
+pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
+    let all = rows::list(&app.database, false).await?;
+    let session = app.database.session().await?;
+    let ids = Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id));
+    let routings = Routing::load_many(&session, &ids).await?;
+    let names = scopes::repository_names(&session, &all).await?;
+    let name = |scope: &Selector| match scope {
+        Selector::Pattern(glob) => Some(glob.clone()),
+        // A new repository with the same name is another one, to which the endpoint must be subscribed again.
+        Selector::Aggregate(id) => {
+            names.get(id).map(|(name, exists)| if *exists { name.clone() } else { format!("{name}{DELETED_SUFFIX}") })
+        }
+    };
+    let described = all.iter().zip(routings).filter_map(|(endpoint, routing)| {
+        let repositories = endpoint.settings.scopes.iter().filter_map(name).collect();
+        Some((endpoint.name.clone(), describe_stored(endpoint, routing, repositories)?))
+    });
+    Ok(described.collect())
+}
+
+/// An application creates these itself, so a manifest's author may not know of them.
+pub(super) fn is_subscriber(values: &Values) -> bool {
+    values.get("url").and_then(Value::as_str).is_some_and(|url| url.starts_with("subscriber:"))
+}
+
+fn create_request(name: &str, mut values: Values) -> Result<CreateEndpoint, AppError> {
+    let format = take::<String>(&mut values, "format")?.map(|format| format.to_lowercase());
+    let alerts = take(&mut values, "alerts")?.unwrap_or_default();
+    let headers = Some(take_headers(&mut values)?).filter(|headers| !headers.is_empty());
+    let settings = EndpointPatch { headers, ..request(&values)? };
+    Ok(CreateEndpoint { name: name.into(), format, alerts, backfill_since: None, settings })
+}
+
+fn take_headers(values: &mut Values) -> Result<BTreeMap<String, String>, AppError> {
+    let mut headers = BTreeMap::new();
+    for key in Vec::from_iter(values.keys().cloned()) {
+        if let Some(name) = key.strip_prefix(HEADER_PREFIX) {
+            headers.extend(take::<String>(values, &key)?.map(|value| (name.to_owned(), value)));
+        }
+    }
+    Ok(headers)
+}
+
+pub(super) async fn check(
+    app: &App,
+    name: &str,
+    mut values: Values,
+    stored: Option<&Values>,
+    plan: &mut Plan,
+) -> Result<Values, AppError> {
+    // The name of an existing endpoint is taken.
+    let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
+    let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();
+    let mut trial = create_request(&trial_name, values)?;
+    let mut repositories = BTreeSet::new();
+    match &mut trial.settings.repositories {
+        Some(scopes) => {
+            for scope in scopes.iter_mut() {
+                let repository = scope.strip_suffix(".git").unwrap_or(scope).to_owned();
+                let warning = super::scopes::check(app, &repository, stored, allow_missing, plan).await?;
+                if warning.is_some() || plan.new_repositories.contains(&repository) {
+                    *scope = "*".into();
+                }
+                plan.omissions.extend(warning.map(|text| format!("endpoint {name}: {text}")));
+                repositories.insert(repository);
+            }
+        }
+        None if trial.alerts || trial.settings.aggregate_id.is_some() => {}
+        None => {
+            return Err(AppError::invalid("The key repositories is missing.")
+                .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
+        }
+    }
+    let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;
+    warnings.extend(routing.filter.warnings());
+    let mut wanted = describe_stored(&endpoint, routing, repositories).unwrap_or_default();
+    if trial.settings.secret.is_none() {
+        wanted.remove("secret");
+        warnings.push("It has no secret, so one will be generated and shown once.".into());
+    }
+    plan.warnings.extend(warnings.iter().map(|text| format!("endpoint {name}: {text}")));
+    Ok(wanted)
+}
+
+/// Warns about each glob that would match no repository after the plan, as saving its endpoint does.
+pub(super) async fn scope_warnings(app: &App, plan: &Plan) -> Result<Vec<String>, AppError> {
+    let mut globs = Vec::new();
+    for Step { entry, wanted, .. } in &plan.steps {
+        let types: Option<Vec<String>> =
+            wanted.get("event_types").and_then(|types| serde_json::from_value(types.clone()).ok());
+        let own =
+            wanted.get("repositories").and_then(Value::as_array).filter(|_| scopes::takes_pushes(types.as_deref()));
+        let own = own.into_iter().flatten().filter_map(Value::as_str);
+        globs.extend(own.filter(|scope| Selector::is_glob(scope) && *scope != "*").map(|glob| (&entry.name, glob)));
+    }
+    let distinct = BTreeSet::from_iter(globs.iter().map(|(_, glob)| *glob));
+    let unmatched = scopes::unmatched_globs(&app.database.session().await?, &distinct, &plan.new_repositories).await?;
+    globs.retain(|(_, glob)| unmatched.iter().any(|other| other.as_str() == *glob));
+    Ok(globs.iter().map(|(name, glob)| format!("endpoint {name}: No repository matches {glob}.")).collect())
+}
+
+pub(super) async fn save(
+    app: &App,
+    step: &Step,
+    missing: &BTreeSet<String>,
+    change: &mut ResourceChange,
+) -> Result<Vec<String>, AppError> {
+    let (name, optional_repositories) = (&step.entry.name, missing.clone());
+    let saved = match step.stored {
+        None => {
+            let mut request = create_request(name, step.wanted.clone())?;
+            request.settings.optional_repositories = optional_repositories;
+            endpoints::create(app, request).await?
+        }
+        Some(_) => endpoints::update(app, name, EndpointPatch { optional_repositories, ..patch(step)? }).await?,
+    };
+    change.secret = saved.secret;
+    let mut warnings = saved.detail.warnings;
+    // The plan has reported these, with their cause.
+    warnings.retain(|text| !missing.iter().any(|name| text.contains(&format!("no repository in {name}. "))));
+    Ok(warnings)
+}
+
+/// Names only the settings that change, because some of them make waiting deliveries retry.
+fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
+    let mut changes = step.changes();
+    for group in GROUPS {
+        if group.iter().any(|key| changes.contains_key(*key)) {
+            changes.extend(group.map(|key| (key.to_owned(), json!(step.wanted.get(key)))));
+        }
+    }
+    if changes.get("event_types") == Some(&json!([])) {
+        let format = step.wanted.get("format").and_then(Value::as_str).and_then(Format::parse);
+        changes
+            .insert("event_types".into(), json!(format.and_then(configure::default_event_types).unwrap_or_default()));
+    }
+    let is_removed = |key: &str| changes.get(key).is_some_and(Value::is_null);
+    let has_headers = changes.keys().any(|key| key.starts_with(HEADER_PREFIX));
+    let is_given = |(key, value): &(String, Value)| {
+        !(value.is_null() || key.starts_with(HEADER_PREFIX) || (key == "repositories" && *value == json!([])))
+    };
+    Ok(EndpointPatch {
+        replace_url: true,
+        headers: has_headers.then(|| take_headers(&mut step.wanted.clone())).transpose()?,
+        adaptive_timeout: is_removed("timeout_ms"),
+        clear_ca_certificates: is_removed("ca_certificates"),
+        clear_client_certificate: is_removed("client_certificate"),
+        clear_templates: changes.contains_key("body_template"),
+        clear_filters: is_removed(UNREADABLE_FILTER),
+        ..request(&changes.clone().into_iter().filter(is_given).collect::<Values>())?
+    })
+}
+
+pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+    let cancelled = endpoints::remove(app, name).await?.cancelled;
+    Ok(Vec::from_iter((cancelled > 0).then(|| format!("Pending deliveries cancelled: {cancelled}."))))
+}

@@ -1,0 +1,159 @@
+//! Forge connections in a manifest.
+
+use std::collections::BTreeMap;
+
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::{Value, json};
+use surehook_core::model::forge::ForgeSettings;
+use surehook_store::forges::{self as rows, SecretKind};
+
+use super::document::Entry;
+use super::plan::{Plan, Step};
+use super::values::{Values, members, request};
+use super::{Installation, Kind, ResourceChange};
+use crate::forges::{self, AddForge, RemoveForge};
+use crate::remotes::DEFAULT_INTERVAL_S;
+use crate::{App, AppError, ErrorKind};
+
+/// Only the stored values of a connection that the manifest renames have this key.
+pub(super) const NAME: &str = "name";
+
+pub(super) fn defaults() -> Values {
+    members(json!({
+        "kind": null, "url": null, "org": null, "token": null,
+        "interval_s": DEFAULT_INTERVAL_S, "excludes": [], "allow_private": false, "ca_certificates": "",
+    }))
+}
+
+fn describe(settings: &ForgeSettings, token: Option<&SecretString>) -> Values {
+    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates, paused: _ } = settings;
+    members(json!({
+        "kind": kind, "url": url.as_str(), "org": org, "token": token.map(SecretString::expose_secret),
+        "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
+    }))
+}
+
+pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
+    let (session, mut all) = (app.database.session().await?, Vec::new());
+    for forge in rows::list(&session).await? {
+        let token = rows::secret(&session, forge.connection_id, SecretKind::Credential).await?;
+        all.push((forge.name, describe(&forge.settings, token.as_ref())));
+    }
+    Ok(all)
+}
+
+/// As for a remote, `allow_private` is always explicit.
+fn add_request(name: &str, mut values: Values) -> Result<AddForge, AppError> {
+    values.insert("name".into(), name.into());
+    values.entry("allow_private".into()).or_insert(false.into());
+    if let Some(kind) = values.get_mut("kind")
+        && let Some(text) = kind.as_str()
+    {
+        *kind = text.to_lowercase().into();
+    }
+    request(&values)
+}
+
+/// Identifies an organization. Only one connection can follow it.
+fn owner(values: &Values) -> String {
+    json!([values.get("url"), values.get("org")]).to_string().to_lowercase()
+}
+
+/// The [`owner`] in a table that is not yet validated.
+fn declared_owner(app: &App, entry: &Entry, resolved: &BTreeMap<String, String>) -> Option<String> {
+    let mut values = members(json!({ "token": "unused" }));
+    for key in ["kind", "url", "org"] {
+        let referenced = entry.references.get(key).and_then(|reference| resolved.get(&reference.source.id()));
+        let value = referenced.map(|text| Value::from(text.trim())).or_else(|| entry.values.get(key).cloned());
+        values.extend(value.map(|value| (key.to_owned(), value)));
+    }
+    let (settings, _) = add_request(&entry.name, values).ok()?.resolve(app).ok()?;
+    Some(owner(&describe(&settings, None)))
+}
+
+/// Files each connection that would be pruned under the name of the new table that has its organization.
+pub(super) fn match_renamed(
+    app: &App,
+    entries: &[Entry],
+    resolved: &BTreeMap<String, String>,
+    installation: &mut Installation,
+) {
+    let declared = Vec::from_iter(entries.iter().filter(|entry| entry.kind == Kind::Forge));
+    for entry in &declared {
+        let (key, wanted) = ((Kind::Forge, entry.name.clone()), declared_owner(app, entry, resolved));
+        if installation.contains_key(&key) {
+            continue;
+        }
+        let found = installation.iter().find(|((kind, name), values)| {
+            *kind == Kind::Forge && Some(owner(values)) == wanted && declared.iter().all(|other| other.name != *name)
+        });
+        let old_key = found.map(|(key, _)| key.clone());
+        if let Some(((_, old_name), mut values)) = old_key.and_then(|key| installation.remove_entry(&key)) {
+            values.insert(NAME.into(), old_name.into());
+            installation.insert(key, values);
+        }
+    }
+}
+
+fn old_name(stored: Option<&Values>) -> Option<&str> {
+    stored?.get(NAME)?.as_str()
+}
+
+pub(super) async fn check(
+    app: &App,
+    name: &str,
+    values: Values,
+    stored: Option<&Values>,
+    plan: &mut Plan,
+) -> Result<Values, AppError> {
+    let (settings, token) = add_request(name, values)?.resolve(app)?;
+    let mut wanted = describe(&settings, Some(&token));
+    wanted.extend(old_name(stored).map(|_| (NAME.to_owned(), Value::from(name))));
+    plan.orgs.push(settings.org.clone());
+    let own = rows::find_by_name(&app.database.session().await?, old_name(stored).unwrap_or(name)).await?;
+    let own_id = own.as_ref().map(|forge| forge.connection_id);
+    forges::require_unique(app, name, &settings, own_id).await.map_err(|error| match error.kind {
+        ErrorKind::Conflict if stored.is_none() => AppError::conflict(format!(
+            "{error} To rename that connection, leave its table out and apply with --prune."
+        )),
+        _ => error,
+    })?;
+    if let Some(other) = plan.steps.iter().find(|step| owner(&step.wanted) == owner(&wanted)) {
+        return Err(AppError::conflict(format!("The connection {} has the same org.", other.entry.name)));
+    }
+    // The caller rejects such a change. A probe would first send the stored token to the other server.
+    let is_moved = stored.is_some_and(|stored| ["kind", "url"].iter().any(|key| stored.get(*key) != wanted.get(*key)));
+    if !is_moved && Kind::Forge.needs_probe(stored, &wanted) {
+        app.open_storage().await?;
+        let listed = forges::preview(&settings, &token).await?;
+        plan.previewed_forges.extend(own_id);
+        if own.is_none_or(|forge| !forge.settings.paused) {
+            plan.new_repositories.extend(listed);
+        }
+    }
+    Ok(wanted)
+}
+
+pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) -> Result<Vec<String>, AppError> {
+    let name = &step.entry.name;
+    if step.stored.is_some() {
+        let mut changes = step.changes();
+        if let Some(old_name) = old_name(step.stored.as_ref()) {
+            forges::rename(app, old_name, name).await?;
+            changes.remove(NAME);
+        }
+        if changes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let warnings = forges::update(app, name, request(&changes)?).await?.warnings;
+        // A manifest always gives the whole list.
+        return Ok(warnings.into_iter().filter(|warning| !warning.contains("--exclude replaces")).collect());
+    }
+    let added = forges::add(app, add_request(name, step.wanted.clone())?).await?;
+    (change.hook_url, change.hook_secret) = (Some(added.value.forge.hook_url), added.value.hook_secret);
+    Ok(added.warnings)
+}
+
+pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+    Ok(forges::remove(app, name, RemoveForge { delete_mirrors: false }).await?.warnings)
+}

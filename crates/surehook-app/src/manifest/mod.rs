@@ -1,0 +1,328 @@
+//! Exports an installation's settings as a TOML manifest, and makes an installation match one.
+//!
+//! Each kind of resource has a module that describes it as keys and values, validates such values, and saves them
+//! through the ordinary use cases. Parsing, comparing and hiding secrets are the same for all kinds.
+
+mod document;
+mod endpoints;
+mod export;
+mod forges;
+mod plan;
+mod remotes;
+mod repositories;
+mod scopes;
+mod values;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+pub use self::document::{Source, references};
+pub use self::export::{Exported, export};
+use self::plan::{Plan, Step};
+use self::values::{Values, is_secret, key_text, value_text};
+use super::forges::SyncForge;
+use super::mask::{HIDDEN, Mask};
+use super::{App, AppError};
+
+const PROBLEMS_SHOWN_MAX: usize = 50;
+
+/// The settings of every resource, without defaults.
+type Installation = BTreeMap<(Kind, String), Values>;
+
+/// A manifest to apply.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyManifest {
+    /// TOML, as the export returns it.
+    pub manifest: String,
+    /// The value of each reference, under `file:PATH` or `env:VARIABLE`. The server reads no file or variable.
+    #[serde(default)]
+    pub references: BTreeMap<String, String>,
+    /// Only validates the manifest and lists the changes.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Also removes the endpoints, forges and remotes that the manifest lacks. Their repositories remain.
+    #[serde(default)]
+    pub prune: bool,
+}
+
+/// The result of applying a valid manifest.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct Applied {
+    pub dry_run: bool,
+    /// The changes that were made, or that a dry run would make.
+    pub changes: Vec<ResourceChange>,
+    /// Why the next change failed. The listed ones remain, and applying again continues from there.
+    pub error: Option<String>,
+    /// The resources that only `prune` would remove, such as `endpoint ci`.
+    pub undeclared: Vec<String>,
+    /// The unset variables whose stored values were kept.
+    pub kept: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// A change to one resource.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct ResourceChange {
+    pub kind: Kind,
+    pub name: String,
+    pub action: Action,
+    pub settings: Vec<SettingDifference>,
+    /// The generated signing secret of a new endpoint. It is not shown again.
+    pub secret: Option<String>,
+    /// The URL to which the forge can send the webhooks of a new forge connection or remote.
+    pub hook_url: Option<String>,
+    /// The secret of those webhooks. It is not shown again.
+    pub hook_secret: Option<String>,
+}
+
+/// The values of a setting as TOML, with secrets hidden. Null is the default.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct SettingDifference {
+    pub key: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+}
+
+/// The type of a change.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = ResourceAction)]
+pub enum Action {
+    Create,
+    Update,
+    Remove,
+}
+
+/// The kinds of resource, in the order in which they are created.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, strum::Display)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+#[schema(as = ResourceKind)]
+pub enum Kind {
+    Repository,
+    Remote,
+    Forge,
+    Endpoint,
+}
+
+/// Validates the whole manifest, and then changes what differs. Idempotent.
+pub async fn apply(app: &App, request: ApplyManifest) -> Result<Applied, AppError> {
+    let ApplyManifest { manifest, references, dry_run, prune } = request;
+    let entries = document::parse(&manifest)?;
+    if prune && entries.is_empty() {
+        return Err(AppError::invalid(
+            "The manifest declares nothing, so pruning would remove every endpoint, forge and remote.",
+        )
+        .hint("Check the file, or the command that produced it."));
+    }
+    let mut installation = read_installation(app).await?;
+    // An earlier apply may have saved a connection without the repositories that its endpoints name.
+    for entry in entries.iter().filter(|entry| !dry_run && entry.kind == Kind::Forge) {
+        if installation.contains_key(&(Kind::Forge, entry.name.clone())) {
+            Box::pin(super::forges::resume_listing(app, &entry.name)).await?;
+        }
+    }
+    if prune {
+        forges::match_renamed(app, &entries, &references, &mut installation);
+    }
+    let undeclared = undeclared(&installation, entries.iter().map(|entry| (entry.kind, entry.name.clone())).collect());
+    let plan = Plan::new(app, entries, &references, &installation).await?;
+    let (mut warnings, kept) = (plan.omissions.clone(), plan.kept.clone());
+    if dry_run {
+        warnings.extend_from_slice(&plan.warnings);
+        warnings.extend(endpoints::scope_warnings(app, &plan).await?);
+    } else {
+        for name in &plan.forges_to_list {
+            Box::pin(super::forges::sync(app, name, SyncForge::default())).await?;
+        }
+    }
+    let (removals, undeclared) = if prune { (undeclared, Vec::new()) } else { (Vec::new(), undeclared) };
+    let undeclared = Vec::from_iter(undeclared.iter().map(|(kind, name)| format!("{kind} {name}")));
+    let mut applied = Applied { dry_run, changes: Vec::new(), error: None, undeclared, kept, warnings };
+    // A failure must not hide the secrets that earlier steps have generated.
+    applied.error = applied.run(app, &plan, removals).await.err();
+    Ok(applied)
+}
+
+impl Applied {
+    async fn run(&mut self, app: &App, plan: &Plan, removals: Vec<(Kind, String)>) -> Result<(), String> {
+        for step in &plan.steps {
+            let mut change = ResourceChange::of(step);
+            if !self.dry_run {
+                let warnings = Box::pin(save(app, plan, step, &mut change)).await.map_err(|error| {
+                    let (line, text) = step.entry.locate(&error);
+                    format!("line {line}: {text}")
+                })?;
+                self.warnings.extend(warnings.iter().map(|text| format!("{} {}: {text}", change.kind, change.name)));
+            }
+            self.changes.push(change);
+        }
+        for (kind, name) in removals {
+            let mut change = Some(ResourceChange::new(kind, name.clone(), Action::Remove));
+            if !self.dry_run {
+                let warnings = Box::pin(remove(app, kind, &name, &mut change))
+                    .await
+                    .map_err(|error| format!("{kind} {name}: {error}"))?;
+                self.warnings.extend(warnings.iter().map(|text| format!("{kind} {name}: {text}")));
+            }
+            self.changes.extend(change);
+        }
+        Ok(())
+    }
+}
+
+/// Returns warnings, and adds the generated secrets to `change`.
+async fn save(app: &App, plan: &Plan, step: &Step, change: &mut ResourceChange) -> Result<Vec<String>, AppError> {
+    match step.entry.kind {
+        Kind::Repository => repositories::save(app, step).await,
+        Kind::Remote => remotes::save(app, step, change).await,
+        Kind::Forge => forges::save(app, step, change).await,
+        Kind::Endpoint => endpoints::save(app, step, &plan.missing_repositories, change).await,
+    }
+}
+
+/// Returns warnings, and corrects `change` if the resource remains.
+async fn remove(
+    app: &App,
+    kind: Kind,
+    name: &str,
+    change: &mut Option<ResourceChange>,
+) -> Result<Vec<String>, AppError> {
+    match kind {
+        Kind::Repository => Ok(Vec::new()),
+        Kind::Remote => remotes::remove(app, name, change).await,
+        Kind::Forge => forges::remove(app, name).await,
+        Kind::Endpoint => endpoints::remove(app, name).await,
+    }
+}
+
+async fn read_installation(app: &App) -> Result<Installation, AppError> {
+    let kinds = [
+        (Kind::Repository, repositories::read(app).await?),
+        (Kind::Remote, remotes::read(app).await?),
+        (Kind::Forge, forges::read(app).await?),
+        (Kind::Endpoint, endpoints::read(app).await?),
+    ];
+    let mut installation = Installation::new();
+    for (kind, resources) in kinds {
+        installation.extend(resources.into_iter().map(|(name, values)| ((kind, name), kind.without_defaults(values))));
+    }
+    Ok(installation)
+}
+
+/// The resources to prune, in the order in which they can be removed.
+fn undeclared(installation: &Installation, declared: BTreeSet<(Kind, String)>) -> Vec<(Kind, String)> {
+    let removable = installation.iter().filter(|((kind, _), values)| match kind {
+        Kind::Repository => false,
+        Kind::Endpoint => !endpoints::is_subscriber(values),
+        Kind::Remote | Kind::Forge => true,
+    });
+    removable.map(|(key, _)| key.clone()).filter(|key| !declared.contains(key)).rev().collect()
+}
+
+impl ResourceChange {
+    fn new(kind: Kind, name: String, action: Action) -> Self {
+        Self { kind, name, action, settings: Vec::new(), secret: None, hook_url: None, hook_secret: None }
+    }
+
+    fn of(step: &Step) -> Self {
+        let Step { entry, stored, wanted } = step;
+        let shown = |key: &str, value: &Value| match value.as_str() {
+            _ if entry.references.contains_key(key) => HIDDEN.to_owned(),
+            Some(url) if key == "url" && entry.kind == Kind::Endpoint => value_text(&Value::from(Mask::Hide.url(url))),
+            _ if is_secret(entry.kind, key, value) => HIDDEN.to_owned(),
+            _ => value_text(value),
+        };
+        let difference = |key: &String| SettingDifference {
+            key: key_text(key),
+            old: stored.as_ref().and_then(|stored| stored.get(key)).map(|value| shown(key, value)),
+            new: wanted.get(key).map(|value| shown(key, value)),
+        };
+        let action = if stored.is_some() { Action::Update } else { Action::Create };
+        let settings = step.changed_keys().into_iter().map(difference).collect();
+        Self { settings, ..Self::new(entry.kind, entry.name.clone(), action) }
+    }
+}
+
+impl Kind {
+    const ALL: [Self; 4] = [Self::Repository, Self::Remote, Self::Forge, Self::Endpoint];
+
+    fn section(self) -> &'static str {
+        match self {
+            Self::Repository => "repositories",
+            Self::Remote => "remotes",
+            Self::Forge => "forges",
+            Self::Endpoint => "endpoints",
+        }
+    }
+
+    fn is_repository(self) -> bool {
+        matches!(self, Self::Repository | Self::Remote)
+    }
+
+    /// Every key, with the value that restores its default, or null if no value does.
+    fn defaults(self) -> Values {
+        match self {
+            Self::Repository => repositories::defaults(),
+            Self::Remote => remotes::defaults(),
+            Self::Forge => forges::defaults(),
+            Self::Endpoint => endpoints::defaults(),
+        }
+    }
+
+    /// The settings that are chosen at creation.
+    fn fixed_keys(self) -> &'static [&'static str] {
+        match self {
+            Self::Repository => &["object_format"],
+            Self::Remote => &[],
+            Self::Forge => &["kind", "url"],
+            Self::Endpoint => &["format", "alerts"],
+        }
+    }
+
+    /// Whether a remote or forge must be contacted to validate these settings.
+    fn needs_probe(self, stored: Option<&Values>, wanted: &Values) -> bool {
+        let access = |values: &Values| {
+            let mut values = self.without_defaults(values.clone());
+            values.remove("interval_s");
+            values.remove(forges::NAME);
+            values
+        };
+        stored.map(access) != Some(access(wanted))
+    }
+
+    fn without_defaults(self, mut values: Values) -> Values {
+        let defaults = self.defaults();
+        values.retain(|key, value| !value.is_null() && defaults.get(key) != Some(value));
+        values
+    }
+}
+
+/// The errors in a manifest, with their lines.
+#[derive(Default)]
+struct Problems {
+    found: BTreeSet<(usize, String)>,
+    is_transient: bool,
+}
+
+impl Problems {
+    fn add(&mut self, line: usize, text: String) {
+        self.found.insert((line, text));
+    }
+
+    /// The error's message has one line for each problem.
+    fn into_result<T>(self, value: T) -> Result<T, AppError> {
+        if self.found.is_empty() {
+            return Ok(value);
+        }
+        let shown = self.found.iter().take(PROBLEMS_SHOWN_MAX);
+        let message = Vec::from_iter(shown.map(|(line, text)| format!("line {line}: {}", text.replace('\n', " "))));
+        let message = message.join("\n");
+        let error = if self.is_transient { AppError::unavailable(message) } else { AppError::invalid(message) };
+        Err(error.hint("Nothing was changed."))
+    }
+}

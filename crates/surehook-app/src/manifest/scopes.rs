@@ -1,0 +1,89 @@
+//! The repositories that an endpoint names, but that the installation lacks and the manifest does not declare.
+
+use serde_json::Value;
+use surehook_core::model::forge::name_in;
+use surehook_outbox::internal::endpoints::Selector;
+use surehook_store::repositories::find_by_name;
+
+use super::plan::Plan;
+use super::values::Values;
+use super::{Installation, Kind};
+use crate::forges::{self, Coverage};
+use crate::{App, AppError, repositories};
+
+/// Lets an endpoint name repositories that do not exist. It is not stored.
+pub(super) const ALLOW_MISSING: &str = "allow_missing";
+/// Follows the name of a deleted repository, so that a new one with that name does not match.
+pub(super) const DELETED_SUFFIX: &str = " (deleted)";
+
+/// The organizations of the stored forge connections.
+pub(super) fn organizations(installation: &Installation) -> Vec<String> {
+    Vec::from_iter(installation.values().filter_map(|values| Some(values.get("org")?.as_str()?.to_owned())))
+}
+
+/// Whether an empty installation would reject one of this endpoint's scopes.
+pub(super) fn needs_allow_missing(endpoint: &Values, installation: &Installation, orgs: &[String]) -> bool {
+    let has_table = |name: &str| {
+        [Kind::Repository, Kind::Remote].iter().any(|kind| installation.contains_key(&(*kind, name.to_owned())))
+    };
+    names(endpoint).iter().any(|name| !(Selector::is_glob(name) || has_table(name) || is_in(name, orgs)))
+}
+
+/// Checks one scope of an endpoint. Returns a warning if no repository will have this name.
+pub(super) async fn check(
+    app: &App,
+    name: &str,
+    stored: Option<&Values>,
+    allow_missing: bool,
+    plan: &mut Plan,
+) -> Result<Option<String>, AppError> {
+    // Saving validates globs, and rejects invalid names.
+    if repositories::parse_name(name.trim_end_matches(DELETED_SUFFIX)).is_err()
+        || plan.new_repositories.contains(name)
+        || find_by_name(&app.database, name).await?.is_some()
+    {
+        return Ok(None);
+    }
+    let is_stored = stored.is_some_and(|stored| names(stored).contains(&name));
+    if !is_stored && is_new_upstream(app, name, plan).await? {
+        return Ok(None);
+    }
+    let hint = repositories::unknown(app, name).await.hint.filter(|hint| hint.starts_with("Did you mean"));
+    let suggestion = hint.map(|hint| format!(" {hint}")).unwrap_or_default();
+    let message = format!("There is no repository named {name}.");
+    let cause = if is_in(name, &plan.orgs) {
+        " Its forge connection is paused, excludes it or cannot see it."
+    } else if allow_missing || is_stored {
+        ""
+    } else {
+        let hint = format!("{suggestion} Correct the name, declare the repository, or set {ALLOW_MISSING} = true.");
+        return Err(AppError::not_found(message).hint(hint.trim_start()));
+    };
+    plan.missing_repositories.insert(name.to_owned());
+    Ok(Some(format!("{message}{cause} The scope is kept, and matches nothing for now.{suggestion}")))
+}
+
+/// Whether a connection's next listing would find this repository. If so, the plan begins with that listing.
+async fn is_new_upstream(app: &App, name: &str, plan: &mut Plan) -> Result<bool, AppError> {
+    let all = surehook_store::forges::list(&app.database.session().await?).await?;
+    for forge in all {
+        if forge.settings.paused || !Coverage::of(&forge.settings).includes(name) {
+            continue;
+        }
+        if plan.previewed_forges.insert(forge.connection_id) {
+            let token = forges::token(app, forge.connection_id).await?;
+            plan.new_repositories.extend(forges::preview(&forge.settings, &token).await?);
+            plan.forges_to_list.push(forge.name);
+        }
+    }
+    Ok(plan.new_repositories.contains(name))
+}
+
+fn names(endpoint: &Values) -> Vec<&str> {
+    let scopes = endpoint.get("repositories").and_then(Value::as_array);
+    Vec::from_iter(scopes.into_iter().flatten().filter_map(Value::as_str))
+}
+
+fn is_in(name: &str, orgs: &[String]) -> bool {
+    orgs.iter().any(|org| name_in(name, org).is_some())
+}

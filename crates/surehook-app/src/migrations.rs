@@ -1,0 +1,88 @@
+//! Detects, creates and upgrades an installation's tables. These run before an `App` exists, so they take the database.
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::Database;
+use surehook_outbox::store::Schema;
+use surehook_outbox::store::migrate::{self, Component, Migrated};
+use surehook_receiver::store::INBOX;
+use surehook_store as store;
+use surehook_store::postgres::Role;
+use utoipa::ToSchema;
+
+use super::AppError;
+
+/// The result of migrating.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct AppliedMigrations {
+    /// The number of migrations applied.
+    pub applied: usize,
+}
+
+/// Migrations for an administrator to apply.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct MigrationScript {
+    /// A script for psql.
+    pub sql: String,
+}
+
+/// Applies the pending migrations. Idempotent.
+pub async fn apply(database: &Database, role: Role) -> Result<AppliedMigrations, AppError> {
+    match migrate::migrate_all(database, components(role)).await {
+        Ok(Migrated::Applied(applied)) => Ok(AppliedMigrations { applied }),
+        Ok(Migrated::UpToDate) => Ok(AppliedMigrations::default()),
+        Err(error) => Err(AppError::of_database(error, database.settings())),
+    }
+}
+
+/// The script that creates a new installation.
+pub fn full_script(schema: Option<&Schema>, role: Role) -> MigrationScript {
+    MigrationScript { sql: migrate::script(schema, components(role)) }
+}
+
+/// The script that does the same as [`apply`]. Changes nothing.
+pub async fn pending_script(database: &Database, role: Role) -> Result<MigrationScript, AppError> {
+    is_uninstalled(database, role).await?;
+    let sql = migrate::pending_script(database, components(role)).await;
+    Ok(MigrationScript { sql: sql.map_err(|error| AppError::of_database(error, database.settings()))? })
+}
+
+/// Whether migrating would create an installation. Fails where that looks like a mistake.
+pub async fn is_uninstalled(database: &Database, role: Role) -> Result<bool, AppError> {
+    let failed = |error| AppError::of_database(error, database.settings());
+    database.refuse_unknown_pooler().await.map_err(failed)?;
+    if migrate::was_applied(database).await.map_err(failed)? {
+        return Ok(false);
+    }
+    refuse_forgotten_schema(database, role).await?;
+    Ok(true)
+}
+
+/// Whether an embedded cluster has only been opened by commands that stored nothing in it.
+pub async fn is_unused(database: &Database) -> Result<bool, AppError> {
+    Ok(store::installation::is_unused(database).await?)
+}
+
+/// A forgotten `--schema` would create a second installation among the application's tables.
+async fn refuse_forgotten_schema(database: &Database, role: Role) -> Result<(), AppError> {
+    if database.settings().schema().is_some() {
+        return Ok(());
+    }
+    let table = match role {
+        Role::Surehook => "outbox_lanes",
+        Role::Receive => "inbox_builds",
+    };
+    let schemas = migrate::named_schemas(database, table).await?;
+    let Some(first) = schemas.first() else { return Ok(()) };
+    let (settings, all) = (database.settings(), schemas.join(", "));
+    let message = format!("In {settings}, surehook is installed outside the search path: in {all}.");
+    Err(AppError::conflict(message).hint(format!(
+        "Pass --schema {first} or set SUREHOOK_SCHEMA. To add an installation, name its schema, such as --schema public."
+    )))
+}
+
+fn components(role: Role) -> &'static [Component<'static>] {
+    match role {
+        Role::Surehook => store::COMPONENTS,
+        Role::Receive => &[("inbox", INBOX)],
+    }
+}

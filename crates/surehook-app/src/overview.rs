@@ -1,0 +1,125 @@
+//! The current state of the installation, with problems first.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_core::model::problem::Problem;
+use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
+use surehook_outbox::store::monitor::{self, Backlog};
+use surehook_outbox::store::{jobs, workers};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::alerts::{self, AlertView};
+use super::endpoints::EndpointHealth;
+use super::mask::Mask;
+use super::{App, AppError, Page, PageRequest, time};
+
+const ALERTS_SHOWN: u32 = 100;
+
+/// Open alerts, undelivered work and the health of each endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Overview {
+    /// The database's time when this was read.
+    pub as_of: Timestamp,
+    /// The first page of open alerts.
+    pub alerts: Page<AlertView>,
+    /// What the responding process has detected, but has no open alert: notices, and problems that it could not store.
+    pub problems: Vec<ProblemView>,
+    /// Pending deliveries, including those of published events that await fan-out.
+    pub pending: i64,
+    /// Determined from up to 10,000 lanes per endpoint.
+    pub oldest_pending_at: Option<Timestamp>,
+    /// Dead letters awaiting replay or dismissal, including those of removed endpoints.
+    pub dead_letters: i64,
+    /// Workers with a recent heartbeat.
+    pub workers: i64,
+    pub jobs_running: i64,
+    /// Worst health first, then by name.
+    pub endpoints: Vec<EndpointSummary>,
+}
+
+/// A problem without an alert.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ProblemView {
+    pub kind: String,
+    /// `critical`, `error`, `warning` or `notice`.
+    pub severity: String,
+    /// The condition that this kind stands for.
+    pub cause: String,
+    /// The description of one problem of this kind.
+    pub details: String,
+    /// The number of problems of this kind.
+    pub count: usize,
+    pub what_to_do: Vec<String>,
+}
+
+row_view! {
+    /// The health of an endpoint.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct EndpointSummary from (endpoint: StoredEndpoint, backlog: &Backlog, health: EndpointHealth) {
+        pub endpoint_id: Uuid,
+        pub name: String,
+        pub health: EndpointHealth = health,
+        /// False if it is healthy or new.
+        pub needs_attention: bool = rank(health) < rank(EndpointHealth::Healthy),
+        pub pending: i64 = backlog.pending,
+        pub oldest_pending_at: Option<Timestamp> = backlog.oldest_pending_at,
+        pub dead_letters: i64 = backlog.dead_letters,
+        /// The latest error of a pending delivery or a dead letter, with credentials masked.
+        pub last_error: Option<String> = backlog.latest_error().map(|(_, error)| Mask::Hide.text(error)),
+        pub last_success_at: Option<Timestamp>,
+    }
+}
+
+pub async fn show(app: &App) -> Result<Overview, AppError> {
+    let all = endpoints::list(&app.database, true).await?;
+    let ids: Vec<Uuid> = all.iter().map(|endpoint| endpoint.endpoint_id).collect();
+    let (backlogs, as_of) = (monitor::backlogs(&app.database, &ids).await?, time::now(app).await?);
+    let mut endpoints: Vec<_> =
+        all.into_iter().zip(&backlogs).map(|(endpoint, backlog)| summary(endpoint, backlog, as_of)).collect();
+    endpoints.retain(|endpoint| endpoint.health != EndpointHealth::Removed);
+    endpoints.sort_by_key(|endpoint| rank(endpoint.health));
+    let alerts = alerts::list(app, alerts::AlertQuery::default(), PageRequest::first(ALERTS_SHOWN)).await?;
+    Ok(Overview {
+        as_of,
+        problems: without_alerts(app.problems.all(), &alerts.items),
+        alerts,
+        pending: backlogs.iter().map(|backlog| backlog.pending).sum(),
+        oldest_pending_at: backlogs.iter().filter_map(|backlog| backlog.oldest_pending_at).min(),
+        dead_letters: backlogs.iter().map(|backlog| backlog.dead_letters).sum(),
+        workers: workers::count_alive(&app.database).await?,
+        jobs_running: jobs::count_running(&app.database).await?,
+        endpoints,
+    })
+}
+
+/// One view per kind.
+fn without_alerts(mut problems: Vec<Problem>, open: &[AlertView]) -> Vec<ProblemView> {
+    problems.retain(|problem| open.iter().all(|alert| alert.kind != problem.kind.name()));
+    problems.sort_by_key(|problem| problem.kind);
+    let view = |same: &[Problem]| ProblemView {
+        kind: same[0].kind.name().into(),
+        severity: same[0].kind.severity_name().into(),
+        cause: same[0].kind.cause().into(),
+        details: same[0].details.clone(),
+        count: same.len(),
+        what_to_do: same[0].kind.advice(&same[0].name),
+    };
+    problems.chunk_by(|one, other| one.kind == other.kind).map(view).collect()
+}
+
+fn summary(endpoint: StoredEndpoint, backlog: &Backlog, now: Timestamp) -> EndpointSummary {
+    let health = EndpointHealth::of(&endpoint, backlog, now);
+    EndpointSummary::new(endpoint, backlog, health)
+}
+
+fn rank(health: EndpointHealth) -> u8 {
+    match health {
+        EndpointHealth::Blocked => 0,
+        EndpointHealth::Failing => 1,
+        EndpointHealth::Delayed => 2,
+        EndpointHealth::Degraded => 3,
+        EndpointHealth::Paused => 4,
+        EndpointHealth::Healthy | EndpointHealth::New | EndpointHealth::Removed => 5,
+    }
+}

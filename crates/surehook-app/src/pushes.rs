@@ -1,0 +1,139 @@
+//! Reads the ref and head commit from event payloads, to label lists.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::operate;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{App, AppError};
+
+/// Payloads read per query, to bound memory use.
+const PAYLOAD_BATCH: usize = 64;
+/// Longer commit subjects are cut, and end with an ellipsis.
+const SUBJECT_CHARS_MAX: usize = 200;
+
+/// The summary of a push. Its fields are null for other events.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct PushSummary {
+    /// The full name of the ref.
+    #[serde(rename = "ref")]
+    pub ref_name: Option<String>,
+    /// The commit that the ref points to after the push. Null if the ref was deleted.
+    pub commit: Option<String>,
+    /// The first line of that commit's message.
+    pub subject: Option<String>,
+    /// The number of the event in its repository.
+    pub sequence: Option<i64>,
+}
+
+impl PushSummary {
+    pub(super) fn of(payload: &[u8]) -> Self {
+        Push::parse(payload).summary()
+    }
+
+    /// The name of a branch, `tags/NAME` for a tag, or the full name of another ref.
+    pub fn short_ref(&self) -> Option<&str> {
+        let name = self.ref_name.as_deref()?;
+        let tag = name.strip_prefix("refs/").filter(|rest| rest.starts_with("tags/"));
+        name.strip_prefix("refs/heads/").or(tag).or(Some(name))
+    }
+
+    pub fn short_commit(&self) -> Option<&str> {
+        self.commit.as_deref().map(|commit| commit.get(..7).unwrap_or(commit))
+    }
+}
+
+/// Validates and normalizes a commit id or its prefix.
+pub fn parse_commit(text: &str) -> Result<String, AppError> {
+    if (7..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(text.to_ascii_lowercase());
+    }
+    Err(AppError::invalid("A commit id has at least 7 hexadecimal digits, and at most 64."))
+}
+
+/// The pushes of a set of events.
+pub(super) struct Pushes(HashMap<Uuid, PushSummary>);
+
+impl Pushes {
+    pub(super) async fn load(app: &App, mut event_ids: Vec<Uuid>) -> Result<Self, AppError> {
+        event_ids.sort_unstable();
+        event_ids.dedup();
+        let mut pushes = HashMap::new();
+        for batch in event_ids.chunks(PAYLOAD_BATCH) {
+            for (event_id, payload) in operate::event_payloads(&app.database, batch).await? {
+                pushes.insert(event_id, PushSummary::of(&payload));
+            }
+        }
+        Ok(Self(pushes))
+    }
+
+    pub(super) fn summary(&self, event_id: Uuid) -> PushSummary {
+        self.0.get(&event_id).cloned().unwrap_or_default()
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Push {
+    r#ref: Option<String>,
+    after: Option<String>,
+    head_commit: Option<Commit>,
+    sequence: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct Commit {
+    id: String,
+    message: Option<String>,
+}
+
+impl Commit {
+    fn subject(&self) -> Option<String> {
+        let mut line = self.message.as_deref()?.lines().next()?.chars();
+        let mut subject: String = line.by_ref().take(SUBJECT_CHARS_MAX).collect();
+        subject.extend(line.next().map(|_| '…'));
+        Some(subject)
+    }
+}
+
+impl Push {
+    fn parse(payload: &[u8]) -> Self {
+        // serde would also read a struct from an array.
+        let is_object = payload.trim_ascii_start().starts_with(b"{");
+        serde_json::from_slice(payload).ok().filter(|_| is_object).unwrap_or_default()
+    }
+
+    fn summary(&self) -> PushSummary {
+        // For an annotated tag, `after` is the tag object.
+        let commit = self.head_commit.as_ref().map(|commit| &commit.id).or(self.after.as_ref());
+        let commit = commit.filter(|id| self.r#ref.is_some() && id.bytes().any(|digit| digit != b'0'));
+        PushSummary {
+            ref_name: self.r#ref.clone(),
+            commit: commit.cloned(),
+            subject: self.head_commit.as_ref().and_then(Commit::subject),
+            sequence: self.sequence.filter(|_| self.r#ref.is_some()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_ids_are_validated_and_lowercased() {
+        assert_eq!(parse_commit("BBBBBBB").unwrap(), "bbbbbbb");
+        assert!(parse_commit("bbb").is_err() && parse_commit("zzzzzzzz").is_err());
+    }
+
+    #[test]
+    fn deletions_and_other_events_have_no_commit() {
+        let deleted = PushSummary::of(br#"{"ref":"refs/tags/v1","after":"00000000"}"#);
+        assert_eq!((deleted.short_ref(), deleted.short_commit()), (Some("tags/v1"), None));
+        for payload in [&b"\xff"[..], br#"["a","b"]"#, br#"{"after":"lunch"}"#] {
+            assert_eq!(PushSummary::of(payload).commit, None);
+        }
+    }
+}

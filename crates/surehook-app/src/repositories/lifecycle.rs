@@ -1,0 +1,287 @@
+//! Renames, deletes and restores repositories, and resumes held ones.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
+use surehook_core::model::problem::Kind;
+use surehook_outbox::error_chain;
+use surehook_store::forges::members::{self, Stopped};
+use surehook_store::lifecycle::{self, Deleted};
+use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
+use surehook_store::{alerts, evidence, remotes};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::{
+    RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,
+    show, unknown, without_suffix,
+};
+use crate::{App, AppError, WithWarnings, forges};
+
+/// Options for deleting a hosted repository.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteRepository {
+    /// Erase its files now. Also applies to a repository that is already in the trash.
+    #[serde(default)]
+    pub purge: bool,
+    /// Do not wait for running pushes, and purge even if some updates are not recorded. Their webhooks may be lost.
+    #[serde(default)]
+    pub force: bool,
+    /// Fail unless the name still refers to this repository.
+    pub expected_id: Option<Uuid>,
+}
+
+/// The repository that a deletion would affect.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeletionPreview {
+    /// Pass this as `expected_id`.
+    pub repository_id: Uuid,
+    pub name: String,
+}
+
+/// The result of deleting a repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeletedRepository {
+    pub name: String,
+    /// Always `deleted`.
+    pub(crate) state: String,
+    /// It can be restored until this time. Null if its files are gone.
+    pub purge_after: Option<Timestamp>,
+}
+
+/// Options for confirming a repository.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmRepository {
+    /// Send nothing for the refs that appeared without a push.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip: bool,
+}
+
+/// The result of confirming a repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ConfirmedRepository {
+    pub name: String,
+    /// `active`, or `gone` if its deletion in a forge was confirmed.
+    pub state: String,
+    /// The number of events recorded.
+    pub events: usize,
+    /// The number of held refs that were skipped.
+    #[serde(default)]
+    pub skipped_refs: u64,
+}
+
+/// Renames a repository. It keeps its id, endpoints and token grants.
+pub async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
+    let (repository, new_name) = (find(app, name).await?, parse_name(new_name)?);
+    forges::require_unmanaged(app, repository.repository_id).await?;
+    let (storage, details) = (app.open_storage().await?, json!({ "new_name": new_name.as_str() }));
+    let gained = gained_by_rename(app, &repository.name, new_name.as_str()).await?;
+    app.audited("repository.rename", &repository.name, details, storage.rename(&repository, &new_name)).await?;
+    let mut warnings = lost_by_rename(app, &repository.name, new_name.as_str()).await?;
+    warnings.extend(gained);
+    warnings.extend(orphaned_endpoints(app, new_name.as_str()).await?);
+    Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
+}
+
+/// Identifies the repository that [`delete`] would affect, so that the user can confirm it.
+pub async fn preview_deletion(app: &App, name: &str, purge: bool) -> Result<DeletionPreview, AppError> {
+    Ok(deletion_target(app, name, purge).await?.0)
+}
+
+/// Moves a repository to the trash, or purges it. Its recorded events are still delivered.
+pub async fn delete(
+    app: &App,
+    name: &str,
+    request: DeleteRepository,
+) -> Result<WithWarnings<DeletedRepository>, AppError> {
+    app.audited("repository.delete", without_suffix(name), json!(request), trash_or_purge(app, name, &request)).await
+}
+
+async fn trash_or_purge(
+    app: &App,
+    name: &str,
+    request: &DeleteRepository,
+) -> Result<WithWarnings<DeletedRepository>, AppError> {
+    let (target, live) = deletion_target(app, name, request.purge).await?;
+    if request.expected_id.is_some_and(|id| id != target.repository_id) {
+        return Err(AppError::conflict(format!("{name} now refers to another repository. Nothing was deleted.")));
+    }
+    let mut warnings = Vec::new();
+    let trashed = match live {
+        Some(repository) => {
+            forges::require_unmanaged(app, repository.repository_id).await?;
+            if !lost::delete_row(app, &repository, &mut warnings).await? {
+                move_to_trash(&app.open_storage().await?, &repository, request, &mut warnings).await?;
+            }
+            warnings.extend(orphaned_endpoints(app, &repository.name).await?);
+            find_trashed(app, &repository.repository_id.to_string()).await?
+        }
+        None => find_trashed(app, name).await?,
+    };
+    if request.purge {
+        for deleted in &trashed {
+            if !lost::purge_row(app, deleted).await? {
+                app.open_storage().await?.purge(deleted).await?;
+            }
+        }
+    }
+    let purge_after = trashed.first().filter(|_| !request.purge).map(|deleted| deleted.purge_after);
+    let state = RepositoryState::Deleted.as_str().to_owned();
+    Ok(WithWarnings { value: DeletedRepository { name: target.name, state, purge_after }, warnings })
+}
+
+async fn move_to_trash(
+    storage: &Storage,
+    repository: &Repository,
+    request: &DeleteRepository,
+    warnings: &mut Vec<String>,
+) -> Result<(), AppError> {
+    let (name, drained) = (&repository.name, drain(storage, repository, request.force, warnings).await?);
+    // The trash keeps uncaptured updates for an undelete. A purge would erase the only record of them.
+    if let Some(reason) = drained.uncaptured.as_ref().filter(|_| request.purge && !request.force) {
+        return Err(AppError::conflict(format!(
+            "The last pushes to {name} may not have been recorded: {reason}. Nothing was deleted."
+        ))
+        .hint("Fix that, delete it without --purge, or add --force to lose their webhooks."));
+    }
+    Ok(storage.delete(repository).await?)
+}
+
+/// Lists the deleted repositories that can be restored, the most recent first.
+pub async fn list_trash(app: &App) -> Result<Vec<TrashedRepository>, AppError> {
+    Ok(lifecycle::list_deleted(&app.database).await?.into_iter().map(TrashedRepository::from).collect())
+}
+
+/// Restores a deleted repository. A name selects its most recent deletion.
+pub async fn undelete(
+    app: &App,
+    name_or_id: &str,
+    new_name: Option<&str>,
+) -> Result<WithWarnings<RepositoryDetails>, AppError> {
+    let Some(deleted) = find_trashed(app, name_or_id).await?.into_iter().next() else {
+        return Err(AppError::not_found(format!("There is no deleted repository {name_or_id} to restore.")).hint(
+            format!("Deleted repositories are kept for {TRASH_DAYS} days. List them with: surehook repo trash"),
+        ));
+    };
+    let new_name = parse_name(new_name.unwrap_or(&deleted.name))?;
+    let change = async {
+        app.open_storage().await?.undelete(&deleted, &new_name).await.map_err(|error| match error {
+            LifecycleError::Hosting(HostingError::NameTaken(taken)) => {
+                AppError::conflict(format!("Another repository is named {taken}."))
+                    .hint(format!("Use a new name: surehook repo undelete {name_or_id} --name {taken}-restored"))
+            }
+            error => error.into(),
+        })
+    };
+    app.audited("repository.undelete", &deleted.name, json!({ "new_name": new_name.as_str() }), change).await?;
+    let mut warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
+    warnings.extend(gained_by_rename(app, &deleted.name, new_name.as_str()).await?);
+    Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
+}
+
+/// Records the ref deletions for which a repository is held, or retries its suspended capture, and makes it active again.
+/// If only some new refs are held, sends or skips their creation. A repository that is hidden from its
+/// connection's token is only marked as gone.
+pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Result<ConfirmedRepository, AppError> {
+    let repository = find(app, name).await?;
+    let (id, name, state) = (repository.repository_id, &repository.name, repository.state);
+    let is_held = state == RepositoryState::Held;
+    let has_held_refs =
+        evidence::held(&app.database.session().await?).await?.iter().any(|refs| refs.repository_id == id);
+    let remote = remotes::find(&app.database.session().await?, id).await?;
+    // The refs of a repository that may be deleted must not be sent by the command that confirms its deletion.
+    if !is_held && !request.skip && remote.is_some_and(|remote| remote.stopped == Some(Stopped::Hidden)) {
+        let change = async { members::confirm_gone(&app.database.session().await?, id).await };
+        app.audited("repository.confirm", name, json!({ "gone": true }), change).await?;
+        return Ok(ConfirmedRepository { name: name.clone(), state: "gone".into(), events: 0, skipped_refs: 0 });
+    }
+    let refusal = match (is_held, state == RepositoryState::Active && has_held_refs) {
+        (false, false) => Some(format!("{name} is {}, not held: there is nothing to confirm.", state.as_str())),
+        (true, _) if request.skip => Some(format!("{name} is held as a whole, and only new refs can be skipped.")),
+        _ => None,
+    };
+    if let Some(refusal) = refusal {
+        return Err(AppError::conflict(refusal).hint(format!("Inspect it with: surehook repo show {name}")));
+    }
+    let storage = app.open_storage().await?;
+    storage.require_local(repository.storage_id, name)?;
+    let change = async {
+        let capturer = Capturer::of_command(&app.database, &storage.root);
+        let (captured, hint) = if is_held {
+            (capturer.confirm_held(id).await, "Nothing was confirmed; try again.")
+        } else {
+            let session = app.database.session().await?;
+            let zero = repository.hash_kind().null();
+            let refs = if request.skip {
+                evidence::skip(&session, id).await?
+            } else {
+                evidence::release(&session, id, zero).await?
+            };
+            alerts::clear(&session, Kind::RefsHeld, &id.to_string()).await?;
+            if request.skip {
+                return Ok::<_, AppError>((0, refs));
+            }
+            drop(session);
+            (capturer.capture(id).await, "The refs are confirmed, and the server's next scan sends them.")
+        };
+        captured.map(|captured| (captured.events, 0)).map_err(|error| {
+            AppError::unavailable(format!("Cannot record the ref updates in {name}: {}.", error_chain(&error)))
+                .hint(hint)
+        })
+    };
+    let details = if request.skip { json!({ "skip": true }) } else { json!({}) };
+    let (events, skipped_refs) = app.audited("repository.confirm", name, details, change).await?;
+    app.wake_workers().await;
+    Ok(ConfirmedRepository {
+        name: name.clone(),
+        state: RepositoryState::Active.as_str().to_owned(),
+        events,
+        skipped_refs,
+    })
+}
+
+/// Blocks pushes and captures the last ones. Adds a warning if some may have been missed.
+pub(crate) async fn drain(
+    storage: &Storage,
+    repository: &Repository,
+    force: bool,
+    warnings: &mut Vec<String>,
+) -> Result<Drained, AppError> {
+    let running = if force { RunningPushes::Abandon } else { RunningPushes::Await };
+    let drained = storage.drain(repository, running).await?;
+    if let Some(reason) = &drained.uncaptured {
+        warnings.push(format!("the last pushes to {} may not have been recorded: {reason}", repository.name));
+    }
+    Ok(drained)
+}
+
+/// Also returns the repository's row, unless it is already in the trash.
+async fn deletion_target(
+    app: &App,
+    name: &str,
+    purge: bool,
+) -> Result<(DeletionPreview, Option<Repository>), AppError> {
+    let name = without_suffix(name);
+    if let Some(live) = repositories::find_by_name(&app.database, name).await? {
+        if live.origin == Origin::Imported {
+            return Err(HostingError::Imported(live.name).into());
+        }
+        return Ok((DeletionPreview { repository_id: live.repository_id, name: live.name.clone() }, Some(live)));
+    }
+    match find_trashed(app, name).await?.into_iter().next() {
+        Some(Deleted { repository_id, name, .. }) if purge => Ok((DeletionPreview { repository_id, name }, None)),
+        _ => Err(unknown(app, name).await),
+    }
+}
+
+/// The deleted repositories with this name or id, the most recent first.
+async fn find_trashed(app: &App, name_or_id: &str) -> Result<Vec<Deleted>, AppError> {
+    let key = without_suffix(name_or_id);
+    let mut deleted = lifecycle::list_deleted(&app.database).await?;
+    deleted.retain(|deleted| deleted.name == key || key.parse() == Ok(deleted.repository_id));
+    Ok(deleted)
+}

@@ -1,0 +1,269 @@
+//! Creates, lists, shows and configures repositories. These work whether or not a server is running.
+
+mod errors;
+pub mod import;
+pub mod lifecycle;
+pub mod lost;
+#[cfg(test)]
+mod tests;
+mod views;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::repository::hosted;
+use surehook_core::config::urls;
+use surehook_git::backend::ObjectFormat;
+use surehook_git::name::RepoName;
+use surehook_git::protection;
+use surehook_store::identity::{self, Overrides, RepositoryIdentity};
+use surehook_store::repositories::{self, Repository};
+use surehook_store::repository_access::{self, AccessSettings};
+use surehook_store::{lookup, remotes, scopes, tokens};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+pub use self::views::{RepositoryDetails, RepositorySummary, TrashedRepository};
+use super::{App, AppError, Page, PageRequest, WithWarnings};
+
+const PROTECTED_PATTERNS_MAX: usize = 100;
+
+/// A new hosted repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateRepository {
+    /// Groups are separated by slashes.
+    pub name: String,
+    /// `sha1` (the default) or `sha256`.
+    pub object_format: Option<String>,
+}
+
+/// Changes to a repository. Omitted fields keep their values.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateRepository {
+    /// The branch that clones check out and payloads report.
+    pub default_branch: Option<String>,
+    /// An empty string restores the default.
+    pub web_url: Option<String>,
+    /// An empty string restores the default.
+    pub clone_url: Option<String>,
+    /// An empty string removes it.
+    pub ssh_url: Option<String>,
+    /// A positive number, or 0 to restore the default.
+    pub forge_id: Option<i64>,
+    /// Whether clones and fetches need no token.
+    pub public_read: Option<bool>,
+    /// The branches that cannot be force-pushed or deleted; `*` matches any text. Replaces the list.
+    pub protected_branches: Option<Vec<String>>,
+}
+
+impl UpdateRepository {
+    /// The normalized URLs and id, and the protected branches.
+    pub(super) fn parse(&self) -> Result<(Overrides, Option<Vec<String>>), AppError> {
+        if self.forge_id.is_some_and(i64::is_negative) {
+            return Err(AppError::invalid("The forge id cannot be negative."));
+        }
+        let overrides = Overrides {
+            web_url: parse_url("web", self.web_url.as_deref(), urls::web_url)?,
+            clone_url: parse_url("clone", self.clone_url.as_deref(), urls::clone_url)?,
+            ssh_url: parse_url("SSH", self.ssh_url.as_deref(), urls::ssh_url)?,
+            forge_id: self.forge_id,
+        };
+        Ok((overrides, self.protected_branches.as_deref().map(parse_protected).transpose()?))
+    }
+}
+
+/// Selects repositories.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RepositoryQuery {
+    /// Text that the name contains, in any case.
+    pub search: Option<String>,
+    #[schema(inline)]
+    pub state: Option<ListedState>,
+    #[schema(inline)]
+    pub origin: Option<ListedOrigin>,
+    /// The name of the forge connection that follows them.
+    pub forge: Option<String>,
+}
+
+/// The state of a repository that is ready for use.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ListedState {
+    Active,
+    Held,
+    Unavailable,
+}
+
+/// Where a repository's pushes arrive.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ListedOrigin {
+    Hosted,
+    Followed,
+    Imported,
+}
+
+/// Creates an empty repository. One that was lost with its storage keeps its id, endpoints and token grants.
+pub async fn create(app: &App, request: CreateRepository) -> Result<WithWarnings<RepositoryDetails>, AppError> {
+    let name = parse_name(&request.name)?;
+    let format = parse_object_format(request.object_format.as_deref().unwrap_or("sha1"))?;
+    if lost::list(app).await?.iter().any(|lost| lost == name.as_str()) {
+        return lost::recreate(app, name.as_str()).await;
+    }
+    app.audited("repository.create", &name, json!({}), app.open_storage().await?.create(&name, format)).await?;
+    let mut warnings = orphaned_endpoints(app, name.as_str()).await?;
+    warnings.extend(earlier_grants(app, name.as_str(), None).await?);
+    Ok(WithWarnings { value: show(app, name.as_str()).await?, warnings })
+}
+
+/// Lists repositories by name, except deleted and detached ones.
+pub async fn list(app: &App, query: RepositoryQuery, page: PageRequest) -> Result<Page<RepositorySummary>, AppError> {
+    let after: String = page.after()?.unwrap_or_default();
+    let filter = lookup::RepositoryFilter {
+        search: query.search.as_deref(),
+        state: query.state.map(Into::into),
+        origin: query.origin.map(Into::into),
+        forge: query.forge.as_deref(),
+    };
+    let rows = lookup::repositories_after(&app.database, &filter, &after, page.rows_to_read()).await?;
+    let ids: Vec<_> = rows.iter().map(|row| row.repository_id).collect();
+    let mirrors = remotes::mirrors_among(&app.database.session().await?, &ids).await?;
+    Ok(page.page(rows, |last| last.name.clone()).map(|row| RepositorySummary::new(row, &mirrors)))
+}
+
+pub async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> {
+    let repository = find(app, name).await?;
+    let identity = identity::resolve(&app.database.session().await?, repository.repository_id).await?;
+    let Some(RepositoryIdentity { web_url, clone_url, ssh_url, forge_id, .. }) = identity else {
+        return Err(unknown(app, name).await);
+    };
+    let AccessSettings { public_read, protected_branches } =
+        repository_access::read(&app.database, repository.repository_id).await?;
+    let default_branch = hosted::default_branch(&app.database, &repository).await?;
+    let mirrors = remotes::mirrors_among(&app.database.session().await?, &[repository.repository_id]).await?;
+    let summary = RepositorySummary::new(repository, &mirrors);
+    Ok(RepositoryDetails {
+        summary,
+        default_branch,
+        web_url,
+        clone_url,
+        ssh_url,
+        forge_id,
+        public_read,
+        protected_branches,
+    })
+}
+
+/// Applies to later events. Only a change of the default branch needs the storage.
+pub async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<RepositoryDetails, AppError> {
+    let (overrides, protected) = request.parse()?;
+    let (details, repository) = (json!(request), find(app, name).await?);
+    if protected.as_ref().is_some_and(|list| !list.is_empty()) && show(app, name).await?.summary.origin != "hosted" {
+        return Err(AppError::conflict(format!("Cannot protect branches of {name}: it is not a hosted repository."))
+            .hint("Protect them on the server that receives its pushes."));
+    }
+    let change = async {
+        if let Some(branch) = request.default_branch {
+            app.open_storage().await?.set_default_branch(&repository, branch.trim()).await?;
+        }
+        let id = repository.repository_id;
+        identity::update(&app.database, id, &overrides).await?;
+        repository_access::update(&app.database, id, request.public_read, protected).await.map_err(AppError::from)
+    };
+    app.audited("repository.update", &repository.name, details, change).await?;
+    show(app, name).await
+}
+
+/// Finds a repository by its name, with or without `.git`.
+pub(super) async fn find(app: &App, name: &str) -> Result<Repository, AppError> {
+    let name = without_suffix(name);
+    match repositories::find_by_name(&app.database, name).await? {
+        Some(repository) => Ok(repository),
+        None => Err(unknown(app, name).await),
+    }
+}
+
+/// The error for a name that no repository has, with a suggestion.
+pub(super) async fn unknown(app: &App, name: &str) -> AppError {
+    let names: Vec<String> = match lookup::repository_names(&app.database).await {
+        Ok(names) => names.into_iter().map(|(_, name)| name).collect(),
+        Err(error) => return error.into(),
+    };
+    let error = AppError::unknown_name("repository", name, &names, "surehook repo list");
+    match RepoName::parse(name) {
+        Ok(name) if names.is_empty() => error.hint(format!("Create it with: surehook repo create {name}")),
+        _ => error,
+    }
+}
+
+fn without_suffix(name: &str) -> &str {
+    name.strip_suffix(".git").unwrap_or(name)
+}
+
+pub(super) fn parse_name(name: &str) -> Result<RepoName, AppError> {
+    RepoName::parse(name).map_err(|error| {
+        AppError::invalid(format!("{name:?} is not a valid repository name: {error}.")).hint("For example: team/app")
+    })
+}
+
+pub(super) fn parse_object_format(name: &str) -> Result<ObjectFormat, AppError> {
+    match name {
+        "sha1" => Ok(ObjectFormat::Sha1),
+        "sha256" => Ok(ObjectFormat::Sha256),
+        other => Err(AppError::invalid(format!("Unknown object format {other:?}.")).hint("Use sha1 or sha256.")),
+    }
+}
+
+fn parse_protected(patterns: &[String]) -> Result<Vec<String>, AppError> {
+    if patterns.len() > PROTECTED_PATTERNS_MAX {
+        return Err(AppError::invalid(format!("At most {PROTECTED_PATTERNS_MAX} branch patterns can be protected.")));
+    }
+    let invalid = |text: &str| {
+        AppError::invalid(format!("Invalid branch pattern {text:?}.")).hint(format!(
+            "Use one name of up to {} bytes, with * as the only wildcard.",
+            protection::PATTERN_BYTES_MAX
+        ))
+    };
+    patterns.iter().map(|text| protection::parse_pattern(text).ok_or_else(|| invalid(text))).collect()
+}
+
+fn parse_url(
+    kind: &str,
+    url: Option<&str>,
+    parse: fn(&str) -> Result<String, String>,
+) -> Result<Option<String>, AppError> {
+    url.map(parse).transpose().map_err(|reason| AppError::invalid(format!("Invalid {kind} URL: {reason}.")))
+}
+
+/// Warnings about endpoints that subscribe to a deleted or detached repository with this name.
+pub(super) async fn orphaned_endpoints(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+    let unmatched = scopes::unmatched_endpoints(&app.database).await?;
+    Ok(unmatched.iter().filter(|endpoint| endpoint.scope == name).map(ToString::to_string).collect())
+}
+
+/// Warnings about the token grants that had this name before its repository did. `renamed` is that repository, unless it is new.
+pub(super) async fn earlier_grants(app: &App, name: &str, renamed: Option<Uuid>) -> Result<Vec<String>, AppError> {
+    let grants = tokens::grants_for_name(&app.database.session().await?, name, renamed).await?;
+    let warning = |grant: &String| {
+        format!(
+            "{grant} already names {name}, so it applies to this repository. Revoke the token if it was meant for another one."
+        )
+    };
+    Ok(grants.iter().map(warning).collect())
+}
+
+/// Warnings about endpoints and tokens that cover the old name but not the new one.
+async fn lost_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, AppError> {
+    let lost = scopes::lost_by_rename(&app.database, old, new).await?;
+    Ok(lost.iter().map(|subscriber| format!("{subscriber} covered {old} but does not cover {new}.")).collect())
+}
+
+/// Call this before grants move to the new name.
+async fn gained_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, AppError> {
+    let gained = scopes::lost_by_rename(&app.database, new, old).await?;
+    Ok(gained.iter().map(|subscriber| format!("{subscriber} did not cover {old} but covers {new}.")).collect())
+}

@@ -1,0 +1,113 @@
+//! Opens and resolves alerts about the outbox, and enqueues an event for every change of any alert.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+pub use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::monitor::{self, Progress};
+use surehook_outbox::store::routing::enqueue_routed;
+use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
+use surehook_store::alert_changes::{self, Scope};
+use surehook_store::alerts;
+
+pub use crate::payload::alert::RenderedAlert;
+use crate::routing::EventRouter;
+
+/// The kinds that [`watch`] opens and resolves. The others are opened where they are detected.
+const WATCHED: [Kind; 6] = [
+    Kind::DeadLetters,
+    Kind::EndpointGone,
+    Kind::CircuitOpen,
+    Kind::OldestPending,
+    Kind::WorkersAway,
+    Kind::WorkerStuck,
+];
+
+/// Alert thresholds and muted kinds.
+#[derive(Clone, Debug)]
+pub struct WatchSettings {
+    /// Alert when a delivery has been pending for this long.
+    pub oldest_pending_s: u32,
+    /// Alert when a worker has been lost for this long.
+    pub worker_stuck_s: u32,
+    /// Resolve a drift alert after this long without further drift.
+    pub drift_quiet_s: u32,
+    /// Kinds that are recorded but not sent.
+    pub mute: Vec<String>,
+}
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Watched {
+    /// The number of events enqueued.
+    pub told: usize,
+}
+
+/// The measurements that the watchdog evaluates.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Vitals {
+    /// The database's current time.
+    pub now: Timestamp,
+    /// Pending deliveries of active endpoints.
+    pub pending: i64,
+    /// The age of the oldest, among the first 10,000 lanes; 0 if there is none.
+    pub oldest_pending_age_s: f64,
+    /// Work has been due for 30 seconds, and no worker was alive in that time.
+    pub is_work_without_workers: bool,
+}
+
+/// Runs one check in one transaction. Does nothing while another process is checking. Idempotent.
+pub async fn watch(
+    database: &Database,
+    settings: &WatchSettings,
+    render: impl Fn(&Alert) -> RenderedAlert,
+) -> Result<Watched, DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    if !alerts::try_lock(&transaction).await? {
+        return Ok(Watched::default());
+    }
+    let [pending_max, lost_max] =
+        [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
+    let found = monitor::problems(&transaction, pending_max, lost_max).await?.into_iter();
+    let problems = Vec::from_iter(found.filter_map(|found| {
+        let problem = Problem::new(Kind::parse(&found.kind)?, found.subject, found.name, found.details);
+        Some(Problem { is_tentative: found.is_recovering, ..problem })
+    }));
+    alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
+    alert_changes::expire(&transaction, settings.drift_quiet_s).await?;
+    let unsent = alert_changes::take_unsent(&transaction, &settings.mute).await?;
+    if !unsent.is_empty() {
+        enqueue(&transaction, &unsent, render).await?;
+    }
+    transaction.commit().await?;
+    Ok(Watched { told: unsent.len() })
+}
+
+/// Reads the watchdog's measurements.
+pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
+    let Progress { now, pending, oldest_pending_age_s, is_work_without_workers, .. } =
+        monitor::progress(&database.session().await?).await?;
+    Ok(Vitals { now, pending, oldest_pending_age_s, is_work_without_workers })
+}
+
+async fn enqueue(
+    transaction: &Transaction<'_>,
+    alerts: &[Alert],
+    render: impl Fn(&Alert) -> RenderedAlert,
+) -> Result<(), DatabaseError> {
+    let aggregates: Vec<String> = alerts.iter().map(Alert::aggregate_id).collect();
+    let bodies: Vec<RenderedAlert> = alerts.iter().map(render).collect();
+    let (mut events, mut renderings) = (Vec::new(), Vec::new());
+    for (event, (aggregate_id, bodies)) in aggregates.iter().zip(&bodies).enumerate() {
+        let payload = &bodies.native;
+        events.push(NewEvent { event_type: ALERT_EVENT, aggregate_id, payload, ..NewEvent::default() });
+        let (webhook_name, body) = (ALERT_EVENT, &bodies.pagerduty);
+        renderings.push(Rendering { event, format: PAGERDUTY, webhook_name, headers: "{}", body });
+    }
+    // A single call locks all lanes in a consistent order.
+    enqueue_routed(transaction, &EventRouter, &events, &renderings).await.map(drop)
+}

@@ -1,0 +1,60 @@
+//! The problems that the watchdog knows of: the last reading of the open alerts, and those of this process. Pure.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::{Kind, Problem};
+use uuid::Uuid;
+
+/// A kind and a subject. The watchdog's own conditions have an empty subject.
+pub(super) type Key = (String, String);
+
+#[derive(Clone, Debug)]
+pub(super) struct Known {
+    pub(super) kind: Kind,
+    pub(super) alert: Alert,
+    /// This process has detected it.
+    pub(super) is_local: bool,
+    /// Its event is in the outbox, which will deliver it and its resolution.
+    pub(super) is_enqueued: bool,
+}
+
+impl Known {
+    /// Applies the rule by which the outbox withholds an alert.
+    pub(super) fn is_explained_by(&self, cause: &Self) -> bool {
+        let is_older = (cause.alert.opened_at, cause.kind) < (self.alert.opened_at, self.kind);
+        !self.is_enqueued
+            && self.kind.explained_by().contains(&cause.kind)
+            && (cause.kind.covers_all_subjects() || cause.alert.subject == self.alert.subject)
+            && (cause.is_enqueued || is_older || !cause.kind.explained_by().contains(&self.kind))
+    }
+}
+
+/// Merges the stored alerts, each with whether it is enqueued, and the local problems. Omits notices and muted kinds.
+pub(super) fn merge(
+    stored: &[(Alert, bool)],
+    local: Vec<Problem>,
+    mute: &[String],
+    now: Timestamp,
+) -> BTreeMap<Key, Known> {
+    let mut known = BTreeMap::new();
+    for (alert, is_enqueued) in stored {
+        let Some(kind) = Kind::parse(&alert.kind) else { continue };
+        let problem = Known { kind, alert: alert.clone(), is_local: false, is_enqueued: *is_enqueued };
+        known.insert((alert.kind.clone(), alert.subject.clone()), problem);
+    }
+    for Problem { kind, subject, name, details, .. } in local.into_iter().filter(|problem| !problem.is_tentative) {
+        let key = (kind.name().to_owned(), subject);
+        let alert = Alert { name, details, ..new_alert(&key, now) };
+        known.entry(key).or_insert(Known { kind, alert, is_local: true, is_enqueued: false }).is_local = true;
+    }
+    known.retain(|(kind, _), problem| problem.kind.severity().is_some() && !mute.contains(kind));
+    known
+}
+
+/// An alert without a name and details.
+pub(super) fn new_alert((kind, subject): &Key, opened_at: Timestamp) -> Alert {
+    let (kind, subject, name, details) = (kind.clone(), subject.clone(), String::new(), String::new());
+    Alert { alert_id: Uuid::new_v4(), kind, subject, name, details, opened_at, resolved_at: None }
+}

@@ -1,0 +1,175 @@
+//! Writes ref updates in one transaction: their events and deliveries, the cursors, and the repository's row.
+
+use surehook_core::model::cursor::{HighWater, Position};
+use surehook_core::model::event::EVENT_TYPE;
+use surehook_outbox::crash::point;
+use surehook_outbox::internal::RoutedBatch;
+use surehook_outbox::store::enqueue::NewEvent;
+use surehook_outbox::store::repeats::note_restored;
+use surehook_outbox::store::{DatabaseError, Transaction};
+use surehook_store::cursors::{Advance, Advanced, advance_refs};
+use surehook_store::repositories::RepositoryState;
+use surehook_store::sequence::{self, LockedRepository};
+use uuid::Uuid;
+
+use super::numbering::Numbering;
+use crate::payload::facts::Limits;
+use crate::payload::native::{Detail, Numbers, Push, event_id, render_with_urls};
+use crate::routing::{EventRouter, warnings};
+
+/// A ref update to record.
+#[derive(Clone, Copy, Debug)]
+pub struct RefUpdate<'a> {
+    /// The content of the event.
+    pub push: Push<'a>,
+    /// The number of the update within its ref.
+    pub seq: i64,
+    /// The cursor's position after the update.
+    pub place: Position,
+}
+
+/// The outcome of [`accept_push`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Accepted {
+    /// Everything is written; it takes effect with the caller's commit.
+    Written {
+        /// The last sequence number assigned.
+        high_water: HighWater,
+        /// The ids of the events, in the order of the steps.
+        event_ids: Vec<Uuid>,
+    },
+    /// Another capture moved a cursor first.
+    Raced,
+    /// The repository is not captured in this state.
+    Refused(RepositoryState),
+}
+
+/// Records ref updates in the caller's transaction. The updates of each ref must be in order and without gaps.
+/// `high_water` is the mark on disk: if the database is behind it, a new epoch starts.
+///
+/// Commit after [`Accepted::Written`], and roll back after any other result.
+pub async fn accept_push(
+    transaction: &Transaction<'_>,
+    repository_id: Uuid,
+    updates: &[RefUpdate<'_>],
+    high_water: Option<HighWater>,
+    limits: &Limits,
+) -> Result<Accepted, DatabaseError> {
+    let repository = sequence::lock(transaction, repository_id).await?;
+    let numbering = Numbering::from_mark(repository.committed, high_water);
+    let planned: Vec<Planned<'_>> = updates.iter().map(|update| (*update, Detail::Full)).collect();
+    let batch = Batch::render(transaction, &repository, &planned, numbering, limits, usize::MAX).await?;
+    batch.write(transaction, &repository).await
+}
+
+/// An update, and how much its payload lists.
+pub(super) type Planned<'a> = (RefUpdate<'a>, Detail);
+
+/// Events that are rendered for all endpoints, but not written yet.
+pub(super) struct Batch<'a> {
+    updates: Vec<RefUpdate<'a>>,
+    /// The id and the payload of each.
+    events: Vec<(Uuid, Vec<u8>)>,
+    routed: RoutedBatch,
+    numbering: Numbering,
+    epoch: Uuid,
+}
+
+impl<'a> Batch<'a> {
+    /// Renders the first `updates` of a locked repository, until they reach `bytes_max` in all formats; at least one.
+    pub(super) async fn render(
+        transaction: &Transaction<'_>,
+        repository: &LockedRepository,
+        updates: &[Planned<'a>],
+        numbering: Numbering,
+        limits: &Limits,
+        bytes_max: usize,
+    ) -> Result<Self, DatabaseError> {
+        point("accept_push.locked");
+        let epoch = if numbering == Numbering::Continue { repository.committed.epoch } else { Uuid::new_v4() };
+        let (identity, mut events, mut bytes) = (&repository.identity, Vec::new(), 0);
+        for ((update, detail), sequence) in updates.iter().zip(repository.committed.sequence + 1..) {
+            let event_id = update.event_id(repository.id);
+            let numbers = Numbers { event_id, sequence, sequence_epoch: epoch, repository_name: &identity.name };
+            let payload = render_with_urls(&update.push, &numbers, Some(identity), limits, *detail);
+            bytes += payload.len();
+            events.push((event_id, payload));
+            if bytes >= bytes_max {
+                break;
+            }
+        }
+        let (mut routed, aggregate_id) = (RoutedBatch::default(), repository.id.to_string());
+        routed.route(transaction, &EventRouter, &new_events(&events, &aggregate_id, &identity.name), bytes_max).await?;
+        events.truncate(routed.sizes().len());
+        let updates = updates.iter().take(events.len()).map(|(update, _)| *update).collect();
+        Ok(Self { updates, events, routed, numbering, epoch })
+    }
+
+    /// The updates that fit.
+    pub(super) fn updates(&self) -> &[RefUpdate<'a>] {
+        &self.updates
+    }
+
+    /// The bytes that each event stores, in all formats.
+    pub(super) fn sizes(&self) -> &[usize] {
+        self.routed.sizes()
+    }
+
+    /// Like [`accept_push`], in the transaction that rendered the batch.
+    pub(super) async fn write(
+        &self,
+        transaction: &Transaction<'_>,
+        repository: &LockedRepository,
+    ) -> Result<Accepted, DatabaseError> {
+        if let Some(state) = repository.state.filter(|state| !state.is_followed()) {
+            return Ok(Accepted::Refused(state));
+        }
+        let (updates, aggregate_id) = (&self.updates, repository.id.to_string());
+        let advances: Vec<Advance<'_>> = updates.iter().map(RefUpdate::advance).collect();
+        if advance_refs(transaction, repository.id, &advances).await? == Advanced::Raced {
+            return Ok(Accepted::Raced);
+        }
+        point("accept_push.cursors_moved");
+        if let Numbering::Restored { lost_events } = self.numbering {
+            note_restored(transaction, &aggregate_id, lost_events).await?;
+        }
+        let refs: Vec<&[u8]> = updates.iter().map(|update| update.push.name).collect();
+        warnings::log_review_refs(transaction, repository.id, &refs).await?;
+        let events = new_events(&self.events, &aggregate_id, &repository.identity.name);
+        self.routed.record(transaction, &events, &[]).await?;
+        let high_water =
+            HighWater { sequence: repository.committed.sequence + updates.len() as i64, epoch: self.epoch };
+        let commit = updates
+            .iter()
+            .rev()
+            .filter(|update| !update.push.after.is_null())
+            .find_map(|update| update.push.facts.head_id);
+        sequence::advance(transaction, repository.id, high_water, commit).await?;
+        Ok(Accepted::Written { high_water, event_ids: self.events.iter().map(|(id, _)| *id).collect() })
+    }
+}
+
+fn new_events<'e>(events: &'e [(Uuid, Vec<u8>)], aggregate_id: &'e str, name: &'e str) -> Vec<NewEvent<'e>> {
+    events
+        .iter()
+        .map(|(id, payload)| NewEvent {
+            event_type: EVENT_TYPE,
+            aggregate_id,
+            payload,
+            event_id: Some(*id),
+            aggregate_name: Some(name),
+            ..NewEvent::default()
+        })
+        .collect()
+}
+
+impl<'a> RefUpdate<'a> {
+    pub(super) fn event_id(&self, repository_id: Uuid) -> Uuid {
+        event_id(repository_id, self.push.name, self.seq, self.push.before, self.push.after)
+    }
+
+    fn advance(&self) -> Advance<'a> {
+        let Push { name, before, after, .. } = self.push;
+        Advance { name, before, after, seq: self.seq, position: self.place }
+    }
+}

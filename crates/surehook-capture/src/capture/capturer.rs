@@ -1,0 +1,429 @@
+//! Captures the ref updates of a repository: compares the refs on disk with their cursors, and commits the events and
+//! the new cursors in one transaction. An extra capture is harmless, and a missed one only delays events.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use parking_lot::Mutex;
+use surehook_core::blocking;
+use surehook_core::model::cursor::HighWater;
+use surehook_git::owner::Owner;
+use surehook_outbox::store::{Database, DatabaseError, Transaction};
+use surehook_store::alerts::{self, AlertKind};
+use surehook_store::cursors as store;
+use surehook_store::leases::Lease;
+use surehook_store::repositories::{self, Repository, RepositoryState, SUSPENDED};
+use surehook_store::sequence::{self, LockedRepository};
+use surehook_store::{remotes, storages, watches};
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use super::budget::Budgets;
+use super::changes::{Checkpoints, RefFiles};
+use super::crashes::{Marker, SUSPECT_DELAY, Suspicion};
+use super::prepare::{FactsCache, PrepareError, PrepareRequest, baseline as read_baseline};
+use super::queue::CaptureQueue;
+use super::run::{Confirmed, Run, interrupted, owner_error};
+use super::snapshot;
+use super::unchanged::{self, Unchanged};
+use crate::payload::facts::Limits;
+
+/// The most large batches that are rendered and written at once.
+const LARGE_BATCHES_MAX: usize = 2;
+
+/// The result of a capture.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Captured {
+    /// How many events were committed.
+    pub events: usize,
+    /// The sequence number of the last event.
+    pub last_sequence: Option<i64>,
+    /// The number of refs that kept changing while they were read. The next capture picks them up.
+    pub unsettled: usize,
+    /// The number of refs whose events the database rejected.
+    pub set_aside: usize,
+    /// A description of each ref or directory that could not be read.
+    pub unknown: Vec<String>,
+}
+
+impl Captured {
+    fn is_complete(&self) -> bool {
+        self.unsettled == 0 && self.set_aside == 0 && self.unknown.is_empty()
+    }
+}
+
+/// Why a capture failed. Transactions that it had committed remain, and it can be retried.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CaptureError {
+    /// There is no such repository.
+    #[error("repository {0} does not exist")]
+    Unknown(Uuid),
+    /// The repository is being created, or is deleted or detached.
+    #[error("cannot capture a repository that is {}", .0.as_str())]
+    NotFollowed(RepositoryState),
+    /// Its directory is missing or unreadable, or contains a different repository.
+    #[error("the repository is unavailable: {0}")]
+    Unavailable(String),
+    /// Many refs disappeared at once, the directory is a stale copy, or capturing kept crashing the process. An operator
+    /// must confirm.
+    #[error("the repository is held until an operator confirms: {0}")]
+    Held(String),
+    /// The database is unavailable or rejected the transaction.
+    #[error("cannot record the ref updates in the database")]
+    Database(#[source] Arc<DatabaseError>),
+    /// The task that reads the repository panicked or was cancelled, or the server lost its storage's lease.
+    #[error("reading the repository was interrupted: {0}")]
+    Broken(String),
+}
+
+impl From<DatabaseError> for CaptureError {
+    fn from(error: DatabaseError) -> Self {
+        Self::Database(Arc::new(error))
+    }
+}
+
+impl From<tokio_postgres::Error> for CaptureError {
+    fn from(error: tokio_postgres::Error) -> Self {
+        DatabaseError::from(error).into()
+    }
+}
+
+/// How to treat the refs that a repository has when it is imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Baseline {
+    /// Only later updates produce events.
+    Silent,
+    /// The next capture records a creation event for each.
+    Told,
+}
+
+/// Captures the repositories of one storage.
+pub struct Capturer {
+    pub(super) database: Database,
+    storage_root: PathBuf,
+    /// Set in a server.
+    lease: Option<Lease>,
+    pub(super) limits: Limits,
+    pub(super) wake: Arc<dyn Fn() + Send + Sync>,
+    queue: CaptureQueue<Result<Captured, CaptureError>>,
+    unchanged: Unchanged,
+    checkpoints: Mutex<Checkpoints>,
+    pub(super) budgets: Budgets,
+    pub(super) large_batches: Semaphore,
+    /// Held during a capture that earlier crashes interrupted.
+    suspects: tokio::sync::Mutex<()>,
+    /// The ref alerts that this process last wrote for each repository.
+    ref_alerts: Mutex<HashMap<Uuid, RefAlerts>>,
+}
+
+/// The details of a repository's open alerts about individual refs.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct RefAlerts {
+    unreadable: Option<String>,
+    set_aside: Option<String>,
+}
+
+impl Capturer {
+    /// Creates a capturer for the storage at `storage_root`. `wake` is called after each commit of events.
+    pub fn new(
+        database: Database,
+        storage_root: impl Into<PathBuf>,
+        wake: Arc<dyn Fn() + Send + Sync>,
+        limits: Limits,
+    ) -> Self {
+        Self {
+            database,
+            storage_root: storage_root.into(),
+            lease: None,
+            limits,
+            wake,
+            queue: CaptureQueue::default(),
+            unchanged: Unchanged::default(),
+            checkpoints: Mutex::default(),
+            budgets: Budgets::default(),
+            large_batches: Semaphore::new(LARGE_BATCHES_MAX),
+            suspects: tokio::sync::Mutex::default(),
+            ref_alerts: Mutex::default(),
+        }
+    }
+
+    /// Creates a capturer for a short-lived command. It wakes no worker, because workers poll once a second.
+    pub fn of_command(database: &Database, storage_root: &Path) -> Self {
+        Self::new(database.clone(), storage_root, Arc::new(|| ()), Limits::default())
+    }
+
+    /// Captures only while the server holds `lease`.
+    pub fn with_lease(self, lease: Lease) -> Self {
+        Self { lease: Some(lease), ..self }
+    }
+
+    pub fn lease(&self) -> Option<&Lease> {
+        self.lease.as_ref()
+    }
+
+    /// Locks a repository's row for a capture. Fails in a server that is no longer the active one for it.
+    pub(super) async fn lock(&self, transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepository, CaptureError> {
+        let Some(lease) = &self.lease else {
+            store::bound_lock_waits(transaction).await?;
+            let repository = sequence::lock(transaction, id).await?;
+            let storage_id = || super::storage::read_id(&self.storage_root).ok().flatten();
+            let has_moved = repository.is_mirror && !storages::holds(transaction, storage_id(), id).await?;
+            return if has_moved { Err(not_active()) } else { Ok(repository) };
+        };
+        lease.enter_fence(transaction).await?;
+        let repository = sequence::lock(transaction, id).await?;
+        if lease.covers(transaction, id).await? { Ok(repository) } else { Err(not_active()) }
+    }
+
+    /// Captures a repository. On success, every readable update that was on disk at the time of the call is committed.
+    /// Captures of one repository run one at a time, and waiting calls share the next one.
+    pub async fn capture(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
+        self.checkpoints.lock().invalidate(repository_id);
+        self.capture_push(repository_id).await
+    }
+
+    /// Like [`Self::capture`], but skips refs whose files are unchanged since the last capture.
+    pub async fn capture_push(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
+        self.queue.take(repository_id, || self.run(repository_id, Confirmed::No)).await
+    }
+
+    /// Like [`Self::capture`], which succeeds even if single refs are unreadable, set aside or still changing. Returns one
+    /// of `names` that is not fully captured afterwards, if there is any.
+    pub async fn capture_refs(
+        &self,
+        repository_id: Uuid,
+        names: Vec<Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, CaptureError> {
+        if self.capture(repository_id).await?.is_complete() || names.is_empty() {
+            return Ok(None);
+        }
+        let repository = self.repository(repository_id).await?;
+        let (git_dir, kind) = (repository.git_dir(&self.storage_root), repository.hash_kind());
+        let rows = store::read_refs(&self.database.session().await?, repository_id).await?;
+        let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
+        blocking::run(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await.map_err(interrupted)
+    }
+
+    /// Confirms that the refs of a held repository were deleted on purpose, captures the deletions and reactivates it.
+    /// If its capture is suspended after crashes, this retries it instead, and confirms no deletion.
+    pub async fn confirm_held(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
+        self.queue.take(repository_id, || self.run(repository_id, Confirmed::Yes)).await
+    }
+
+    /// Creates cursors for the current refs and returns their number. Existing cursors are kept. Idempotent.
+    pub async fn baseline(&self, repository_id: Uuid, baseline: Baseline) -> Result<u64, CaptureError> {
+        let repository = self.repository(repository_id).await?;
+        let git_dir = repository.git_dir(&self.storage_root);
+        let object_format = repository.object_format.clone();
+        let directory = git_dir.clone();
+        let read = move || {
+            let cursors = BTreeMap::new();
+            let request = PrepareRequest {
+                git_dir: &git_dir,
+                repository_id,
+                object_format: &object_format,
+                cursors: &cursors,
+                aside: &[],
+                only: None,
+                deletions: &BTreeSet::new(),
+                confirmed: false,
+            };
+            read_baseline(&request)
+        };
+        // Only an imported repository has refs at this point, so read them as its owner.
+        let mut refs =
+            blocking::run(move || Owner::read(&directory, read)).await.map_err(interrupted)?.map_err(owner_error)??;
+        if baseline == Baseline::Told {
+            for (value, _) in refs.values_mut() {
+                *value = value.kind().null();
+            }
+        }
+        let session = self.database.session().await?;
+        Ok(store::insert_baseline(&session, repository_id, &refs).await?)
+    }
+
+    /// Captures every followed repository of the storage that may have changed. One failure does not stop the others.
+    /// Mirrors are left to their polls.
+    pub async fn scan(&self, storage_id: Uuid) -> Result<Vec<(Uuid, Result<Captured, CaptureError>)>, CaptureError> {
+        let mut outcomes = Vec::new();
+        let all = repositories::list_of_storage(&self.database, storage_id).await?;
+        let ids = Vec::from_iter(all.iter().map(|repository| repository.repository_id));
+        let mirrors = remotes::mirrors_among(&self.database.session().await?, &ids).await?;
+        for repository in all {
+            if repository.state.is_followed() && !mirrors.contains(&repository.repository_id) {
+                outcomes.push((repository.repository_id, self.capture_if_changed(&repository).await));
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Captures a repository unless its fingerprint matches that of a capture that found nothing.
+    async fn capture_if_changed(&self, repository: &Repository) -> Result<Captured, CaptureError> {
+        let (id, row) = (repository.repository_id, (repository.last_sequence, repository.sequence_epoch));
+        let git_dir = repository.git_dir(&self.storage_root);
+        // Taken first, so that a change during the capture invalidates it.
+        let fingerprint = blocking::run(move || unchanged::fingerprint(&git_dir)).await.map_err(interrupted)?.ok();
+        if let Some(fingerprint) = &fingerprint
+            && repository.state == RepositoryState::Active
+            && self.unchanged.spares(id, fingerprint, row)
+        {
+            return Ok(Captured::default());
+        }
+        let outcome = self.capture(id).await;
+        match (&outcome, fingerprint) {
+            (Ok(result), Some(fingerprint)) if *result == Captured::default() => {
+                self.unchanged.remember(id, fingerprint, row);
+            }
+            _ => self.unchanged.forget(id),
+        }
+        outcome
+    }
+
+    async fn repository(&self, repository_id: Uuid) -> Result<Repository, CaptureError> {
+        let found = repositories::find_by_id(&self.database, repository_id).await?;
+        found.ok_or(CaptureError::Unknown(repository_id))
+    }
+
+    async fn run(&self, repository_id: Uuid, confirmed: Confirmed) -> Result<Captured, CaptureError> {
+        if self.lease.as_ref().is_some_and(|lease| !lease.is_active()) {
+            return Err(not_active());
+        }
+        let repository = self.repository(repository_id).await?;
+        if !repository.state.is_followed() {
+            return Err(CaptureError::NotFollowed(repository.state));
+        }
+        let git_dir = repository.git_dir(&self.storage_root);
+        let name = repository.name.clone();
+        let is_resumed = confirmed == Confirmed::Yes && repository.is_suspended();
+        let run = Run {
+            capturer: self,
+            repository,
+            git_dir,
+            push_records: Mutex::default(),
+            confirmed: if is_resumed { Confirmed::No } else { confirmed },
+            cache: FactsCache::default(),
+            captured: Mutex::default(),
+            updates_max: AtomicUsize::new(usize::MAX),
+            attempt: Mutex::default(),
+        };
+        self.budgets.expire(repository_id);
+        let outcome = self.run_unless_suspended(&run, is_resumed).await;
+        if let Ok(result) = &outcome {
+            self.update_ref_alerts(repository_id, &name, result).await?;
+        }
+        let (state, reason) = match &outcome {
+            Ok(_) => (RepositoryState::Active, None),
+            // Its watch determines whether it was renamed, deleted or unmounted, and raises at most one alert.
+            Err(CaptureError::Unavailable(_))
+                if !run.git_dir.exists() && watches::path_of(&self.database, repository_id).await?.is_some() =>
+            {
+                return outcome;
+            }
+            Err(CaptureError::Unavailable(reason)) => (RepositoryState::Unavailable, Some(reason.as_str())),
+            Err(CaptureError::Held(reason)) => (RepositoryState::Held, Some(reason.as_str())),
+            Err(_) => return outcome,
+        };
+        // The state of a deposed server's directory says nothing about the active one's.
+        if let Some(lease) = self.lease.as_ref().filter(|_| state != run.repository.state)
+            && !lease.is_held(&self.database).await?
+        {
+            return Err(not_active());
+        }
+        run.set_state(state, reason).await?;
+        outcome
+    }
+
+    /// Captures the repository, unless that has repeatedly crashed the process and no operator has resumed it.
+    async fn run_unless_suspended(&self, run: &Run<'_>, is_resumed: bool) -> Result<Captured, CaptureError> {
+        let marker = Marker::of(&self.storage_root, run.repository.repository_id);
+        let checked = marker.clone();
+        let _turn = match blocking::run(move || checked.suspicion()).await.map_err(interrupted)? {
+            Suspicion::Suspended { crashes } if !is_resumed => {
+                return Err(CaptureError::Held(format!("{SUSPENDED} {crashes} consecutive crashes during it")));
+            }
+            Suspicion::Suspect if !is_resumed => {
+                tracing::warn!(repository = %run.repository.name, "the process crashed during the last captures of this repository; retrying");
+                tokio::time::sleep(SUSPECT_DELAY).await;
+                Some(self.suspects.lock().await)
+            }
+            _ => None,
+        };
+        let attempt = blocking::run(move || marker.begin()).await.map_err(interrupted)?;
+        *run.attempt.lock() = attempt;
+        let outcome = self.run_from_checkpoint(run).await;
+        if matches!(outcome, Ok(_) | Err(CaptureError::Held(_))) {
+            run.note_progress();
+        }
+        run.attempt.lock().take();
+        outcome
+    }
+
+    /// Captures the refs that changed since the repository's checkpoint, and saves a new one if none is left behind.
+    async fn run_from_checkpoint(&self, run: &Run<'_>) -> Result<Captured, CaptureError> {
+        let Repository { repository_id, last_sequence: sequence, sequence_epoch: epoch, state, .. } = run.repository;
+        let earlier = self.checkpoints.lock().take(repository_id, HighWater { sequence, epoch });
+        let earlier = earlier.filter(|_| state == RepositoryState::Active);
+        let compare = move |git_dir: &Path| {
+            let files = RefFiles::list(git_dir).ok();
+            let changed = files.as_ref().zip(earlier).and_then(|(files, earlier)| files.changed_since(earlier));
+            Ok((files, changed))
+        };
+        let (files, changed) = run.read_as_owner(compare).await?;
+        let hook_records = run.read_hook_records().await?;
+        let result = run.all(changed.as_deref()).await?;
+        if result.is_complete() {
+            run.expire_hook_records(hook_records).await?;
+        }
+        if let Some(mut files) = files.filter(|_| result.is_complete()) {
+            files.include(std::mem::take(&mut run.captured.lock()));
+            let expected = HighWater { sequence: sequence + result.events as i64, epoch };
+            self.checkpoints.lock().save(repository_id, files, expected);
+        }
+        Ok(result)
+    }
+
+    /// Opens or resolves the alerts about individual refs, if they have changed.
+    async fn update_ref_alerts(&self, repository_id: Uuid, name: &str, result: &Captured) -> Result<(), CaptureError> {
+        let unreadable = result.unknown.first().map(|first| match result.unknown.len() {
+            1 => format!("{name}: {first}"),
+            many => format!("{name}: {first}, and {} more", many - 1),
+        });
+        let set_aside = (result.set_aside > 0).then(|| {
+            format!(
+                "{name}: {} refs cannot be recorded; see repository_refs.set_aside for the reasons",
+                result.set_aside
+            )
+        });
+        let now = RefAlerts { unreadable, set_aside };
+        let known = self.ref_alerts.lock().get(&repository_id).cloned();
+        if known.as_ref() == Some(&now) {
+            return Ok(());
+        }
+        let session = self.database.session().await?;
+        let subject = repository_id.to_string();
+        for (kind, details) in [(AlertKind::RefsUnreadable, &now.unreadable), (AlertKind::RefsSetAside, &now.set_aside)]
+        {
+            match details {
+                Some(details) => alerts::open(&session, kind, &subject, name, details).await?,
+                None => alerts::resolve(&session, &[kind], &subject).await?,
+            };
+        }
+        self.ref_alerts.lock().insert(repository_id, now);
+        Ok(())
+    }
+}
+
+fn not_active() -> CaptureError {
+    CaptureError::Broken("another server is now the active one for it".into())
+}
+
+impl From<PrepareError> for CaptureError {
+    fn from(error: PrepareError) -> Self {
+        match error {
+            PrepareError::Unavailable(reason) => Self::Unavailable(reason),
+            PrepareError::Held(reason) => Self::Held(reason),
+        }
+    }
+}

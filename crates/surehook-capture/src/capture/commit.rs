@@ -1,0 +1,164 @@
+//! The commit phase of a capture: attributes a batch to its pushes, and commits it between the two marks on disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+
+use surehook_core::model::cursor::HighWater;
+use surehook_outbox::crash::point;
+use surehook_outbox::store::Transaction;
+use surehook_store::evidence;
+use surehook_store::sequence::LockedRepository;
+
+use super::accept::{Accepted, Batch, Planned, RefUpdate};
+use super::backlog::Backlog;
+use super::budget::Pushed;
+use super::capturer::CaptureError;
+use super::directory;
+use super::numbering::Numbering;
+use super::prepare::PreparedUpdate;
+use super::provenance::Provenance;
+use super::reservation::Reservation;
+use super::run::Run;
+use crate::payload::native::{Detail, Push};
+
+/// A transaction ends with the event at which its payloads reach this size, over all formats and endpoints.
+const TRANSACTION_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The most event ids in one log line.
+const LOGGED_EVENTS_MAX: usize = 20;
+
+impl Run<'_> {
+    /// Commits as many of the first updates as fit, at least one. Returns their count and the last sequence number, or
+    /// `None` if another capture came first.
+    pub(super) async fn accept(
+        &self,
+        transaction: Transaction<'_>,
+        repository: &LockedRepository,
+        backlog: &Backlog,
+        locked_first: bool,
+    ) -> Result<Option<(usize, HighWater)>, CaptureError> {
+        let (id, prepared) = (repository.id, &backlog.batch);
+        // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
+        let push_records = self.read_push_records(&transaction).await?;
+        let provenance =
+            |update| if repository.is_mirror { Provenance::FETCHED } else { Provenance::of(update, &push_records) };
+        let provenances: Vec<Provenance<'_>> = prepared.steps.iter().map(provenance).collect();
+        let pushed: Vec<Pushed<'_>> = prepared
+            .steps
+            .iter()
+            .zip(&provenances)
+            .map(|(update, provenance)| (&update.step, provenance.push_id))
+            .collect();
+        let exceeding = self.capturer.budgets.exceeding(id, &pushed);
+        let branch = prepared.default_branch.as_deref();
+        let planned: Vec<Planned<'_>> = (prepared.steps.iter().zip(&provenances).enumerate())
+            .take(self.updates_max.load(Ordering::Relaxed))
+            .map(|(at, (update, provenance))| {
+                let is_default = branch.is_some() && update.step.name.strip_prefix(b"refs/heads/") == branch;
+                let detail = if at < exceeding && !is_default { Detail::Brief } else { Detail::Full };
+                (self.update(update, provenance, branch), detail)
+            })
+            .collect();
+        let Some(batch) = self.render(&transaction, repository, &planned, prepared.high_water, locked_first).await?
+        else {
+            return Ok(None);
+        };
+        match batch.write(&transaction, repository).await? {
+            Accepted::Raced => Ok(None),
+            Accepted::Refused(state) => Err(CaptureError::NotFollowed(state)),
+            Accepted::Written { high_water, event_ids } => {
+                let zero = self.repository.hash_kind().null();
+                evidence::advance_records(&transaction, id, zero, &record_times_ns(backlog, batch.updates())).await?;
+                let reservation = Reservation::new(high_water, &event_ids);
+                self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
+                point("accept_push.written");
+                transaction.commit().await?;
+                point("accept_push.committed");
+                self.capturer.budgets.spend(id, &pushed, batch.sizes());
+                self.write_mark(move |git_dir| directory::write_high_water(git_dir, high_water)).await?;
+                point("announce.marked");
+                let sequence = high_water.sequence;
+                // Operators follow the event id from here to the delivery and the receiver.
+                let ids =
+                    event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
+                tracing::info!(
+                    repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids,
+                    pusher = pushers(batch.updates()).as_deref(),
+                    over_budget = (exceeding > 0).then_some(true), "push recorded"
+                );
+                Ok(Some((event_ids.len(), high_water)))
+            }
+        }
+    }
+
+    /// Numbers and renders as many of the first updates as fit. Returns `None` if the refs must be read again.
+    async fn render<'s>(
+        &self,
+        transaction: &Transaction<'_>,
+        repository: &LockedRepository,
+        mut planned: &[Planned<'s>],
+        mark: Option<HighWater>,
+        locked_first: bool,
+    ) -> Result<Option<Batch<'s>>, CaptureError> {
+        let (committed, limits) = (repository.committed, &self.capturer.limits);
+        let reservation = self.read_reservation().await?;
+        loop {
+            let mut updates = planned.to_vec();
+            let numbering = match &reservation {
+                Some(reservation) => {
+                    let is_reserved_order =
+                        reservation.arrange(committed, &mut updates, |(update, _)| update.event_id(repository.id));
+                    if !is_reserved_order && !locked_first {
+                        // Another process may have reserved updates that happened after this one read the refs.
+                        return Ok(None);
+                    }
+                    Numbering::from_reservation(committed, mark, reservation, is_reserved_order)
+                }
+                None => Numbering::from_mark(committed, mark),
+            };
+            let batch =
+                Batch::render(transaction, repository, &updates, numbering, limits, TRANSACTION_BYTES_MAX).await?;
+            let fitting = batch.updates().len();
+            if fitting == planned.len() || reservation.as_ref().is_none_or(|reserved| reserved.last() == committed) {
+                return Ok(Some(batch));
+            }
+            // The order and the numbering assumed that every reserved event is in the batch.
+            planned = &planned[..fitting];
+        }
+    }
+
+    fn update<'s>(
+        &'s self,
+        prepared: &'s PreparedUpdate,
+        provenance: &'s Provenance<'s>,
+        branch: Option<&'s [u8]>,
+    ) -> RefUpdate<'s> {
+        let transition = &prepared.step.transition;
+        let push = Push {
+            repository_id: self.repository.repository_id,
+            default_branch: branch,
+            name: &prepared.step.name,
+            before: transition.before,
+            after: transition.after,
+            reconstructed: provenance.reconstructed,
+            facts: &prepared.facts,
+            pusher: provenance.pusher.as_ref(),
+            push_options: provenance.options,
+        };
+        RefUpdate { push, seq: prepared.seq, place: transition.place }
+    }
+}
+
+/// The time of the last hook record that `updates` capture for each ref.
+fn record_times_ns(backlog: &Backlog, updates: &[RefUpdate<'_>]) -> BTreeMap<Vec<u8>, i64> {
+    let mut times_ns = BTreeMap::new();
+    for RefUpdate { push, seq, .. } in updates {
+        times_ns.extend(backlog.record_time_ns(push.name, *seq).map(|time_ns| (push.name.to_vec(), time_ns)));
+    }
+    times_ns
+}
+
+/// The known pushers of a batch, which can span several pushes.
+fn pushers(updates: &[RefUpdate<'_>]) -> Option<String> {
+    let names: BTreeSet<&str> = updates.iter().filter_map(|update| Some(update.push.pusher?.name.as_str())).collect();
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
+}

@@ -1,0 +1,93 @@
+//! Judges directories that may be older than the cursors: mirrors, and repositories that replace lost ones. Blocking.
+//!
+//! The cursors of a lost repository keep the values that receivers know. Each ref that differs gets a marker in place of
+//! its reflog position, and has no event until it is updated. That event continues from the cursor's value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use gix::ObjectId;
+use gix::hash::Kind;
+use surehook_core::files::if_exists;
+use surehook_core::model::cursor::HighWater;
+
+use super::reflog::{Log, Position};
+use super::reservation::RESERVATION_FILE;
+use super::transitions::{Cursor, Derived, Evidence, Transition, derive};
+use super::{directory, snapshot};
+
+/// The replacement lacks the ref.
+const MISSING: Position = Position { birth_hash: Some([0; 32]), ..Position::START };
+/// The replacement has another value for the ref.
+const OUTDATED: Position = Position { birth_hash: Some([1; 32]), ..Position::START };
+
+/// The cursors of a repository, by ref name.
+pub(crate) type Cursors = BTreeMap<Vec<u8>, Cursor>;
+
+/// Whether the directory has seen every event that the database has.
+pub(crate) fn is_current(git_dir: &Path, committed: HighWater) -> bool {
+    match directory::read_high_water(git_dir) {
+        Some(mark) => mark.epoch == committed.epoch && mark.sequence >= committed.sequence,
+        None => committed.sequence == 0,
+    }
+}
+
+/// Whether the ref of a lost repository has not been pushed again.
+pub(super) fn is_marked(cursor: &Cursor) -> bool {
+    matches!(cursor.place, Some(MISSING | OUTDATED))
+}
+
+/// Like [`derive()`], for a marked cursor. The reflog has only the lines since the repository was replaced.
+pub(super) fn derive_marked(cursor: &Cursor, disk: ObjectId, log: &Log) -> Derived {
+    let mut transitions = match log.lines.iter().find_map(|line| line.update.as_ref()) {
+        Some(first) => derive(&Cursor { value: first.old, ..*cursor }, disk, log).transitions,
+        None if disk.is_null() && cursor.place == Some(OUTDATED) => {
+            let (evidence, place) = (Evidence::Unexplained, Position::START);
+            vec![Transition { before: cursor.value, after: disk, evidence, place, seconds: None, identity: None }]
+        }
+        None => Vec::new(),
+    };
+    let Some(first) = transitions.first_mut() else { return Derived { transitions, moved: None } };
+    first.before = cursor.value;
+    if first.place.offset == 0 {
+        first.place = Position::START;
+    }
+    // Receivers already know this value.
+    let repeated = (first.after == cursor.value).then(|| transitions.remove(0).place);
+    Derived { moved: repeated.filter(|_| transitions.is_empty()), transitions }
+}
+
+/// Prepares an empty repository or a backup to replace a lost one, and returns the new positions of its cursors. Updates
+/// that the backup has, and that were never captured, remain to be captured.
+pub(crate) fn prepare_replacement(
+    git_dir: &Path,
+    kind: Kind,
+    cursors: &Cursors,
+    committed: HighWater,
+) -> io::Result<BTreeMap<Vec<u8>, Position>> {
+    let values = snapshot::baseline(git_dir, kind).map_err(io::Error::other)?;
+    let mut pending = BTreeMap::new();
+    if is_current(git_dir, committed) {
+        pending = snapshot::scan(git_dir, kind, cursors, &BTreeSet::new()).chains;
+        pending.retain(|_, chain| chain.iter().all(|update| update.evidence == Evidence::Exact));
+    } else {
+        if_exists(std::fs::remove_file(git_dir.join(RESERVATION_FILE)))?;
+        directory::write_high_water(git_dir, committed)?;
+    }
+    let mut positions = BTreeMap::new();
+    for (name, cursor) in cursors.iter().filter(|(name, _)| !pending.contains_key(*name)) {
+        let log = snapshot::log_path(git_dir, name);
+        if log.is_file() {
+            std::fs::remove_file(log)?;
+        }
+        let position = match values.get(name).map(|(value, _)| *value) {
+            value if value.unwrap_or(kind.null()) == cursor.value => Position::START,
+            Some(_) => OUTDATED,
+            None => MISSING,
+        };
+        positions.insert(name.clone(), position);
+    }
+    rustix::fs::syncfs(std::fs::File::open(git_dir)?)?;
+    Ok(positions)
+}

@@ -1,0 +1,109 @@
+//! Applies the hook records to the updates that a read of the refs found, and picks out the refs that appeared in bulk
+//! without a push. Blocking and read-only.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use surehook_git::hooks::records::Records;
+use surehook_git::scope::RefScope;
+use surehook_store::cursors::REF_NAME_BYTES_MAX;
+use surehook_store::evidence::Progress;
+
+use super::order::{Chains, Step};
+use super::prepare::PrepareRequest;
+use super::recorded::{Pending, Unmoved};
+use super::refs::{self, RefState, is_ref_name, ref_path};
+use super::snapshot::{Found, log_path};
+use super::transitions::{Cursor, Evidence};
+
+/// The most refs that are sent as created when they appear together without evidence of a push.
+pub(super) const UNPROVEN_REFS_MAX: usize = 10;
+
+/// New refs whose creation awaits an operator.
+#[derive(Default)]
+pub(crate) struct Held {
+    pub(crate) cursors: BTreeMap<Vec<u8>, Cursor>,
+    /// The time up to which the hook records of each ref produce no event.
+    pub(crate) record_times_ns: BTreeMap<Vec<u8>, i64>,
+}
+
+/// Takes the updates out of `found`, and completes them from the records that were read before and after it.
+pub(super) fn apply_records(
+    request: &PrepareRequest<'_>,
+    repository: &gix::Repository,
+    found: &mut Found,
+    [first, second]: [&Records; 2],
+    progress: &Progress,
+) -> Chains {
+    let (git_dir, kind, scope) = (request.git_dir, repository.object_hash(), RefScope::of(repository));
+    let cursor = |name: &[u8]| request.cursors.get(name).copied().unwrap_or_else(|| Cursor::new(kind));
+    let pending = |name: &[u8]| {
+        let captured_ns = progress.record_times_ns.get(name).copied().unwrap_or(i64::MIN);
+        Pending::new(first.attempts(name), second.attempts(name), captured_ns)
+    };
+    let mut chains = Chains::new();
+    for (name, chain) in std::mem::take(&mut found.chains) {
+        let (steps, is_deferred) = pending(&name).of_moved(&cursor(&name), chain);
+        found.unsettled += usize::from(is_deferred);
+        chains.insert(name, steps);
+    }
+    let is_unmoved = |name: &&[u8]| !chains.contains_key(*name) && scope.includes(name) && pending(name).has_commits();
+    let unmoved: Vec<&[u8]> = recorded_names(first).filter(is_unmoved).collect();
+    for (name, state) in refs::read_some(git_dir, kind, unmoved) {
+        let value = match state {
+            RefState::Value(value) => value,
+            RefState::Absent => kind.null(),
+            RefState::Symbolic | RefState::Unknown(_) => continue,
+        };
+        let state =
+            Unmoved { has_reflog: log_path(git_dir, name).is_file(), is_confirmed: value == cursor(name).value };
+        chains.insert(name.to_vec(), pending(name).of_unmoved(&cursor(name), state));
+    }
+    chains.retain(|_, steps| !steps.is_empty());
+    for name in &progress.released {
+        // A time that all of them share sends them oldest first.
+        chains.get_mut(name).into_iter().flatten().take(1).for_each(|creation| creation.time_ns = Some(0));
+    }
+    chains
+}
+
+/// The refs in `records` that can have a cursor.
+pub(super) fn recorded_names(records: &Records) -> impl Iterator<Item = &[u8]> {
+    records.names().filter(|name| name.len() <= REF_NAME_BYTES_MAX && is_ref_name(name))
+}
+
+/// Takes out the new refs that commands other than a push created in bulk, such as a fetch or a conversion script, and
+/// those that appeared in bulk in packed-refs, which no push writes.
+pub(super) fn take_unproven(
+    request: &PrepareRequest<'_>,
+    chains: &mut Chains,
+    records: &Records,
+    progress: &Progress,
+) -> Held {
+    let (mut names, mut packed) = (Vec::new(), Vec::new());
+    for (name, steps) in chains.iter().filter(|(name, _)| !progress.released.contains(*name)) {
+        match steps.first().filter(|first| first.transition.before.is_null()) {
+            Some(Step { attempt: Some(attempt), .. }) if records.is_bulk(attempt, UNPROVEN_REFS_MAX) => {
+                names.push(name.clone());
+            }
+            Some(step) if is_only_packed(request.git_dir, name, step) => packed.push(name.clone()),
+            _ => {}
+        }
+    }
+    if packed.len() > UNPROVEN_REFS_MAX {
+        names.append(&mut packed);
+    }
+    let mut held = Held::default();
+    for name in names {
+        let Some(steps) = chains.get_mut(&name) else { continue };
+        let Step { transition, attempt, .. } = steps.remove(0);
+        let seq = request.cursors.get(&name).map_or(0, |cursor| cursor.seq);
+        held.record_times_ns.extend(attempt.map(|attempt| (name.clone(), attempt.time_ns)));
+        held.cursors.insert(name, Cursor { value: transition.after, place: Some(transition.place), seq });
+    }
+    held
+}
+
+fn is_only_packed(git_dir: &Path, name: &[u8], step: &Step) -> bool {
+    step.attempt.is_none() && step.transition.evidence == Evidence::Unexplained && !ref_path(git_dir, name).is_file()
+}

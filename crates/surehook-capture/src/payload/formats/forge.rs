@@ -1,0 +1,191 @@
+//! The parts that the GitHub, Gitea and GitLab formats share: their events, and the values derived from a push.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use surehook_core::model::event::{Commit, PushEvent};
+use surehook_outbox::model::routing::Webhook;
+use surehook_store::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};
+
+use super::{gitea, github, gitlab, url_encode};
+use crate::payload::facts::Limits;
+
+/// A forge whose webhooks surehook can imitate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Forge {
+    GitHub,
+    Gitea,
+    GitLab,
+}
+
+/// A kind of webhook that a forge sends for a ref update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum ForgeEvent {
+    Push,
+    TagPush,
+    Create,
+    Delete,
+}
+
+impl ForgeEvent {
+    /// The name for `--event-type`. The SQL function `outbox_subscribes_to` lists these names too.
+    pub(crate) fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// Whether an endpoint subscribes to it by default.
+    pub(crate) fn is_default(self) -> bool {
+        matches!(self, Self::Push | Self::TagPush)
+    }
+}
+
+impl Forge {
+    /// The name of its format.
+    pub fn as_str(self) -> &'static str {
+        super::Format::Forge(self).as_str()
+    }
+
+    /// The events that this format sends for ref updates.
+    pub(crate) fn events(self) -> &'static [ForgeEvent] {
+        match self {
+            Self::GitHub | Self::Gitea => &[ForgeEvent::Push, ForgeEvent::Create, ForgeEvent::Delete],
+            Self::GitLab => &[ForgeEvent::Push, ForgeEvent::TagPush],
+        }
+    }
+
+    /// The events that the forge sends for this update, in order.
+    pub(crate) fn events_for(self, push: &PushEvent) -> &'static [ForgeEvent] {
+        use ForgeEvent::{Create, Delete, Push, TagPush};
+        let is_tag = push.tag().is_some();
+        match self {
+            Self::GitLab if is_tag => &[TagPush],
+            Self::GitLab => &[Push],
+            _ if push.ref_type().is_none() => &[Push],
+            Self::Gitea if push.created && is_tag => &[Push, Create],
+            Self::Gitea if push.deleted && !is_tag => &[Delete],
+            _ if push.created => &[Create, Push],
+            _ if push.deleted => &[Push, Delete],
+            Self::GitHub | Self::Gitea => &[Push],
+        }
+    }
+
+    /// Renders one event. `reconstructed` becomes a header, because strict receivers reject unknown fields.
+    pub(crate) fn render(self, kind: ForgeEvent, push: &Push) -> Webhook {
+        let webhook = self.render_within_limit(kind, push);
+        if push.event.reconstructed { webhook.with_header("X-Event-Reconstructed", "true") } else { webhook }
+    }
+
+    /// A shortened payload lists no files at all, because receivers take any list to be complete.
+    fn render_within_limit(self, kind: ForgeEvent, push: &Push) -> Webhook {
+        let (render, mut commits_max): (fn(ForgeEvent, &Push) -> Webhook, usize) = match self {
+            Self::GitHub => (github::render, usize::MAX),
+            Self::Gitea => (gitea::render, usize::MAX),
+            Self::GitLab => (gitlab::render, gitlab::COMMITS_MAX),
+        };
+        let fits = |webhook: &Webhook| webhook.body.len() <= Limits::default().payload_bytes_max;
+        if push.event.lists_all_files() && push.event.commits.len() <= commits_max {
+            let webhook = render(kind, push);
+            if fits(&webhook) {
+                return webhook;
+            }
+        }
+        loop {
+            let webhook = render(kind, &push.shortened(commits_max));
+            if fits(&webhook) || commits_max == 0 {
+                return webhook;
+            }
+            commits_max = commits_max.min(push.event.commits.len()) / 2;
+        }
+    }
+}
+
+/// A push together with the current identity of its repository.
+#[derive(Clone, Debug)]
+pub struct Push {
+    pub(crate) event: PushEvent,
+    pub(crate) repository: RepositoryIdentity,
+    pub(crate) recorded_at: Timestamp,
+}
+
+impl Push {
+    /// A copy with only the newest commits, and without files.
+    fn shortened(&self, commits_max: usize) -> Self {
+        let mut push = self.clone();
+        let PushEvent { commits, head_commit, .. } = &mut push.event;
+        commits.drain(..commits.len().saturating_sub(commits_max));
+        for commit in commits.iter_mut().chain(head_commit) {
+            (commit.added, commit.removed, commit.modified) = Default::default();
+        }
+        push
+    }
+
+    pub(super) fn full_name(&self) -> &str {
+        self.repository.full_name()
+    }
+
+    pub(super) fn owner_and_name(&self) -> (&str, &str) {
+        self.repository.owner_and_name()
+    }
+
+    /// The root URL of the forge, without a trailing slash.
+    pub(super) fn site_url(&self) -> &str {
+        let url = &self.repository.web_url;
+        let origin = url.match_indices('/').nth(2).map_or(url.as_str(), |(end, _)| &url[..end]);
+        url.strip_suffix(&format!("/{}", self.full_name())).unwrap_or(origin)
+    }
+
+    /// Receivers require a string, so the clone URL is the fallback.
+    pub(super) fn ssh_url(&self) -> &str {
+        self.repository.ssh_url.as_ref().unwrap_or(&self.repository.clone_url)
+    }
+
+    pub(super) fn default_branch(&self) -> &str {
+        self.event.repository.default_branch.as_deref().unwrap_or_default()
+    }
+
+    /// The pusher's name and email address.
+    pub(super) fn pusher(&self) -> (&str, Option<&str>) {
+        let pusher = self.event.pusher.as_ref().filter(|pusher| !pusher.name.is_empty());
+        pusher.map_or((FALLBACK_ACCOUNT, None), |pusher| (&pusher.name, pusher.email.as_deref()))
+    }
+
+    /// The page that shows the changes. A new branch is compared with the commit or branch that it started from.
+    pub(super) fn compare_url(&self) -> String {
+        let (event, web_url) = (&self.event, &self.repository.web_url);
+        let base = match event.commits.first() {
+            _ if !event.created || event.tag().is_some() => Some(&event.before),
+            Some(oldest) => oldest.parents.first(),
+            None => event.repository.default_branch.as_ref(),
+        };
+        match base {
+            Some(base) => format!("{web_url}/compare/{}...{}", url_encode(base), event.after),
+            None => format!("{web_url}/commit/{}", event.after),
+        }
+    }
+
+    /// The fields of a commit that every forge sends.
+    pub(super) fn commit(&self, commit: &Commit) -> Value {
+        json!({
+            "id": commit.id,
+            "message": commit.message,
+            "timestamp": commit.timestamp.clone().unwrap_or_else(|| rfc3339(Timestamp::UNIX_EPOCH)),
+            "url": format!("{}/commit/{}", self.repository.web_url, commit.id),
+            "added": commit.added,
+            "removed": commit.removed,
+            "modified": commit.modified,
+        })
+    }
+}
+
+/// Formats a time in whole seconds, as the forges do.
+pub(super) fn rfc3339(time: Timestamp) -> String {
+    format!("{time:.0}")
+}
+
+/// Sets each of the whitespace-separated `fields`: those that receivers require and that have no meaning in surehook.
+pub(super) fn fill(object: &mut Value, value: impl Into<Value>, fields: &str) {
+    let value = value.into();
+    for field in fields.split_whitespace() {
+        object[field] = value.clone();
+    }
+}

@@ -1,0 +1,73 @@
+//! Renders native payloads in the formats that other receivers expect. Pure.
+//!
+//! Signatures, tokens and delivery ids depend on the endpoint, so the outbox adds them when it sends.
+
+mod forge;
+pub(super) mod gitea;
+pub(crate) mod github;
+mod gitlab;
+pub(crate) mod sample;
+pub(crate) mod slack;
+pub mod template;
+
+pub use forge::{Forge, ForgeEvent, Push};
+
+/// The kind of request that an endpoint receives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Native,
+    Forge(Forge),
+    Slack,
+    Template,
+    PagerDuty,
+}
+
+impl Format {
+    pub const ALL: [Self; 7] = [
+        Self::Native,
+        Self::Forge(Forge::GitHub),
+        Self::Forge(Forge::Gitea),
+        Self::Forge(Forge::GitLab),
+        Self::Slack,
+        Self::Template,
+        Self::PagerDuty,
+    ];
+
+    /// The name on the command line and in the database.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Native => surehook_outbox::model::target::NATIVE,
+            Self::Forge(Forge::GitHub) => "github",
+            Self::Forge(Forge::Gitea) => "gitea",
+            Self::Forge(Forge::GitLab) => "gitlab",
+            Self::Slack => "slack",
+            Self::Template => "template",
+            Self::PagerDuty => surehook_outbox::model::target::PAGERDUTY,
+        }
+    }
+
+    /// Whether this module renders it. The other formats are written together with the event.
+    pub fn is_rendered(self) -> bool {
+        match self {
+            Self::Forge(_) | Self::Slack | Self::Template => true,
+            Self::Native | Self::PagerDuty => false,
+        }
+    }
+
+    /// Returns `None` for a format that another user of the outbox defined.
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.as_str().eq_ignore_ascii_case(name))
+    }
+}
+
+/// Percent-encodes everything but the unreserved characters of RFC 3986.
+fn url_encode(text: &str) -> String {
+    const RESERVED: &percent_encoding::AsciiSet =
+        &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    percent_encoding::utf8_percent_encode(text, RESERVED).to_string()
+}
+
+/// Escapes the three characters that are markup in both XML and Slack messages.
+fn escape_markup(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}

@@ -1,0 +1,63 @@
+//! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
+
+use serde_json::{Value, json};
+use surehook_core::text::shortened;
+use surehook_outbox::model::routing::Webhook;
+
+use super::{Push, escape_markup};
+
+/// The name of the webhook.
+pub(crate) const NAME: &str = "message";
+const COMMITS_MAX: usize = 5;
+const TITLE_BYTES_MAX: usize = 200;
+const DETAILS_BYTES_MAX: usize = 1_000;
+
+/// Describes a push and lists its newest commits.
+pub(crate) fn push(push: &Push) -> Webhook {
+    let event = &push.event;
+    let action = match event.total_commits {
+        _ if event.deleted => "deleted".to_owned(),
+        _ if event.created => "created".to_owned(),
+        _ if event.forced => "force-pushed".to_owned(),
+        0 => "updated".to_owned(),
+        1 => "pushed 1 commit to".to_owned(),
+        count => format!("pushed {count} commits to"),
+    };
+    let (repository, kind) = (&push.repository.name, event.ref_type().unwrap_or("ref"));
+    let mut lines = vec![format!("[{repository}] {} {action} {kind} `{}`", push.pusher().0, event.short_name())];
+    let listed = &event.commits[event.commits.len().saturating_sub(COMMITS_MAX)..];
+    for commit in listed.iter().rev() {
+        let (title, author) = (excerpt(commit.title(), TITLE_BYTES_MAX), excerpt(&commit.author.name, TITLE_BYTES_MAX));
+        lines.push(format!("`{:.8}` {title} ({author})", commit.id));
+    }
+    match event.total_commits.saturating_sub(listed.len() as u64) {
+        0 => {}
+        more => lines.push(format!("and {more} more")),
+    }
+    message(&lines.join("\n"))
+}
+
+/// Describes an alert, given its native payload.
+pub(crate) fn alert(alert: &Value) -> Webhook {
+    let field = |name: &str| alert[name].as_str().unwrap_or_default();
+    let summary = format!("surehook alert `{}`: {}", field("kind"), excerpt(field("details"), DETAILS_BYTES_MAX));
+    if field("state") == "resolved" {
+        return message(&format!("[resolved] {summary}"));
+    }
+    let mut lines = vec![format!("[{}] {summary}", field("severity"))];
+    let steps = alert["what_to_do"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    lines.extend(steps.map(|step| format!("• {step}")));
+    lines.extend(alert["dashboard_url"].as_str().map(|url| format!("Dashboard: {url}")));
+    lines.extend(alert["runbook"].as_str().map(|runbook| format!("Runbook: {runbook}")));
+    message(&lines.join("\n"))
+}
+
+/// A message with this text. Escaping keeps a commit message from mentioning `<!channel>` or disguising a link.
+pub(crate) fn message(text: &str) -> Webhook {
+    Webhook::new(NAME, json!({ "text": escape_markup(text) }).to_string())
+}
+
+fn excerpt(text: &str, bytes_max: usize) -> String {
+    let (start, is_cut) = shortened(text, bytes_max);
+    format!("{start}{}", if is_cut { "…" } else { "" })
+}

@@ -1,0 +1,13 @@
+//! Event payloads. [`facts`] reads the commits of a ref update, which can be slow, and [`native`] renders them.
+
+pub mod alert;
+pub mod facts;
+pub mod files;
+pub mod formats;
+pub(crate) mod known;
+pub mod native;
+pub mod object;
+pub mod objects;
+pub mod range;
+pub mod relayed;
+pub mod subject;

@@ -1,0 +1,183 @@
+//! The webhooks that surehook relays from a forge: their names, their event types and their headers. Pure.
+//!
+//! An event's payload is the forge's body. Its headers follow from that and its type, so a backfill sends the same request.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use percent_encoding::percent_decode;
+use serde::Deserialize;
+use serde_json::Value;
+use surehook_outbox::model::routing::Webhook;
+
+use super::formats::{Forge, gitea};
+
+/// The start of a form-encoded body. The rest is its JSON.
+pub const FORM_PREFIX: &[u8] = b"payload=";
+/// The SQL function `outbox_subscribes_to` knows it too.
+const TYPE_PREFIX: &str = "surehook.relay.";
+const SUBTYPE_BYTES_MAX: usize = 64;
+
+const GITHUB_EVENTS: &str = "branch_protection_configuration branch_protection_rule check_run check_suite \
+    code_scanning_alert commit_comment custom_property_values dependabot_alert deploy_key deployment deployment_status \
+    discussion discussion_comment fork gollum issue_comment issue_dependencies issues label member merge_group milestone \
+    package page_build public pull_request pull_request_review pull_request_review_comment pull_request_review_thread \
+    registry_package release repository repository_advisory repository_import repository_ruleset secret_scanning_alert \
+    secret_scanning_alert_location security_and_analysis star status sub_issues team_add watch workflow_job workflow_run";
+const GITEA_EVENTS: &str = "fork issue_comment issues package pull_request pull_request_approved pull_request_comment \
+    pull_request_rejected release repository status wiki workflow_job workflow_run";
+const GITLAB_EVENTS: &str = "confidential_issue confidential_note deployment emoji feature_flag issue job merge_request \
+    milestone note pipeline release resource_access_token wiki_page";
+
+/// The events of a repository that an endpoint in this format can select, other than ref updates.
+pub(crate) fn names(forge: Forge) -> impl Iterator<Item = &'static str> {
+    let names = match forge {
+        Forge::GitHub => GITHUB_EVENTS,
+        Forge::Gitea => GITEA_EVENTS,
+        Forge::GitLab => GITLAB_EVENTS,
+    };
+    names.split_whitespace()
+}
+
+/// The name of an event, from its header or an option: `Merge Request Hook` is `merge_request`.
+pub fn normalize(forge: Forge, text: &str) -> String {
+    let name = text.trim().to_ascii_lowercase().replace(['-', ' '], "_");
+    match (forge, name.as_str()) {
+        (Forge::GitLab, "pull_request") => "merge_request".into(),
+        (Forge::GitLab, name) => name.strip_suffix("_hook").unwrap_or(name).into(),
+        _ => name,
+    }
+}
+
+/// The kind of a relayed webhook.
+#[derive(Clone, Copy)]
+pub struct Relayed<'a> {
+    forge: Forge,
+    pub(crate) name: &'a str,
+    /// `X-Gitea-Event-Type`, if it differs from the name.
+    subtype: Option<&'a str>,
+}
+
+impl<'a> Relayed<'a> {
+    /// `None` for an event that is not relayed.
+    pub fn new(forge: Forge, name: &'a str, subtype: Option<&'a str>) -> Option<Self> {
+        let is_word = |text: &&str| {
+            (1..=SUBTYPE_BYTES_MAX).contains(&text.len())
+                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        };
+        let subtype = subtype.filter(|subtype| forge == Forge::Gitea && *subtype != name).filter(is_word);
+        names(forge).any(|known| known == name).then_some(Self { forge, name, subtype })
+    }
+
+    /// `None` unless this is the type of an event that was relayed from such a forge.
+    pub(crate) fn parse(forge: Forge, event_type: &'a str) -> Option<Self> {
+        let mut parts = event_type.strip_prefix(TYPE_PREFIX)?.split('.');
+        parts.next().filter(|format| *format == forge.as_str())?;
+        Some(Self { forge, name: parts.next()?, subtype: parts.next() })
+    }
+
+    pub(crate) fn is_event_type(event_type: &str) -> bool {
+        event_type.starts_with(TYPE_PREFIX)
+    }
+
+    pub fn event_type(self) -> String {
+        let subtype = self.subtype.map(|subtype| format!(".{subtype}")).unwrap_or_default();
+        format!("{TYPE_PREFIX}{}.{}{subtype}", self.forge.as_str(), self.name)
+    }
+
+    /// The request that the forge made, without its signature and delivery id.
+    pub(crate) fn render(self, body: Bytes) -> Webhook {
+        let mut webhook = Webhook::new(self.name, body.clone());
+        if body.starts_with(FORM_PREFIX) {
+            webhook = webhook.with_header("Content-Type", "application/x-www-form-urlencoded");
+        }
+        match self.forge {
+            Forge::GitHub => webhook.with_header("X-GitHub-Event", self.name),
+            Forge::Gitea => gitea::with_event(webhook, self.name, self.subtype.unwrap_or(self.name)),
+            Forge::GitLab => {
+                let capitalized = |word: &str| {
+                    let (first, rest) = word.split_at_checked(1).unwrap_or_default();
+                    format!("{}{rest} ", first.to_ascii_uppercase())
+                };
+                let words: String = self.name.split('_').map(capitalized).collect();
+                let webhook = webhook.with_header("X-Gitlab-Event", format!("{words}Hook"));
+                let project = Subject::read(Forge::GitLab, self.name, &body).ok().flatten();
+                match project.as_ref().and_then(Subject::site_url) {
+                    Some(url) => webhook.with_header("X-Gitlab-Instance", url),
+                    None => webhook,
+                }
+            }
+        }
+    }
+}
+
+/// The repository that a webhook is about.
+#[derive(Deserialize)]
+pub struct Subject {
+    pub id: Option<i64>,
+    #[serde(alias = "path_with_namespace")]
+    pub full_name: Option<String>,
+    web_url: Option<String>,
+    #[serde(skip)]
+    pub change: Option<Change>,
+}
+
+/// A change to a repository that a listing or a fetch cannot always recognize.
+pub enum Change {
+    /// With the name of the ref.
+    Pushed(String),
+    Deleted,
+    /// With its new full name.
+    Transferred(String),
+}
+
+impl Subject {
+    /// Reads the body of the event `name`, which is JSON or a form. `None` for an event of the organization.
+    pub fn read(forge: Forge, name: &str, body: &[u8]) -> serde_json::Result<Option<Self>> {
+        #[derive(Deserialize)]
+        struct Fields {
+            repository: Option<Subject>,
+            forkee: Option<Subject>,
+            project: Option<Subject>,
+            project_id: Option<i64>,
+            action: Option<Value>,
+            event_name: Option<Value>,
+            path_with_namespace: Option<Value>,
+            r#ref: Option<Value>,
+        }
+        let json = body.strip_prefix(FORM_PREFIX).map_or(Cow::Borrowed(body), |value| decode_form(value).into());
+        let Fields { repository, forkee, project, project_id, action, event_name, path_with_namespace, r#ref } =
+            serde_json::from_slice(&json)?;
+        let text = |value: Option<Value>| value?.as_str().map(str::to_owned);
+        let change = match (name, text(event_name.or(action)).as_deref()) {
+            ("repository", Some("deleted")) | ("project" | "system", Some("project_destroy")) => Some(Change::Deleted),
+            ("repository", Some("transferred")) => {
+                repository.as_ref().and_then(|moved| moved.full_name.clone()).map(Change::Transferred)
+            }
+            ("project" | "system", Some("project_transfer")) => text(path_with_namespace).map(Change::Transferred),
+            ("push" | "tag_push" | "system", _) => text(r#ref).map(Change::Pushed),
+            _ => None,
+        };
+        let subject = match forge {
+            // Gitea calls the original the forkee, and the new fork the repository.
+            Forge::Gitea if name == "fork" => forkee,
+            Forge::GitHub | Forge::Gitea => repository,
+            Forge::GitLab => match project {
+                Some(project) => Some(Self { id: project.id.or(project_id), ..project }),
+                None => project_id.map(|id| Self { id: Some(id), full_name: None, web_url: None, change: None }),
+            },
+        };
+        Ok(subject.map(|subject| Self { change, ..subject }))
+    }
+
+    fn site_url(&self) -> Option<&str> {
+        let url = self.web_url.as_deref()?.strip_suffix(self.full_name.as_deref()?)?.strip_suffix('/')?;
+        url.bytes().all(|byte| byte.is_ascii_graphic()).then_some(url)
+    }
+}
+
+/// Decodes the value of a form's field. Unlike `form_urlencoded`, it keeps bytes that are not UTF-8.
+pub fn decode_form(value: &[u8]) -> Vec<u8> {
+    let value = Vec::from_iter(value.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }));
+    percent_decode(&value).collect()
+}

@@ -1,0 +1,10 @@
+//! The lifecycle of repositories, on disk and in the database.
+
+pub mod backup;
+pub mod hook_socket;
+pub mod hosted;
+pub mod imported;
+pub mod maintenance;
+pub mod remote;
+pub mod service;
+pub mod watched;

@@ -1,0 +1,77 @@
+//! Compares a mirror with what the database has recorded. Only a fetch may be the cause of an event.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use surehook_core::model::cursor::HighWater;
+use surehook_git::remote::{FETCHER_EMAIL, RefValues};
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::cursors;
+use surehook_store::repositories::Repository;
+
+use crate::capture::copies::{self, Cursors};
+use crate::capture::transitions::{Evidence, Transition};
+use crate::capture::{directory, snapshot};
+
+/// How a mirror relates to the recorded events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Captured,
+    /// It has fetched updates that are not captured yet.
+    Ahead,
+    /// It is missing, damaged or outdated, or something else has changed it.
+    Unusable,
+}
+
+/// What the database knows of a mirror.
+pub(super) struct Recorded {
+    repository: Repository,
+    cursors: Cursors,
+}
+
+impl Recorded {
+    /// Reads the cursors, which may be newer than `repository`.
+    pub(super) async fn read(database: &Database, repository: &Repository) -> Result<Self, DatabaseError> {
+        let rows = cursors::read_refs(&database.session().await?, repository.repository_id).await?;
+        let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
+        Ok(Self { repository: repository.clone(), cursors })
+    }
+
+    pub(super) fn committed(&self) -> HighWater {
+        HighWater { sequence: self.repository.last_sequence, epoch: self.repository.sequence_epoch }
+    }
+
+    /// The refs as receivers know them.
+    pub(super) fn values(&self) -> RefValues {
+        let existing = self.cursors.iter().filter(|(_, cursor)| !cursor.value.is_null());
+        existing.map(|(name, cursor)| (name.clone(), cursor.value)).collect()
+    }
+
+    /// Whether the directory is this repository, and has seen every event. Blocking.
+    pub(super) fn is_current(&self, path: &Path) -> bool {
+        directory::open(path, self.repository.repository_id).is_ok() && copies::is_current(path, self.committed())
+    }
+
+    /// Examines a locked mirror. Blocking.
+    pub(super) fn condition_of(&self, path: &Path) -> Condition {
+        let Ok(objects) = directory::open(path, self.repository.repository_id) else { return Condition::Unusable };
+        let found = snapshot::scan(path, self.repository.hash_kind(), &self.cursors, &BTreeSet::new());
+        let is_intact = found.unreadable.is_none()
+            && found.unknown.is_empty()
+            && self.values().values().all(|id| objects.has_object(id));
+        let is_fetched = found.chains.values().flatten().all(is_fetched);
+        if !(is_intact && is_fetched && copies::is_current(path, self.committed())) {
+            Condition::Unusable
+        } else if found.chains.is_empty() && found.moved.is_empty() {
+            Condition::Captured
+        } else {
+            Condition::Ahead
+        }
+    }
+}
+
+/// A deletion leaves no reflog, so one that was not captured at once looks like damage.
+fn is_fetched(update: &Transition) -> bool {
+    update.evidence == Evidence::Exact
+        && update.identity.as_ref().is_some_and(|identity| identity.email == FETCHER_EMAIL.as_bytes())
+}

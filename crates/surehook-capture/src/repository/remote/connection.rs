@@ -1,0 +1,169 @@
+//! The steps that a poll adds for a repository of a forge connection: checking its identity, and its first cursors.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use gix::ObjectId;
+use jiff::Timestamp;
+use secrecy::SecretString;
+use surehook_core::model::cursor::Cursor;
+use surehook_core::model::first_fetch::{FetchedRef, FirstFetch, InParent, Verdict};
+use surehook_core::model::forge::ForgeError;
+use surehook_core::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
+use surehook_forge::Client;
+use surehook_git::command::Git;
+use surehook_git::remote::{RefValues, Upstream};
+use surehook_outbox::DatabaseError;
+use surehook_outbox::store::Transaction;
+use surehook_store::forges::{self, members};
+use surehook_store::remotes::Remote;
+use surehook_store::repositories::Repository;
+use surehook_store::{evidence, lifecycle};
+use uuid::Uuid;
+
+use super::create::baseline;
+use super::mirror::in_directory;
+use super::poll::Poller;
+use crate::capture::directory;
+use crate::capture::inherited::Cursors;
+
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A larger commit or tag is treated as having no date.
+const OBJECT_BYTES_MAX: u64 = 1024 * 1024;
+/// How far an author's clock may be ahead.
+const FUTURE_MAX_S: i64 = 300;
+
+/// The cursors with which a mirror starts. A ref that has none is sent as created.
+pub(super) struct FirstCursors {
+    cursors: Cursors,
+    held: BTreeMap<Vec<u8>, Cursor>,
+    /// Set if the mirror is still empty.
+    next: Option<FirstFetch>,
+}
+
+impl FirstCursors {
+    pub(super) async fn save(
+        &self,
+        transaction: &Transaction<'_>,
+        repository: &Repository,
+    ) -> Result<(), DatabaseError> {
+        let id = repository.repository_id;
+        lifecycle::reset_cursors(transaction, id, repository.hash_kind().null(), &self.cursors).await?;
+        evidence::hold(transaction, id, &self.held).await?;
+        members::set_first_fetch(transaction, id, self.next.as_ref()).await
+    }
+}
+
+impl Poller {
+    /// Fails if the URL now belongs to another repository, whose refs would look like force pushes and deletions. Call it
+    /// after listing the refs. If the API gives no answer, the poll continues.
+    pub(super) async fn require_same_repository(&self, remote: &Remote) -> Result<(), PollError> {
+        let Some((client, id)) = self.client(remote).await.map_err(PollError::local)? else { return Ok(()) };
+        let url = &remote.settings.url;
+        let has_moved = async {
+            Ok::<_, ForgeError>(match client.repository(id).await? {
+                Some(found) => found.clone_url != *url,
+                None => client.repositories().await?.iter().any(|other| other.clone_url == *url && other.id != id),
+            })
+        };
+        if let Ok(Ok(true)) = tokio::time::timeout(IDENTITY_TIMEOUT, has_moved).await {
+            return Err(PollError::unreachable("the repository was renamed or replaced; waiting for the next listing"));
+        }
+        Ok(())
+    }
+
+    async fn client(&self, remote: &Remote) -> Result<Option<(Client, i64)>, DatabaseError> {
+        if remote.connection_id.is_none() {
+            return Ok(None);
+        }
+        let session = self.storage.database.session().await?;
+        let found = forges::of_repository(&session, remote.repository.repository_id).await?;
+        let Some((forge, upstream_id)) = found else { return Ok(None) };
+        Ok(forge.client(&session).await?.ok().map(|client| (client, upstream_id)))
+    }
+
+    /// Judges the refs of a new clone in `path`, which has no reflogs.
+    pub(super) async fn first_cursors(
+        &self,
+        remote: &Remote,
+        first: &FirstFetch,
+        git: &Git,
+        path: &Path,
+    ) -> Result<FirstCursors, PollError> {
+        let all = baseline(path, remote.repository.hash_kind()).await?;
+        if all.is_empty() {
+            return Ok(FirstCursors { cursors: all, held: BTreeMap::new(), next: Some(first.after_empty()) });
+        }
+        let token = self.credential(remote).await.map_err(PollError::local)?;
+        let parent = parent_refs(remote, first, git, token.as_ref()).await?;
+        let (id, first, now) = (remote.repository.repository_id, first.clone(), remote.as_of);
+        in_directory(path, move |path| {
+            let verdicts = judge(path, id, &first, &all, parent.as_ref(), now)?;
+            let mut result = FirstCursors { cursors: Cursors::new(), held: BTreeMap::new(), next: None };
+            for ((name, (value, position)), verdict) in all.into_iter().zip(verdicts) {
+                match verdict {
+                    Verdict::Nothing => result.cursors.extend([(name, (value, position))]),
+                    Verdict::UpdateFrom(earlier) => result.cursors.extend([(name, (earlier, position))]),
+                    Verdict::Hold => result.held.extend([(name, Cursor { value, place: Some(position), seq: 0 })]),
+                    Verdict::Creation => {}
+                }
+            }
+            Ok(result)
+        })
+        .await
+    }
+}
+
+/// The refs of a fork's parent, unless it has gone or the token cannot read it.
+async fn parent_refs(
+    remote: &Remote,
+    first: &FirstFetch,
+    git: &Git,
+    token: Option<&SecretString>,
+) -> Result<Option<RefValues>, PollError> {
+    let url = first.parent_url.as_deref().and_then(|url| RemoteUrl::parse(url).ok());
+    let Some(url) = url.filter(|url| url.server() == remote.settings.url.server()) else { return Ok(None) };
+    let settings = RemoteSettings { url, ..remote.settings.clone() };
+    match Upstream::resolve(git, &settings, token).await?.list_refs().await {
+        Err(error) if error.problem == RemoteProblem::Rejected => Ok(None),
+        listed => listed.map(Some),
+    }
+}
+
+/// Blocking.
+fn judge(
+    path: &Path,
+    id: Uuid,
+    first: &FirstFetch,
+    refs: &Cursors,
+    parent: Option<&RefValues>,
+    now: Timestamp,
+) -> io::Result<Vec<Verdict>> {
+    let objects = directory::open(path, id).map_err(io::Error::other)?;
+    let head = std::fs::read(path.join("HEAD"))?;
+    let default_branch = head.trim_ascii().strip_prefix(b"ref: ");
+    let mut fetched = Vec::new();
+    for (name, (value, _)) in refs {
+        let in_parent = match parent.map(|parent| parent.get(name)) {
+            Some(None) => InParent::Absent,
+            Some(Some(theirs)) if theirs == value => InParent::Same,
+            Some(Some(theirs)) if objects.has_object(*theirs) => InParent::Behind(*theirs),
+            Some(Some(_)) | None => InParent::Unknown,
+        };
+        let date = date_of(&objects, *value).filter(|date| date.as_second() <= now.as_second() + FUTURE_MAX_S);
+        fetched.push(FetchedRef { name, date, is_default_branch: default_branch == Some(name.as_slice()), in_parent });
+    }
+    Ok(first.judge(&fetched))
+}
+
+/// The tagger's or committer's date.
+fn date_of(objects: &gix::Repository, id: ObjectId) -> Option<Timestamp> {
+    objects.find_header(id).ok().filter(|header| header.size() <= OBJECT_BYTES_MAX)?;
+    let object = objects.find_object(id).ok()?;
+    let mut headers = object.data.split(|byte| *byte == b'\n').take_while(|line| !line.is_empty());
+    let line = headers.find(|line| line.starts_with(b"committer ") || line.starts_with(b"tagger "))?;
+    let seconds = std::str::from_utf8(line.rsplit(|byte| *byte == b' ').nth(1)?).ok()?;
+    Timestamp::from_second(seconds.parse().ok()?).ok()
+}

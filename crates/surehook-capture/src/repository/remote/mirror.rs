@@ -1,0 +1,149 @@
+//! Updates the directory of a mirror from its upstream, under the repository's exclusive lock.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use gix::hash::Kind;
+use surehook_core::model::remote::{MIRROR_LOCKED, PollError};
+use surehook_git::command::{Git, GitError};
+use surehook_git::lock::{self, Locked};
+use surehook_git::remote::{self, RefValues, Upstream};
+use surehook_git::{head, stale};
+use uuid::Uuid;
+
+use super::plan::{self, Plan, Prune, SetAside};
+use crate::capture::directory;
+use crate::capture::refs::{RefState, Refs};
+
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(15);
+const DOWNLOAD_RETRIES: usize = 2;
+/// Errors of the disk, for which no ref is to blame.
+const DISK_ERRORS: [&str; 6] =
+    ["No space left", "quota exceeded", "Read-only file system", "Permission denied", "Input/output", "File exists"];
+const REASON_CHARS_MAX: usize = 100;
+
+/// The numbers of refs that a poll changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Synced {
+    pub updated: usize,
+    pub deleted: usize,
+    /// Refs that are missing upstream, but kept until an operator confirms.
+    pub(crate) withheld: usize,
+    /// Describes the refs that cannot be stored.
+    pub set_aside: Option<String>,
+}
+
+/// A locked mirror. The lock excludes other fetches, maintenance, backups, renames and deletion.
+pub(super) struct Mirror {
+    path: PathBuf,
+    pub(super) hash: Kind,
+    lock: OwnedFd,
+}
+
+impl Mirror {
+    /// Locks a mirror, verifies its identity, and removes the files that a killed fetch left.
+    pub(super) async fn lock(path: &Path, id: Uuid) -> Result<Self, PollError> {
+        let Locked::Held(lock) = lock::exclusive(path, LOCK_WAIT_MAX).await.map_err(PollError::local)? else {
+            return Err(PollError::unreachable(MIRROR_LOCKED));
+        };
+        in_directory(path, move |path| {
+            let hash = directory::open(path, id).map_err(io::Error::other)?.object_hash();
+            stale::clean_alone(path, &lock)?;
+            stale::clean_temporary(path, &lock)?;
+            Ok(Self { path: path.to_owned(), hash, lock })
+        })
+        .await
+    }
+
+    /// Applies `listing`, or a newer one. No ref changes until all objects have arrived.
+    pub(super) async fn sync(
+        &self,
+        git: &Git,
+        upstream: &Upstream<'_>,
+        listing: &RefValues,
+        prune: Prune,
+    ) -> Result<Synced, PollError> {
+        if let Some(other) = listing.values().find(|id| id.kind() != self.hash) {
+            let (theirs, ours) = (other.kind(), self.hash);
+            return Err(PollError::rejected(format!(
+                "the remote uses {theirs} and the mirror {ours}; delete the mirror and follow the remote again"
+            )));
+        }
+        let current = read_refs(&self.path, self.hash).await?;
+        let mut plan = Plan::new(&current, listing, prune);
+        let mut retries = 0;
+        while let Err(error) = upstream.download(&self.path, &plan.updates).await {
+            if error.is_rate_limited {
+                return Err(error);
+            }
+            // A server may refuse a commit whose ref has moved since the listing.
+            let newer = Plan::new(&current, &upstream.list_refs().await?, prune);
+            if newer == plan || retries == DOWNLOAD_RETRIES {
+                return Err(error);
+            }
+            (plan, retries) = (newer, retries + 1);
+        }
+        // HEAD comes first, because a scan may capture the refs at any moment and events name the default branch.
+        if let Some(target) = upstream.head(&self.path).await? {
+            in_directory(&self.path, move |path| head::follow(path, &target)).await?;
+        }
+        // Git cannot replace `a` with `a/b` in one transaction.
+        remote::update_refs(git, &self.path, &plan.deletions, &self.lock).await.map_err(PollError::local)?;
+        let rejected = self.update(git, plan.updates.clone()).await.map_err(PollError::local)?;
+        let (updated, deleted) = (plan.updates.len() - rejected.len(), plan.deletions.len());
+        plan.set_aside.extend(rejected);
+        Ok(Synced { updated, deleted, withheld: plan.withheld, set_aside: plan::describe(&plan.set_aside) })
+    }
+
+    /// Sets refs in one transaction. If Git rejects it, halves it until the refs at fault are found, and returns those.
+    async fn update(&self, git: &Git, refs: RefValues) -> Result<SetAside, GitError> {
+        let (mut batches, mut rejected) = (vec![refs], SetAside::new());
+        while let Some(mut batch) = batches.pop() {
+            let stderr = match remote::update_refs(git, &self.path, &batch, &self.lock).await {
+                Ok(()) => continue,
+                Err(GitError::Failed { stderr, status, .. })
+                    if status.code().is_some() && !DISK_ERRORS.iter().any(|error| stderr.contains(error)) =>
+                {
+                    stderr
+                }
+                Err(error) => return Err(error),
+            };
+            let Some(middle) = batch.keys().nth(batch.len() / 2).cloned() else { continue };
+            if batch.len() == 1 {
+                let reason = stderr.trim().rsplit(": ").next().unwrap_or_default();
+                rejected.insert(middle, reason.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect());
+            } else {
+                batches.extend([batch.split_off(&middle), batch]);
+            }
+        }
+        Ok(rejected)
+    }
+}
+
+/// Reads the branches and tags of a mirror without starting a process.
+pub(super) async fn read_refs(path: &Path, hash: Kind) -> Result<RefValues, PollError> {
+    in_directory(path, move |path| {
+        let refs = Refs::read(path, hash);
+        if let Some(reason) = refs.doubts().next() {
+            return Err(io::Error::other(reason));
+        }
+        let value = |name: &[u8]| match refs.state(name) {
+            RefState::Value(id) => Some(Ok((name.to_vec(), id))),
+            RefState::Unknown(reason) => Some(Err(io::Error::other(reason))),
+            RefState::Absent | RefState::Symbolic => None,
+        };
+        refs.names().filter(|name| remote::is_mirrored(name)).filter_map(value).collect()
+    })
+    .await
+}
+
+/// Runs file operations on the blocking thread pool.
+pub(super) async fn in_directory<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, PollError> {
+    let path = path.to_owned();
+    surehook_core::blocking::run(move || work(&path)).await.map_err(PollError::local)?.map_err(PollError::local)
+}

@@ -1,0 +1,15 @@
+//! Followed repositories: hosted repositories that mirror the branches and tags of a remote.
+//!
+//! A mirror is a cache. Only a poll captures it, and any server can clone it again and continue from the cursors.
+
+mod condition;
+mod connection;
+mod create;
+mod mirror;
+mod plan;
+mod poll;
+mod rebuild;
+
+pub use self::create::{FollowError, NewMirror};
+pub use self::mirror::Synced;
+pub use self::poll::{PollMode, Poller};

@@ -1,0 +1,224 @@
+//! One poll of a followed repository: compare, fetch, capture, and record the outcome. Safe to cancel at any point.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use secrecy::SecretString;
+use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_git::backend::ObjectFormat;
+use surehook_git::command::Git;
+use surehook_git::remote::{RefValues, Upstream};
+use surehook_outbox::DatabaseError;
+use surehook_store::forges::{self, members};
+use surehook_store::remotes::secrets::{self, SecretKind};
+use surehook_store::remotes::{self, Remote, polls};
+use surehook_store::repositories::RepositoryState;
+use uuid::Uuid;
+
+use super::condition::{Condition, Recorded};
+use super::mirror::{Mirror, Synced, in_directory, read_refs};
+use super::plan::{self, Plan, Prune};
+use crate::capture::capturer::Capturer;
+use crate::capture::directory;
+use crate::repository::hosted::Storage;
+use crate::repository::maintenance::Preemption;
+
+/// Lowercase phrases with which Git reports damaged objects.
+const DAMAGE: [&str; 6] = ["corrupt", "bad object", "inflate:", "unresolved delta", "necessary objects", "is empty"];
+
+/// How much a poll does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PollMode {
+    /// Stops after a cheap comparison if no ref differs.
+    Check,
+    /// Expects a change, and always updates the default branch.
+    Fetch,
+    /// Also applies deletions that need confirmation.
+    Prune,
+}
+
+impl PollMode {
+    pub(super) fn prune(self, remote: &Remote) -> Prune {
+        match self {
+            Self::Prune => Prune::Always,
+            Self::Check | Self::Fetch if remote.deletions_held => Prune::Never,
+            Self::Check | Self::Fetch => Prune::IfFew,
+        }
+    }
+}
+
+/// Polls the remotes of one storage.
+#[derive(Clone)]
+pub struct Poller {
+    pub storage: Storage,
+    pub capturer: Arc<Capturer>,
+    pub preemption: Preemption,
+    /// How long a remote may be unreachable before an alert opens.
+    pub alert_after: Duration,
+}
+
+impl Poller {
+    /// Returns the outcome that was recorded, or the error that prevented recording it. A remote of another storage moves
+    /// to this one if the poll succeeds; otherwise nothing is recorded.
+    pub async fn poll(&self, remote: &Remote, mode: PollMode) -> Result<Result<Synced, PollError>, DatabaseError> {
+        let synced = self.sync(remote, mode).await;
+        let (database, storage_id) = (&self.storage.database, self.storage.storage_id);
+        if let Ok(Synced { set_aside, .. }) = &synced
+            && *set_aside != remote.set_aside
+        {
+            if let Some(refs) = set_aside {
+                tracing::warn!(repository = remote.repository.name, "{refs}");
+            }
+            let session = self.storage.database.session().await?;
+            polls::save_set_aside(&session, remote.repository.repository_id, set_aside.as_deref()).await?;
+        }
+        let outcome = synced.and_then(|synced| match synced.withheld {
+            0 => Ok(synced),
+            missing => Err(PollError {
+                problem: RemoteProblem::RefsMissing,
+                message: format!("the remote no longer lists {missing} of its refs; deleting them needs confirmation"),
+                is_rate_limited: false,
+            }),
+        });
+        polls::record(database, storage_id, remote, outcome.as_ref().err(), self.alert_after).await?;
+        Ok(outcome)
+    }
+
+    async fn sync(&self, remote: &Remote, mode: PollMode) -> Result<Synced, PollError> {
+        let (id, path) = (remote.repository.repository_id, remote.repository.git_dir(&self.storage.root));
+        let credential = self.credential(remote).await.map_err(PollError::local)?;
+        // A new credential must not be sent to the old URL.
+        self.require_unchanged(remote).await?;
+        let git = self.storage.git_as_owner()?;
+        let upstream = Upstream::resolve(&git, &remote.settings, credential.as_ref()).await?;
+        let opened = in_directory(&path, move |path| Ok(directory::open(path, id).is_ok()));
+        let is_here = remote.repository.storage_id == self.storage.storage_id && opened.await?;
+        if remote.first_fetch.is_some() {
+            let Some(value) = upstream.list_refs().await?.into_values().next() else {
+                return if is_here && remote.is_cloned {
+                    Ok(Synced::default())
+                } else {
+                    self.rebuild(remote, &git, &upstream, mode).await
+                };
+            };
+            return self.rebuild(&self.with_hash(remote, value.kind()).await?, &git, &upstream, mode).await;
+        }
+        if !is_here {
+            return self.rebuild(remote, &git, &upstream, mode).await;
+        }
+        if mode == PollMode::Check && self.is_captured(remote).await? {
+            let plan = self.compare(remote, &upstream.list_refs().await?, mode.prune(remote)).await?;
+            if plan.is_empty() {
+                let set_aside = plan::describe(&plan.set_aside);
+                return Ok(Synced { withheld: plan.withheld, set_aside, ..Synced::default() });
+            }
+        }
+        self.preemption.ask(id);
+        let mirror = Mirror::lock(&path, id).await?;
+        match self.fetch(remote, &mirror, &git, &upstream, mode).await? {
+            Some(synced) => Ok(synced),
+            None => self.rebuild(remote, &git, &upstream, mode).await,
+        }
+    }
+
+    /// A connection registers a repository before its object format is known.
+    async fn with_hash(&self, remote: &Remote, hash: gix::hash::Kind) -> Result<Remote, PollError> {
+        if hash != remote.repository.hash_kind() {
+            let session = self.storage.database.session().await.map_err(PollError::local)?;
+            let format = if hash == gix::hash::Kind::Sha256 { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
+            members::set_object_format(&session, remote.repository.repository_id, format.as_str())
+                .await
+                .map_err(PollError::local)?;
+        }
+        self.require_unchanged(remote).await
+    }
+
+    /// Updates and captures a locked mirror. Returns `None` if it must be cloned again.
+    async fn fetch(
+        &self,
+        remote: &Remote,
+        mirror: &Mirror,
+        git: &Git,
+        upstream: &Upstream<'_>,
+        mode: PollMode,
+    ) -> Result<Option<Synced>, PollError> {
+        let (id, path) = (remote.repository.repository_id, remote.repository.git_dir(&self.storage.root));
+        let current = self.require_unchanged(remote).await?;
+        let recorded = Recorded::read(&self.storage.database, &current.repository).await.map_err(PollError::local)?;
+        match in_directory(&path, move |path| Ok(recorded.condition_of(path))).await? {
+            Condition::Captured => {}
+            // These updates must not wait for an upstream that is unreachable.
+            Condition::Ahead => self.capturer.capture(id).await.map(drop).map_err(PollError::local)?,
+            Condition::Unusable => return Ok(None),
+        }
+        // Listing under the lock keeps a slow poll from undoing a newer one.
+        let (listing, prune) = (upstream.list_refs().await?, mode.prune(&current));
+        if !self.compare(remote, &listing, prune).await?.is_empty() {
+            self.require_same_repository(remote).await?;
+        }
+        match mirror.sync(git, upstream, &listing, prune).await {
+            Ok(synced) => self.capture(id, mode).await.map(|()| Some(synced)),
+            Err(error) if is_damage(&error) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn capture(&self, id: Uuid, mode: PollMode) -> Result<(), PollError> {
+        let captured = match mode {
+            PollMode::Prune => self.capturer.confirm_held(id).await,
+            PollMode::Check | PollMode::Fetch => self.capturer.capture_push(id).await,
+        };
+        captured.map(drop).map_err(PollError::local)
+    }
+
+    /// Whether the mirror is active and has exactly the recorded values. Takes no lock.
+    async fn is_captured(&self, remote: &Remote) -> Result<bool, PollError> {
+        let (repository, path) = (&remote.repository, remote.repository.git_dir(&self.storage.root));
+        let recorded = Recorded::read(&self.storage.database, repository).await.map_err(PollError::local)?;
+        Ok(repository.state == RepositoryState::Active
+            && read_refs(&path, repository.hash_kind()).await.is_ok_and(|refs| refs == recorded.values())
+            && in_directory(&path, move |path| Ok(recorded.is_current(path))).await?)
+    }
+
+    /// Compares the mirror with a listing. A hold is saved at once, because the rest of the poll may fail.
+    async fn compare(&self, remote: &Remote, listed: &RefValues, prune: Prune) -> Result<Plan, PollError> {
+        let (repository, storage) = (&remote.repository, &self.storage);
+        let mirrored = read_refs(&repository.git_dir(&storage.root), repository.hash_kind()).await?;
+        let plan = Plan::new(&mirrored, listed, prune);
+        if plan.withheld > 0 {
+            self.require_same_repository(remote).await?;
+            polls::hold_deletions(&storage.database, repository.repository_id).await.map_err(PollError::local)?;
+        }
+        Ok(plan)
+    }
+
+    pub(super) async fn credential(&self, remote: &Remote) -> Result<Option<SecretString>, DatabaseError> {
+        let session = self.storage.database.session().await?;
+        match remote.connection_id {
+            Some(connection_id) => forges::secret(&session, connection_id, SecretKind::Credential).await,
+            None => secrets::read(&session, remote.repository.repository_id, SecretKind::Credential).await,
+        }
+    }
+
+    /// Returns the remote's current state, unless its settings or its location have changed.
+    pub(super) async fn require_unchanged(&self, remote: &Remote) -> Result<Remote, PollError> {
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        match remotes::find(&session, remote.repository.repository_id).await.map_err(PollError::local)? {
+            Some(current)
+                if current.settings == remote.settings
+                    && current.connection_id == remote.connection_id
+                    && current.repository.storage_id == remote.repository.storage_id
+                    && current.repository.path == remote.repository.path =>
+            {
+                Ok(current)
+            }
+            _ => Err(PollError::unreachable("the remote was changed, moved or removed during the poll")),
+        }
+    }
+}
+
+/// Whether Git failed because of damaged objects in the mirror. It marks the errors of the other side with `remote:`.
+fn is_damage(error: &PollError) -> bool {
+    let message = error.message.to_lowercase();
+    !message.contains("remote:") && DAMAGE.iter().any(|phrase| message.contains(phrase))
+}

@@ -1,0 +1,93 @@
+//! Explains why an endpoint has no delivery of an event.
+
+use std::collections::HashMap;
+
+use surehook_outbox::model::routing::{self, Decision};
+use surehook_outbox::store::audience::EndpointMatch;
+use surehook_outbox::store::operate::{Event, show_event};
+use surehook_outbox::store::routing::subscriptions;
+use surehook_outbox::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::rule::Rule;
+use super::source::{Identities, Source};
+
+/// Why an endpoint has no delivery of an event.
+pub enum Absence {
+    /// Its settings exclude the event.
+    Filtered(String),
+    /// The delivery is yet to be created.
+    Waiting(String),
+    /// Its current settings include the event, but only a backfill would send it.
+    Missed(String),
+}
+
+impl Absence {
+    pub fn into_reason(self) -> String {
+        let (Self::Filtered(reason) | Self::Waiting(reason) | Self::Missed(reason)) = self;
+        reason
+    }
+}
+
+/// Explains each endpoint that has no delivery, by id. The number of queries does not depend on theirs.
+pub async fn absences(
+    database: &Database,
+    event: &Event,
+    endpoints: &[EndpointMatch],
+) -> Result<HashMap<Uuid, Absence>, DatabaseError> {
+    let absent = || endpoints.iter().filter(|endpoint| endpoint.deliveries.is_empty());
+    let undecided = absent().filter(|endpoint| exclusion(event, endpoint).is_none());
+    let undecided = Vec::from_iter(undecided.map(|endpoint| endpoint.endpoint_id));
+    let mut skipped = skipped(database, event.event_id, &undecided).await?;
+    let explain = |endpoint: &EndpointMatch| {
+        let reason = exclusion(event, endpoint).or_else(|| skipped.remove(&endpoint.endpoint_id));
+        (endpoint.endpoint_id, reason.map_or_else(|| unsent(event, endpoint), Absence::Filtered))
+    };
+    Ok(absent().map(explain).collect())
+}
+
+/// Prefers the reason that was recorded with the event, because the settings may have changed since.
+fn exclusion(event: &Event, endpoint: &EndpointMatch) -> Option<String> {
+    if endpoint.recorded_reason.is_some() {
+        return endpoint.recorded_reason.clone();
+    }
+    if !endpoint.is_in_scope {
+        return Some(format!("{} is outside the endpoint's scope", event.aggregate_name));
+    }
+    (!endpoint.is_subscribed).then(|| format!("not subscribed to the event type {}", event.event_type))
+}
+
+/// The reason of each endpoint whose current filter and format skip the event.
+async fn skipped(database: &Database, event_id: Uuid, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, DatabaseError> {
+    let mut reasons = HashMap::new();
+    let stored = if ids.is_empty() { None } else { show_event(database, event_id).await? };
+    let Some((stored, payload)) = stored else { return Ok(reasons) };
+    let session = database.session().await?;
+    let event = routing::Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
+    let mut source = Source::load(&session, event, &mut Identities::new()).await?;
+    let subscriptions = subscriptions(&session, ids).await?;
+    drop(session);
+    for subscription in &subscriptions {
+        if let Decision::Skip(reason) = Rule::new(subscription).decide(&mut source) {
+            reasons.insert(subscription.endpoint_id, reason);
+        }
+        // Rendering does not otherwise yield.
+        tokio::task::yield_now().await;
+    }
+    Ok(reasons)
+}
+
+/// Why an endpoint whose settings include the event has no delivery.
+fn unsent(event: &Event, endpoint: &EndpointMatch) -> Absence {
+    if endpoint.is_staged {
+        return Absence::Waiting("waiting for a worker to fan it out".into());
+    }
+    if endpoint.is_lane_held {
+        return Absence::Waiting("waiting for a worker or a running backfill to enqueue it".into());
+    }
+    let cause = if endpoint.is_newer { "was added after the event" } else { "did not match at the time" };
+    Absence::Missed(format!(
+        "the endpoint {cause}; send it with: surehook endpoint backfill {} --since {}",
+        endpoint.name, event.created_at
+    ))
+}

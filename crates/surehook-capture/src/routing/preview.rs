@@ -1,0 +1,77 @@
+//! Renders requests for `endpoint test` and the watchdog, without recording anything.
+
+use serde_json::json;
+use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::event::PING_EVENT;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
+use surehook_outbox::store::operate::{database_time, show_event};
+use surehook_outbox::store::routing::subscription;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::{identity, scopes};
+use uuid::Uuid;
+
+use super::configure::is_for_alerts;
+use super::rule::Rule;
+use super::source::{Identities, Source};
+use crate::payload::alert;
+use crate::payload::formats::template::Context;
+use crate::payload::formats::{Forge, ForgeEvent, Format, github, sample, slack};
+
+/// A test request in the endpoint's format. Formats without a ping event get a sample push or alert.
+pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webhook, DatabaseError> {
+    let now = database_time(database).await?;
+    let session = database.session().await?;
+    let first = scopes::repository_ids(endpoint).next();
+    let repository = match first {
+        Some(id) => identity::resolve(&session, id).await?,
+        None => None,
+    };
+    let mut push = sample::push(repository, now);
+    let subscription = subscription(&session, endpoint.endpoint_id).await?;
+    let rule = Rule::new(&subscription);
+    Ok(match Format::parse(&endpoint.format) {
+        Some(Format::Native) => {
+            let body = json!({ "event_type": PING_EVENT, "event_id": Uuid::new_v4(), "endpoint": endpoint.name });
+            Webhook::new(PING_EVENT, body.to_string())
+        }
+        Some(Format::Forge(Forge::GitHub)) => github::ping(endpoint, &push),
+        Some(Format::Forge(forge)) => {
+            // Some receivers start a build for every listed commit.
+            (push.event.commits, push.event.total_commits) = (Vec::new(), 0);
+            forge.render(ForgeEvent::Push, &push)
+        }
+        Some(Format::Slack) => slack::message(&format!("This is a test of the surehook endpoint {}.", endpoint.name)),
+        Some(Format::Template) if is_for_alerts(endpoint) => {
+            rule.render_template(Ok(Context::of_event(ALERT_EVENT, alert::sample(now, Some(now)))))
+        }
+        Some(Format::Template) => rule.render_template(Ok(Context::of_push(&push))),
+        // Resolving an incident that does not exist pages nobody.
+        Some(Format::PagerDuty) => {
+            Webhook::new(PING_EVENT, json!({ "event_action": "resolve", "dedup_key": PING_EVENT }).to_string())
+        }
+        None => rule.unsupported(),
+    })
+}
+
+/// An alert in the endpoint's format. Needs no database.
+pub(crate) fn alert(subscription: &Subscription, bodies: alert::RenderedAlert) -> Webhook {
+    let (rule, fields) = (Rule::new(subscription), serde_json::from_slice(&bodies.native).unwrap_or_default());
+    match Format::parse(&subscription.format) {
+        Some(Format::Native) => Webhook::new(ALERT_EVENT, bodies.native),
+        Some(Format::PagerDuty) => Webhook::new(ALERT_EVENT, bodies.pagerduty),
+        Some(Format::Slack) => slack::alert(&fields),
+        Some(Format::Template) => rule.render_template(Ok(Context::of_event(ALERT_EVENT, fields))),
+        Some(Format::Forge(_)) | None => rule.unsupported(),
+    }
+}
+
+/// Applies the endpoint's current filter and format to a stored event. Returns `None` if there is no such event.
+pub async fn decide(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<Option<Decision>, DatabaseError> {
+    let Some((stored, payload)) = show_event(database, event_id).await? else { return Ok(None) };
+    let session = database.session().await?;
+    let subscription = subscription(&session, endpoint_id).await?;
+    let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
+    let mut source = Source::load(&session, event, &mut Identities::new()).await?;
+    Ok(Some(Rule::new(&subscription).decide(&mut source)))
+}

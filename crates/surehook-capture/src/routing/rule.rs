@@ -1,0 +1,119 @@
+//! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
+
+use surehook_core::model::alert::ALERT_EVENT;
+use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
+
+use super::Routing;
+use super::source::Source;
+use crate::payload::formats::template::Context;
+use crate::payload::formats::{Forge, ForgeEvent, Format, slack};
+use crate::payload::native::EVENT_TYPE;
+use crate::payload::relayed::Relayed;
+
+/// An endpoint's subscription with its patterns compiled.
+pub(super) struct Rule<'a> {
+    subscription: &'a Subscription,
+    format: Option<Format>,
+    routing: Routing,
+}
+
+impl<'a> Rule<'a> {
+    pub(super) fn new(subscription: &'a Subscription) -> Self {
+        Self {
+            subscription,
+            format: Format::parse(&subscription.format),
+            routing: Routing::parse(subscription.routing.as_deref()),
+        }
+    }
+
+    pub(super) fn decide(&self, source: &mut Source<'_>) -> Decision {
+        if Relayed::is_event_type(source.event.event_type) {
+            return self.decide_relayed(source);
+        }
+        if let Err(reason) = self.check_filter(source) {
+            return Decision::Skip(reason);
+        }
+        let event = source.event;
+        let webhook = match self.format {
+            Some(Format::Native) => Webhook::new(event.event_type, source.payload.clone()),
+            Some(Format::Forge(forge)) => return self.decide_forge(forge, source),
+            Some(Format::Slack) => match (&source.push, source.json()) {
+                (Ok(push), _) => slack::push(push),
+                (_, Ok(alert)) if event.event_type == ALERT_EVENT => slack::alert(&alert),
+                _ => slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type)),
+            },
+            Some(Format::Template) => self.render_template(source.template_context()),
+            Some(Format::PagerDuty) | None => self.unsupported(),
+        };
+        Decision::Send(vec![webhook])
+    }
+
+    pub(super) fn render_template(&self, context: Result<Context, String>) -> Webhook {
+        let name = self.subscription.private_name();
+        if let Some(error) = &self.routing.error {
+            return Webhook::failed(name, error);
+        }
+        context
+            .and_then(|context| self.routing.template.render(&name, &context))
+            .unwrap_or_else(|error| Webhook::failed(&name, &format!("the template failed: {error}")))
+    }
+
+    pub(super) fn unsupported(&self) -> Webhook {
+        let message = format!("surehook cannot render this event in the {} format", self.subscription.format);
+        Webhook::failed(self.subscription.private_name(), &message)
+    }
+
+    /// Filters apply to pushes only. An unreadable filter passes none, and a backfill applies the repaired one. A dead
+    /// letter would be replayed without it.
+    fn check_filter(&self, source: &Source<'_>) -> Result<(), String> {
+        let Routing { filter, error, .. } = &self.routing;
+        if let Some(error) = error.as_ref().filter(|_| source.event.event_type == EVENT_TYPE) {
+            return Err(format!("{error}; repair them, then backfill the endpoint"));
+        }
+        let Some(name) = source.ref_name() else { return Ok(()) };
+        filter.refs.check(&name)?;
+        let is_branch_or_tag = name.starts_with("refs/heads/") || name.starts_with("refs/tags/");
+        if !is_branch_or_tag && self.format != Some(Format::Native) && !filter.refs.has_inclusions() {
+            return Err(format!("{name} is not a branch or tag; use --ref to select it"));
+        }
+        source.push.as_ref().map_or(Ok(()), |push| filter.check_changes(&push.event))
+    }
+
+    fn decide_forge(&self, forge: Forge, source: &mut Source<'_>) -> Decision {
+        let kinds = match &source.push {
+            Ok(push) => forge.events_for(&push.event),
+            Err(reason) if source.event.event_type != EVENT_TYPE => return Decision::Skip(reason.clone()),
+            Err(_) => return Decision::Send(vec![source.forge_webhook(forge, ForgeEvent::Push)]),
+        };
+        let webhooks: Vec<_> = kinds
+            .iter()
+            .filter(|kind| self.subscribes_to(**kind))
+            .map(|kind| source.forge_webhook(forge, *kind))
+            .collect();
+        if webhooks.is_empty() {
+            let names: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
+            return Decision::Skip(format!("not subscribed to the event type {}", names.join(" or ")));
+        }
+        Decision::Send(webhooks)
+    }
+
+    /// Repeats the rule of `outbox_subscribes_to`, because `endpoint test` can name any event.
+    fn decide_relayed(&self, source: &Source<'_>) -> Decision {
+        let relayed = match self.format {
+            Some(Format::Forge(forge)) => Relayed::parse(forge, source.event.event_type),
+            _ => None,
+        };
+        match relayed {
+            None => Decision::Skip("a forge's event is relayed only in that forge's format".into()),
+            Some(relayed) if self.subscription.event_types.iter().flatten().any(|name| name == relayed.name) => {
+                Decision::Send(vec![relayed.render(source.payload.clone())])
+            }
+            Some(relayed) => Decision::Skip(format!("not subscribed to the event type {}", relayed.name)),
+        }
+    }
+
+    fn subscribes_to(&self, kind: ForgeEvent) -> bool {
+        let selects = |name: &String| name == kind.as_str() || (name == EVENT_TYPE && kind.is_default());
+        self.subscription.event_types.as_ref().is_none_or(|types| types.iter().any(selects))
+    }
+}

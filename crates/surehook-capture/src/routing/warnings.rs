@@ -1,0 +1,146 @@
+//! Warns about subscriptions that are valid but probably not what the operator meant.
+
+use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::filter::{RefFilter, is_review_ref};
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::target::NATIVE;
+use surehook_outbox::store::routing::subscription;
+use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::{relay, routes, scopes};
+use uuid::Uuid;
+
+use super::Routing;
+use super::configure::{is_push_type, relayed_events};
+use crate::payload::formats::{Forge, ForgeEvent, Format};
+use crate::payload::relayed::{self, Relayed};
+
+/// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
+pub async fn review_ref_warning(
+    client: &impl Sql,
+    endpoint: &StoredEndpoint,
+    routing: &Routing,
+) -> Result<Option<String>, DatabaseError> {
+    if endpoint.format != NATIVE || routing.error.is_some() {
+        return Ok(None);
+    }
+    let name = routes::review_ref_in_scope(client, endpoint.endpoint_id).await?;
+    Ok(name.and_then(|name| review_warning(&endpoint.name, &routing.filter.refs, &name)))
+}
+
+/// Warns that the endpoint's stored settings cannot be read.
+pub fn invalid_routing_warning(name: &str, routing: &Routing) -> Option<String> {
+    let error = routing.error.as_ref()?;
+    Some(format!(
+        "Endpoint {name} receives no pushes: {error}. Set its whole filter again, such as: surehook endpoint set {name} --branch main"
+    ))
+}
+
+/// Warns if the endpoint's event types leave out pushes that it seems to ask for.
+pub async fn event_type_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<String>, DatabaseError> {
+    let (Some(types), name) = (&endpoint.settings.event_types, &endpoint.name) else { return Ok(None) };
+    if let Some(Format::Forge(forge)) = Format::parse(&endpoint.format) {
+        if let Some((_, events)) = relayed_events(endpoint)
+            && !relay::has_connection(client, forge.as_str()).await?
+        {
+            let (events, kind) = (events.join(", "), forge.as_str());
+            return Ok(Some(format!(
+                "Endpoint {name} receives no {events} events until there is a {kind} connection: surehook forge add NAME --kind {kind}"
+            )));
+        }
+        let selects = |kind: ForgeEvent| types.iter().any(|name| name == kind.as_str());
+        let omits_tags = forge == Forge::GitLab && selects(ForgeEvent::Push) && !selects(ForgeEvent::TagPush);
+        return Ok(omits_tags
+            .then(|| format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.")));
+    }
+    let Some(unknown) = types.iter().find(|name| !is_push_type(name) && *name != ALERT_EVENT) else { return Ok(None) };
+    let is_for_repositories = routes::is_repository_scope(client, endpoint.settings.aggregate_id.as_deref()).await?;
+    let is_relayed =
+        [Forge::GitHub, Forge::Gitea, Forge::GitLab].into_iter().flat_map(relayed::names).any(|name| name == unknown);
+    let advice = if is_relayed || Relayed::is_event_type(unknown) {
+        "A forge's events are relayed only with --format github, gitea or gitlab.".to_owned()
+    } else {
+        format!("In the {} format, --event-type push selects every ref update.", endpoint.format)
+    };
+    Ok(is_for_repositories.then(|| {
+        format!(
+            "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records such events. {advice}"
+        )
+    }))
+}
+
+/// The warnings for a saved endpoint that takes relayed events.
+pub(super) async fn relay_warnings(
+    client: &impl Sql,
+    endpoint: &StoredEndpoint,
+    has_filter: bool,
+) -> Result<Vec<String>, DatabaseError> {
+    let Some((forge, names)) = relayed_events(endpoint) else { return Ok(Vec::new()) };
+    let (name, kind, events) = (&endpoint.name, forge.as_str(), names.join(", "));
+    let mut warnings = Vec::new();
+    // Outsiders cannot publish a release or change a setting. A pull request also causes the events of its checks.
+    let is_open = |name: &&str| {
+        ["request", "issue", "comment", "note", "discussion", "check_", "workflow_", "pipeline", "job"]
+            .into_iter()
+            .any(|part| name.contains(part))
+    };
+    if names.iter().any(is_open) {
+        warnings.push(format!(
+            "Endpoint {name} receives {events} events. Outsiders can open pull requests and write comments, \
+             so its receiver must not trust their code or text."
+        ));
+    }
+    if !scopes::takes_pushes(endpoint.settings.event_types.as_deref()) {
+        warnings.push(format!("Endpoint {name} receives no pushes. To receive them, also give --event-type push."));
+    }
+    if has_filter {
+        warnings.push(format!("The filter of endpoint {name} applies only to pushes, not to {events} events."));
+    }
+    let event_type = Relayed::new(forge, names[0], None).map(Relayed::event_type).unwrap_or_default();
+    if relay::has_only_other_repositories(client, endpoint.endpoint_id, kind, &event_type).await? {
+        warnings.push(format!(
+            "Endpoint {name} receives no {events} events: none of its repositories belongs to a {kind} connection."
+        ));
+    }
+    Ok(warnings)
+}
+
+/// Warns about an endpoint in one of surehook's formats that was inserted without routing settings.
+///
+/// They are not added automatically, because an application may render its own events under the same format name.
+pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<String>, DatabaseError> {
+    let is_unrouted = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
+        && subscription(client, endpoint.endpoint_id).await?.routing.is_none();
+    let name = &endpoint.name;
+    Ok(is_unrouted.then(|| {
+        format!(
+            "Endpoint {name} has no routing settings, so backfills and events published through SQL are not rendered \
+             for it. Add the defaults with: surehook endpoint set {name}"
+        )
+    }))
+}
+
+/// Logs each endpoint that receives one of these updated refs although it belongs to a pull request and no filter asks for it.
+pub(crate) async fn log_review_refs(
+    client: &impl Sql,
+    repository_id: Uuid,
+    refs: &[&[u8]],
+) -> Result<(), DatabaseError> {
+    let review_ref = refs.iter().map(|name| String::from_utf8_lossy(name)).find(|name| is_review_ref(name));
+    let Some(name) = review_ref else { return Ok(()) };
+    for (endpoint, routing) in routes::native_endpoints(client, repository_id).await? {
+        let routing = Routing::parse(routing.as_deref());
+        if let (None, Some(warning)) = (routing.error, review_warning(&endpoint, &routing.filter.refs, &name)) {
+            tracing::warn!(endpoint, %repository_id, "{warning}");
+        }
+    }
+    Ok(())
+}
+
+fn review_warning(endpoint: &str, filter: &RefFilter, name: &str) -> Option<String> {
+    (!filter.has_inclusions() && filter.check(name).is_ok()).then(|| {
+        format!(
+            "Endpoint {endpoint} receives {name:?}, which anyone who can open a pull request controls. \
+             Limit it with: surehook endpoint set {endpoint} --branch '*' --tag '*'"
+        )
+    })
+}

@@ -1,0 +1,112 @@
+//! Validates the values of a configuration file and resolves its paths. Each message names its setting.
+
+use std::path::Path;
+
+use surehook_outbox::store::ConnectionSettings;
+
+use super::file::Config;
+use crate::model::alert::kind_names;
+
+/// Claiming, recording, the heartbeat and a push each need one.
+const DATABASE_CONNECTIONS_MIN: u64 = 4;
+
+pub(super) fn validate(mut config: Config, directory: &Path) -> Result<Config, String> {
+    config.public_url =
+        super::urls::public_url(&config.public_url).map_err(|reason| format!("public_url: {reason}"))?;
+    check_minimums(&config)?;
+    check_alerts(&config)?;
+    check_database_url(&config.database.url.0)?;
+    config.database.parsed_schema()?;
+    super::network::check(&config.http, &config.metrics, &config.outbound)?;
+    resolve_paths(&mut config, directory)?;
+    Ok(config)
+}
+
+/// Whether a setting that should name a file seems to hold the file's contents.
+pub fn is_inline_secret(path: &str) -> bool {
+    path.trim_end().ends_with('=') || path.contains("-----BEGIN") || path.starts_with("whsec_")
+}
+
+/// Checks the syntax of a connection string, if there is one.
+pub fn check_database_url(url: &str) -> Result<(), String> {
+    match ConnectionSettings::without_secrets(url) {
+        // The quoted name of an unknown parameter may be part of a password that was not escaped.
+        Err(error) if !url.is_empty() => {
+            Err(format!("database.url: {}", error.to_string().split(" \"").next().unwrap_or_default()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_minimums(config: &Config) -> Result<(), String> {
+    let Config { worker, git, retention, .. } = config;
+    let minimums = [
+        ("worker.poll_ms", worker.poll_ms, 10),
+        ("worker.lanes_per_claim", worker.lanes_per_claim as u64, 1),
+        ("worker.deliveries_per_read", worker.deliveries_per_read as u64, 1),
+        ("worker.lanes_in_flight_max", worker.lanes_in_flight_max as u64, 1),
+        ("worker.initial_concurrency", worker.window_start as u64, 1),
+        ("worker.stall_timeout_s", worker.still_after_s, 1),
+        ("git.fetches_max", git.fetches_max as u64, 1),
+        ("git.pushes_max", git.pushes_max as u64, 1),
+        ("database.connections_max", config.database.sessions_max as u64, DATABASE_CONNECTIONS_MIN),
+        ("alerts.heartbeat_every_s", config.alerts.heartbeat_every_s, 1),
+        ("scan.every_s", config.scan.every_s, 1),
+        ("follow.polls_max", config.follow.polls_max as u64, 1),
+        ("maintenance.every_s", config.upkeep.every_s, 1),
+        ("retention.published_days", retention.published_days.into(), 1),
+        ("retention.attempt_bodies_days", retention.attempt_bodies_days.into(), 1),
+        ("retention.every_s", retention.every_s, 1),
+    ];
+    match minimums.iter().find(|(_, value, minimum)| value < minimum) {
+        Some((name, _, minimum)) => Err(format!("{name} must be at least {minimum}")),
+        None => Ok(()),
+    }
+}
+
+fn check_alerts(config: &Config) -> Result<(), &'static str> {
+    if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
+        return Err("alerts.mute contains an unknown alert kind; see docs/guides/alerts.md#alert-kinds");
+    }
+    if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {
+        return Err("alerts.runbook_url must be a URL");
+    }
+    check_heartbeat_url(&config.alerts.heartbeat_url.0)
+}
+
+/// The URL is a secret, so the message does not quote it.
+pub fn check_heartbeat_url(url: &str) -> Result<(), &'static str> {
+    let is_valid = (url.starts_with("https://") || url.starts_with("http://")) && url.parse::<http::Uri>().is_ok();
+    if is_valid || url.is_empty() { Ok(()) } else { Err("alerts.heartbeat_url must be an https:// or http:// URL") }
+}
+
+/// Paths are relative to the file, because the service and commands run in different directories.
+fn resolve_paths(config: &mut Config, directory: &Path) -> Result<(), String> {
+    let mut paths = vec![
+        ("data_dir", &mut config.data_dir),
+        ("master_key_file", &mut config.master_key_file),
+        ("http.tls_cert_file", &mut config.http.tls_cert_file),
+        ("http.tls_key_file", &mut config.http.tls_key_file),
+    ];
+    if config.git.program.contains('/') {
+        paths.push(("git.program", &mut config.git.program));
+    }
+    // The first release read this file from the working directory.
+    if !Path::new(&config.watchdog.secret_file).exists() {
+        paths.push(("watchdog.secret_file", &mut config.watchdog.secret_file));
+    }
+    for (name, path) in paths.into_iter().filter(|(_, path)| !path.is_empty()) {
+        let resolved = directory.join(&*path);
+        if path.starts_with(['~', '$']) {
+            return Err(format!("{name}: ~ and variables are not expanded; write the full path"));
+        }
+        if is_inline_secret(path) && !resolved.exists() {
+            return Err(format!("{name} must be a path, not the contents of the file"));
+        }
+        if path.trim() != path.as_str() {
+            return Err(format!("{name} begins or ends with white space"));
+        }
+        *path = resolved.to_str().ok_or_else(|| format!("{name}: the file's directory is not valid UTF-8"))?.into();
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! The section `watchdog` of the configuration file.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::http::direct::Direct;
+use surehook_outbox::model::target::PAGERDUTY;
+use surehook_webhook::Secret;
+
+use crate::model::alert::PAGERDUTY_URL;
+
+/// PagerDuty's routing keys have this length.
+const ROUTING_KEY_CHARS: usize = 32;
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+
+section! {
+    /// The watchdog's destination and thresholds. It is disabled unless `url` or a secret is set.
+    pub struct WatchdogConfig {
+        /// The URL that alerts are sent to. The `pagerduty` format defaults to PagerDuty's Events API.
+        pub url: String = String::new(),
+        /// `native` (a signed webhook) or `pagerduty`.
+        pub format: String = "native".into(),
+        /// The signing secret, or the PagerDuty routing key.
+        pub secret: Hidden = Hidden::default(),
+        /// A file to read the secret from.
+        pub secret_file: String = String::new(),
+        /// Allows a loopback or private address.
+        pub allow_private: bool = false,
+        /// The name of this process in alerts and deduplication keys; the host name by default. Watchdogs on the
+        /// same host need different names.
+        pub name: String = String::new(),
+        /// The interval between checks, in seconds.
+        pub every_s: u64 = 5,
+        /// Alert when the database has been unavailable for this many seconds.
+        #[serde(rename = "database_unavailable_s", alias = "database_away_s")]
+        pub database_away_s: u64 = 30,
+        /// Alert when a loop has been stalled for this many seconds.
+        pub worker_stuck_s: u64 = 60,
+        /// Alert when a delivery has been pending for this many seconds.
+        pub oldest_pending_s: u32 = 3600,
+    }
+}
+
+/// A string that `Debug` output omits.
+#[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(transparent)]
+pub struct Hidden(pub String);
+
+impl std::fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if self.0.is_empty() { "none" } else { "hidden" })
+    }
+}
+
+impl WatchdogConfig {
+    /// Validates the settings, reads the secret file and returns the destination, or `None` if the watchdog is
+    /// disabled.
+    pub fn direct(&self) -> Result<Option<Direct>, String> {
+        let is_pagerduty = self.format == PAGERDUTY;
+        if self.url.is_empty() && self.secret.0.is_empty() && self.secret_file.is_empty() {
+            return Ok(None);
+        }
+        if !is_pagerduty && self.format != "native" {
+            return Err("watchdog.format must be native or pagerduty".into());
+        }
+        if self.every_s == 0 {
+            return Err("watchdog.every_s must be at least 1".into());
+        }
+        let url = match self.url.trim() {
+            "" if is_pagerduty => PAGERDUTY_URL,
+            "" => return Err("watchdog.url is required".into()),
+            url if url.starts_with("http://") || url.starts_with("https://") => url,
+            _ => return Err("watchdog.url must begin with https:// or http://".into()),
+        };
+        let text = match (self.secret.0.as_str(), self.secret_file.as_str()) {
+            ("", "") => return Err("watchdog needs secret or secret_file".into()),
+            ("", file) => std::fs::File::open(Path::new(file))
+                .and_then(crate::config::input::read_secret)
+                .map_err(|error| format!("watchdog.secret_file {file} cannot be read: {error}"))?,
+            (text, "") => text.to_owned(),
+            _ => return Err("watchdog.secret and watchdog.secret_file cannot both be set".into()),
+        };
+        let key = if self.secret_file.is_empty() { "watchdog.secret" } else { "watchdog.secret_file" };
+        if is_pagerduty && text.chars().count() != ROUTING_KEY_CHARS {
+            return Err(format!("{key}: a PagerDuty routing key has {ROUTING_KEY_CHARS} characters"));
+        }
+        let secret = Secret::parse(&text).map_err(|error| format!("{key}: invalid secret: {error}"))?;
+        let (format, allow_private) = (self.format.clone(), self.allow_private);
+        Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_TIMEOUT }))
+    }
+}

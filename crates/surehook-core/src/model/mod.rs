@@ -1,0 +1,16 @@
+//! Types and rules that several layers share. Nothing here performs I/O.
+
+pub mod alert;
+pub mod build;
+pub mod cursor;
+pub mod event;
+pub mod filter;
+pub mod first_fetch;
+pub mod forge;
+pub mod json;
+pub mod maintenance;
+pub mod problem;
+pub mod push;
+pub mod remote;
+pub mod runbook;
+pub mod status;

@@ -1,0 +1,414 @@
+//! The table of problem kinds. Each has a row in docs/guides/alerts.md, and each that alerts has a runbook section.
+//!
+//! A kind opens an alert if an accepted push can go without its webhook, or if pushes fail because of the server. The
+//! others are notices. Names are stored and sent, so they never change.
+
+use super::Severity::{self, Critical, Error, Warning};
+
+macro_rules! kinds {
+    ($(
+        $(#[doc = $cause:literal])+
+        $kind:ident = $name:literal, $severity:expr, explained_by: [$($other:ident),*], remedy: [$($step:literal),+ $(,)?];
+    )+) => {
+        /// A kind of problem. The documentation of a variant is its cause.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Kind {
+            $($(#[doc = $cause])+ $kind),+
+        }
+
+        impl Kind {
+            pub const ALL: &[Self] = &[$(Self::$kind),+];
+
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$kind => $name),+ }
+            }
+
+            /// `None` for a notice, which opens no alert.
+            pub fn severity(self) -> Option<Severity> {
+                match self { $(Self::$kind => $severity),+ }
+            }
+
+            /// The condition, as one sentence.
+            pub fn cause(self) -> &'static str {
+                match self { $(Self::$kind => concat!($($cause),+).trim_start()),+ }
+            }
+
+            /// An alert of this kind is not sent while one of these kinds, which has been sent, covers its subject.
+            pub fn explained_by(self) -> &'static [Self] {
+                match self { $(Self::$kind => &[$(Self::$other),*]),+ }
+            }
+
+            /// The first steps to take. `{name}` is the name of the subject.
+            pub(super) fn remedy(self) -> &'static [&'static str] {
+                match self { $(Self::$kind => &[$($step),+]),+ }
+            }
+        }
+    };
+}
+
+impl Kind {
+    /// Whether an alert of this kind covers every subject, and not only its own.
+    pub fn covers_all_subjects(self) -> bool {
+        matches!(
+            self,
+            Self::WorkersAway
+                | Self::DiskFull
+                | Self::FilesInaccessible
+                | Self::DatabaseUnwritable
+                | Self::StorageUnavailable
+                | Self::StorageUnserved
+        )
+    }
+
+    /// The dashboard's page for the subject of a problem, relative to `/-/`.
+    pub fn subject_page(self, name: &str) -> Option<String> {
+        match self {
+            _ if name.is_empty() => None,
+            Self::BuildMissing => Some(format!("builds?state=missing&endpoint={name}")),
+            Self::DeadLetters
+            | Self::EndpointGone
+            | Self::EndpointFailing
+            | Self::CircuitOpen
+            | Self::OldestPending
+            | Self::EndpointUnmatched
+            | Self::EndpointInvalid
+            | Self::ClientCertificateExpiring
+            | Self::AlertEndpointFailing
+            | Self::EndpointPaused
+            | Self::EndpointUnused => Some(format!("endpoints/{name}")),
+            Self::RepositoryUnavailable
+            | Self::RepositoryHeld
+            | Self::CaptureFailing
+            | Self::CaptureSuspended
+            | Self::RefsUnreadable
+            | Self::RefsSetAside
+            | Self::RefsHeld
+            | Self::RefLocked
+            | Self::Drift
+            | Self::RemoteUnreachable
+            | Self::RemoteRejected
+            | Self::RemoteRefsMissing
+            | Self::HooksRejected => Some(format!("repositories/{name}")),
+            Self::ForgeRejected | Self::ForgeUnreachable | Self::ForgeIncomplete | Self::ForgeHooksRejected => {
+                Some(format!("forges/{name}"))
+            }
+            _ => None,
+        }
+    }
+}
+
+kinds! {
+    // Endpoints
+
+    /// An endpoint has dead letters that are neither delivered nor dismissed.
+    DeadLetters = "dead_letters", Some(Error), explained_by: [EndpointFailing], remedy: [
+        "Show the errors: surehook dlq list --endpoint {name}",
+        "Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
+        "Dismiss any that a newer push has superseded. The alert resolves when all are delivered or dismissed.",
+    ];
+    /// An endpoint is paused because it responded with 410.
+    EndpointGone = "endpoint_gone", Some(Error), explained_by: [], remedy: [
+        "The receiver returned 410 Gone. Check the URL with its owner: surehook endpoint show {name}",
+        "If it is still in use: surehook endpoint resume {name}",
+        "Otherwise: surehook endpoint remove {name}",
+    ];
+    /// An endpoint has responded with errors for a minute.
+    EndpointFailing = "endpoint_failing", Some(Error),
+    explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
+    remedy: [
+        "Show the response: surehook endpoint show {name}",
+        "Correct the receiver, URL or secret, then check it: surehook endpoint test {name}",
+    ];
+    /// An endpoint has been unreachable for a minute.
+    CircuitOpen = "circuit_open", Some(Warning), explained_by: [EndpointFailing, OldestPending], remedy: [
+        "Show the last error: surehook endpoint show {name}",
+        "Restore the receiver or correct the URL. It is probed at least once a minute, and delivery resumes in order.",
+    ];
+    /// A delivery has waited longer than `alerts.oldest_pending_s`.
+    OldestPending = "oldest_pending", Some(Warning),
+    explained_by: [CircuitOpen, EndpointFailing, EndpointGone, WorkersAway],
+    remedy: [
+        "Show the cause: surehook endpoint show {name}",
+        "If the receiver is down, delivery resumes in order when it recovers.",
+    ];
+    /// An endpoint that has received pushes no longer matches any repository, branch or push, or misses those of a renamed repository.
+    EndpointUnmatched = "endpoint_unmatched", Some(Error), explained_by: [], remedy: [
+        "Show its scope and filter: surehook endpoint show {name}",
+        "Correct them, or remove the endpoint: surehook endpoint remove {name}",
+    ];
+    /// The client certificate of an endpoint expires within 14 days, or has expired.
+    ClientCertificateExpiring = "client_certificate_expiring", Some(Warning), explained_by: [], remedy: [
+        "Store a renewed one: surehook endpoint set {name} --client-cert-file FILE --client-key-file FILE",
+        "Then check it: surehook endpoint test {name}",
+    ];
+    /// The stored filter or templates of an endpoint cannot be read, so it receives no pushes.
+    EndpointInvalid = "endpoint_invalid", Some(Error), explained_by: [], remedy: [
+        "Set its whole filter again, such as: surehook endpoint set {name} --branch main",
+        "Then send the pushes that it missed, such as: surehook endpoint backfill {name} --since 7d",
+    ];
+    /// A push was delivered, but the expected commit status did not arrive in time.
+    BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
+        "List the pushes: surehook build list --state missing --endpoint {name}",
+        "Correct the CI server, then resend each push: surehook delivery redeliver DELIVERY",
+        "If the builds are not needed: surehook build dismiss --endpoint {name}",
+    ];
+    /// An alert endpoint is paused, or does not accept alerts.
+    AlertEndpointFailing = "alert_endpoint_failing", Some(Error), explained_by: [], remedy: [
+        "Show the cause: surehook endpoint show {name}",
+        "Correct it, then check it: surehook endpoint test {name}",
+    ];
+    /// A replay or backfill has failed, or has held back new events for 10 minutes without advancing.
+    JobFailed = "job_failed", Some(Error), explained_by: [WorkersAway, DiskFull, DatabaseUnwritable], remedy: [
+        "Show the error: surehook job show {name}",
+        "Fix its cause, then continue a failed job: surehook job resume {name}",
+        "Or give it up: surehook job cancel {name}",
+    ];
+
+    // Processes
+
+    /// Work is due, and no worker has sent a heartbeat for 30 s.
+    WorkersAway = "workers_away", Some(Critical), explained_by: [DatabaseUnwritable], remedy: [
+        "Restart the server, or start a worker: surehook worker",
+        "Then verify: surehook doctor",
+    ];
+    /// A worker has been stalled, or lost without a replacement, for `alerts.worker_stuck_s`.
+    WorkerStuck = "worker_stuck", Some(Warning), explained_by: [DatabaseUnwritable], remedy: [
+        "If the worker's /readyz or log shows a database error, fix that; it then resumes on its own.",
+        "Otherwise save its log and restart it. Other workers take over its deliveries.",
+        "If its machine is gone for good, see: surehook storage forget-worker --help",
+        "Then verify: surehook doctor",
+    ];
+    /// A background loop or a health check keeps failing or is stalled.
+    LoopFailing = "loop_failing", Some(Error), explained_by: [DiskFull, DatabaseUnwritable], remedy: [
+        "Find the error in the log of the named process.",
+        "If its cause is not the database, save the log and restart the process.",
+    ];
+    /// The server failed to process the latest push to a repository.
+    PushesFailing = "pushes_failing", Some(Error),
+    explained_by: [
+        DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, RefLocked, CaptureFailing
+    ],
+    remedy: [
+        "Find the error in the server's log, then verify: surehook doctor",
+        "The alert resolves when a push to the repository succeeds.",
+    ];
+
+    // Disks and the database
+
+    /// A disk that surehook needs is almost full.
+    DiskLow = "disk_low", Some(Warning), explained_by: [DiskFull], remedy: [
+        "Free or add space before pushes start to fail.",
+    ];
+    /// A disk that surehook needs is full.
+    DiskFull = "disk_full", Some(Critical), explained_by: [], remedy: [
+        "Free or add space. Pushes fail until then, and accepted pushes are not lost.",
+    ];
+    /// The server's account cannot write files in the data directory.
+    FilesInaccessible = "files_inaccessible", Some(Critical), explained_by: [], remedy: [
+        "Run the command that the alert names, then verify: surehook doctor",
+    ];
+    /// The database responds, but does not accept writes.
+    DatabaseUnwritable = "database_unwritable", Some(Critical), explained_by: [DiskFull], remedy: [
+        "Check the database's disk and log, and that it is not a read-only replica.",
+        "Pushes are rejected and deliveries wait, but nothing is lost.",
+    ];
+    /// Other database roles can read or change surehook's tables or functions.
+    DatabasePrivileges = "database_privileges", Some(Warning), explained_by: [], remedy: [
+        "Show the statements that revoke the privileges: surehook doctor",
+    ];
+    /// Next week's partitions do not exist, so events cannot be recorded then.
+    PartitionsMissing = "partitions_missing", Some(Critical), explained_by: [DatabaseUnwritable], remedy: [
+        "A running server or worker creates them; its log shows why it cannot.",
+        "To create them by hand, run: SELECT outbox_ensure_partitions()",
+    ];
+    /// Expired events have not been removed for two days.
+    RetentionFailing = "retention_failing", Some(Warning), explained_by: [], remedy: [
+        "Check that a server or worker is running, and read its log.",
+        "A long transaction, such as a dump, also blocks the removal.",
+    ];
+
+    // Repositories
+
+    /// The `repositories/` directory, or a watched one, is missing or was replaced.
+    StorageUnavailable = "storage_unavailable", Some(Critical), explained_by: [], remedy: [
+        "Check that the volume is mounted. The next scan restores service.",
+        "Until then its repositories are not served or captured. Accepted pushes are not lost.",
+        "If it is lost for good, see: surehook storage forget --help",
+    ];
+    /// No server has served a data directory for two minutes, so its repositories send no webhooks.
+    StorageUnserved = "storage_unserved", Some(Error), explained_by: [StorageUnavailable, DatabaseUnwritable], remedy: [
+        "Start the server for that data directory: surehook serve",
+        "It then captures the ref updates that were made meanwhile.",
+        "If it is lost for good: surehook storage forget {name}",
+    ];
+    /// One repository is missing, unreadable or was replaced.
+    RepositoryUnavailable = "repository_unavailable", Some(Error), explained_by: [], remedy: [
+        "Show the cause: surehook repo show {name}",
+        "Repair the directory. Pushes are rejected until the next scan finds it intact.",
+        "If a hosted repository is lost for good: surehook repo restore {name}",
+    ];
+    /// Most of a repository's refs disappeared without a push, or its directory is a stale copy.
+    RepositoryHeld = "repository_held", Some(Error), explained_by: [], remedy: [
+        "Show the cause: surehook repo show {name}",
+        "Restore the refs or the current directory, or confirm the refs on disk: surehook repo confirm {name}",
+    ];
+    /// The creation, import or deletion of a repository has not finished for 10 minutes.
+    RepositoryUnfinished = "repository_unfinished", Some(Warning), explained_by: [], remedy: [
+        "Restart its server to finish it. If it was imported: surehook repo detach {name}",
+    ];
+    /// The ref updates of a repository cannot be captured.
+    CaptureFailing = "capture_failing", Some(Error),
+    explained_by: [DiskFull, DatabaseUnwritable, StorageUnavailable, RepositoryUnavailable],
+    remedy: [
+        "Find the error in the server's log. Every scan retries, and no update is lost.",
+    ];
+    /// The server crashed repeatedly while it captured a repository, so the repository is held.
+    CaptureSuspended = "capture_suspended", Some(Error), explained_by: [], remedy: [
+        "Find the cause of the crashes in the server's or the kernel's log. Usually it needs more memory.",
+        "Then resume the capture: surehook repo confirm {name}",
+        "Until then the server rejects pushes to the repository. No ref update is lost.",
+    ];
+    /// Some refs cannot be read.
+    RefsUnreadable = "refs_unreadable", Some(Warning), explained_by: [], remedy: [
+        "Restore the named file, or remove it to delete the ref.",
+        "Other refs are not affected.",
+    ];
+    /// The events of some refs cannot be recorded.
+    RefsSetAside = "refs_set_aside", Some(Warning), explained_by: [], remedy: [
+        "Find the cause in the server's error log. Every capture retries these refs; other refs are not affected.",
+        "If the repository is followed, rename or delete the refs upstream.",
+    ];
+    /// Refs appeared in a watched or newly found repository without evidence of a push, as in a migration, and their webhooks are held.
+    RefsHeld = "refs_held", Some(Warning), explained_by: [], remedy: [
+        "If they are old history: surehook repo confirm {name} --skip",
+        "To send each of them as created: surehook repo confirm {name}",
+        "Later pushes are not held.",
+    ];
+    /// A stale lock file makes pushes to a ref fail.
+    RefLocked = "ref_locked", Some(Warning), explained_by: [], remedy: [
+        "Delete the lock file if no git process is using the repository.",
+        "A running server does so in hosted repositories, but never in imported ones.",
+    ];
+    /// Refs of a hosted repository changed outside surehook.
+    Drift = "drift", Some(Warning), explained_by: [], remedy: [
+        "The updates were captured. Find out what writes to the repository directly: surehook event list --repo {name}",
+        "If the change was intended, no action is needed: the alert resolves on its own.",
+    ];
+    /// A repository in a watched directory sends no webhooks.
+    WatchSkipped = "watch_skipped", Some(Error), explained_by: [StorageUnavailable], remedy: [
+        "Fix the cause, or leave the repository out: surehook repo watch {name} --exclude GLOB",
+    ];
+
+    // Followed repositories
+
+    /// Polls of a followed repository have failed for `follow.alert_after_s`.
+    RemoteUnreachable = "remote_unreachable", Some(Error), explained_by: [], remedy: [
+        "Show the last error: surehook repo remotes {name}",
+        "Polling continues and catches up on its own. Retry now: surehook repo fetch {name}",
+    ];
+    /// Two consecutive polls failed because of the credentials, URL, address, host key or certificate.
+    RemoteRejected = "remote_rejected", Some(Error), explained_by: [], remedy: [
+        "Show the cause: surehook repo remotes {name}",
+        "Correct the URL or credentials, for example: surehook repo set-remote {name} --token-file FILE",
+    ];
+    /// In two consecutive polls, all or most refs were missing upstream.
+    RemoteRefsMissing = "remote_refs_missing", Some(Error), explained_by: [], remedy: [
+        "Check the upstream repository. If the refs return, the alert resolves without any deletion.",
+        "If they were deleted on purpose: surehook repo fetch {name} --prune",
+    ];
+    /// Followed repositories are not polled on time.
+    PollsOverdue = "polls_overdue", Some(Error), explained_by: [StorageUnavailable, StorageUnserved], remedy: [
+        "Check that the server is running; workers do not poll. If it is, raise follow.polls_max.",
+    ];
+    /// The latest inbound hooks of a followed repository were rejected, so its webhooks wait for a poll.
+    HooksRejected = "hooks_rejected", Some(Warning), explained_by: [], remedy: [
+        "Show the cause: surehook repo remotes {name}",
+        "Create a secret, and set it in the forge's webhook: surehook repo set-remote {name} --rotate-hook-secret",
+    ];
+
+    // Forge connections
+
+    /// Two consecutive listings of a forge connection failed because of the token, organization, address or certificate.
+    ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
+        "Show the cause: surehook forge show {name}",
+        "Renew the token: surehook forge set {name} --token-file FILE",
+    ];
+    /// The listings of a forge connection have failed for `follow.alert_after_s`, or are five minutes overdue.
+    ForgeUnreachable = "forge_unreachable", Some(Error),
+    explained_by: [DatabaseUnwritable, StorageUnavailable, StorageUnserved],
+    remedy: [
+        "Show the last error: surehook forge show {name}",
+        "If the listing is overdue, check that the server is running; workers do not list.",
+        "Polling continues and catches up on its own. Retry now: surehook forge sync {name}",
+    ];
+    /// A forge connection cannot follow, rename or fetch some of its repositories, or its token no longer sees them.
+    ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable], remedy: [
+        "List them with their causes: surehook forge show {name}",
+        "Fix each cause, or leave the repository out: surehook forge set {name} --exclude GLOB",
+        "If a repository that the token no longer sees was deleted: surehook repo confirm REPOSITORY",
+        "If all of those were: surehook forge sync {name} --prune",
+    ];
+    /// The latest inbound hooks of a forge connection were rejected, so pushes wait for a poll and other events are lost.
+    ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [
+        "Show the cause: surehook forge show {name}",
+        "Create a secret, and set it in the forge's webhook: surehook forge set {name} --rotate-hook-secret",
+    ];
+    /// Webhooks that GitHub sent while surehook was unavailable cannot be requested again, or still do not arrive.
+    RecoveryFailing = "recovery_failing", Some(Warning),
+    explained_by: [ForgeRejected, ForgeUnreachable, ForgeHooksRejected],
+    remedy: [
+        "Check that the organization has an active webhook with the hook URL: surehook forge show {name}",
+        "Give the token the scope admin:org_hook, or write access to the organization's webhooks.",
+        "Read the webhook's recent deliveries on GitHub, which keeps them for three days.",
+    ];
+    /// Webhooks of a forge may never have arrived: surehook was unavailable, or GitHub discarded them after three days.
+    HooksLost = "hooks_lost", Some(Error), explained_by: [], remedy: [
+        "On Gitea and GitLab, resend the failed deliveries of that period in the webhook's settings.",
+        "On GitHub, start the builds of its pull requests and releases by hand. Pushes are not affected.",
+        "The alert resolves after a day.",
+    ];
+
+    // Notices, which delay or lose no webhook
+
+    /// No endpoint receives alerts.
+    NoAlertEndpoint = "no_alert_endpoint", None, explained_by: [], remedy: [
+        "Add one: surehook endpoint add ops --alerts --url URL",
+    ];
+    /// An operator has paused an endpoint.
+    EndpointPaused = "endpoint_paused", None, explained_by: [], remedy: [
+        "See why: surehook endpoint show {name}",
+        "Resume it: surehook endpoint resume {name}",
+    ];
+    /// An endpoint matches no repository, and has received nothing.
+    EndpointUnused = "endpoint_unused", None, explained_by: [], remedy: [
+        "Check its scope: surehook endpoint show {name}",
+    ];
+    /// A repository lacks surehook's hook, so webhooks are late or lack the pusher.
+    HookMissing = "hook_missing", None, explained_by: [], remedy: [
+        "Show how to install it: surehook doctor",
+    ];
+    /// A repository has no reflogs, so consecutive pushes may be merged into one event.
+    ReflogsOff = "reflogs_off", None, explained_by: [], remedy: [
+        "Show how to turn them on: surehook doctor",
+    ];
+    /// A server or worker runs an earlier release.
+    ProcessOutdated = "process_outdated", None, explained_by: [], remedy: [
+        "Upgrade and restart it. Until then it ignores newer settings, and it cannot be restarted.",
+    ];
+    /// Stored secrets are not protected as well as they could be.
+    SecretsExposed = "secrets_exposed", None, explained_by: [], remedy: [
+        "See docs/guides/encryption.md.",
+    ];
+    /// A power failure can lose or corrupt committed data.
+    FsyncOff = "fsync_off", None, explained_by: [], remedy: [
+        "Set fsync = on in postgresql.conf.",
+    ];
+    /// The database server's certificate is not verified.
+    TlsUnverified = "tls_unverified", None, explained_by: [], remedy: [
+        "Set sslmode=verify-full, and sslrootcert to the CA's certificate file or to system.",
+    ];
+    /// A transaction has been open for five minutes.
+    LongTransaction = "long_transaction", None, explained_by: [], remedy: [
+        "It blocks vacuum. Find it by xact_start in pg_stat_activity.",
+    ];
+}

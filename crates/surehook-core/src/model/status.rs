@@ -1,0 +1,53 @@
+//! Commit statuses, as CI servers report them.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr};
+use utoipa::ToSchema;
+
+/// The state that a CI server reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum StatusState {
+    Pending,
+    Success,
+    Failure,
+    Error,
+}
+
+/// One report about a commit. Its text contains no control characters.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CommitStatus {
+    pub status_id: i64,
+    pub sha: String,
+    pub state: StatusState,
+    /// Names the build.
+    pub context: String,
+    pub description: Option<String>,
+    /// The page of the build, as reported. It can have any scheme.
+    pub target_url: Option<String>,
+    /// The name of the token that reported it.
+    pub creator: String,
+    pub created_at: Timestamp,
+}
+
+impl CommitStatus {
+    /// The target URL, if it is safe to link to.
+    pub fn link(&self) -> Option<&str> {
+        let is_web = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
+        self.target_url.as_deref().filter(|url| url.split_once("://").is_some_and(|(scheme, _)| is_web(scheme)))
+    }
+}
+
+/// Of the newest statuses of several contexts, the one that decides the result: a failure, else a pending one, else the newest.
+pub fn decisive<'a>(latest: impl IntoIterator<Item = &'a CommitStatus>) -> Option<&'a CommitStatus> {
+    latest.into_iter().max_by_key(|status| {
+        let weight = match status.state {
+            StatusState::Success => 0,
+            StatusState::Pending => 1,
+            StatusState::Failure | StatusState::Error => 2,
+        };
+        (weight, status.status_id)
+    })
+}

@@ -1,0 +1,12 @@
+//! Logs and metrics.
+
+pub mod builds;
+pub mod endpoints;
+mod family;
+pub mod logs;
+pub mod metrics;
+pub mod problems;
+pub mod remotes;
+pub mod storage;
+pub mod terminal;
+pub mod watches;

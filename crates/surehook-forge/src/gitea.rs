@@ -1,0 +1,60 @@
+//! The API of Gitea and Forgejo.
+
+use serde_json::Value;
+use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
+use surehook_core::model::status::StatusState;
+
+use super::api::Paging;
+use super::{Dialect, line, text, time};
+
+pub(super) struct Gitea;
+
+impl Dialect for Gitea {
+    fn paging(&self) -> Paging {
+        Paging { parameter: "limit", size: 50 }
+    }
+
+    fn organization_route(&self, org: &str) -> String {
+        format!("/orgs/{org}/repos")
+    }
+
+    fn user_routes(&self, user: &str) -> Vec<String> {
+        vec![format!("/users/{user}/repos")]
+    }
+
+    fn repository_route(&self, id: i64) -> String {
+        format!("/repositories/{id}")
+    }
+
+    /// By index, because the default order has ties.
+    fn statuses_route(&self, _id: i64, full_name: &str, sha: &str) -> String {
+        format!("/repos/{full_name}/commits/{sha}/statuses?sort=highestindex")
+    }
+
+    fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {
+        let is_migration = text(&fields["original_url"]).is_some();
+        Some(ForgeRepository {
+            is_copy: fields["fork"] == true || fields["mirror"] == true || is_migration,
+            // The API has no state for a migration, but the repository is empty until its refs are copied.
+            is_importing: is_migration && fields["empty"] == true,
+            ..super::repository(url, fields, ["full_name", "clone_url", "html_url", "ssh_url"])?
+        })
+    }
+
+    fn status(&self, fields: &Value) -> Option<ForgeStatus> {
+        let state = match fields["status"].as_str()? {
+            "skipped" => StatusState::Success,
+            "warning" => StatusState::Failure,
+            state => state.parse().ok()?,
+        };
+        Some(ForgeStatus {
+            id: fields["id"].as_i64().unwrap_or_default(),
+            state,
+            context: text(&fields["context"]).unwrap_or_else(|| "default".into()),
+            description: text(&fields["description"]),
+            target_url: line(&fields["target_url"]),
+            creator: text(&fields["creator"]["login"]),
+            reported_at: time(&fields["created_at"])?,
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! GitHub's REST API, with the parts that only GitHub has: check runs, and the deliveries of a hook.
+
+use serde::Deserialize as _;
+use serde_json::Value;
+use surehook_core::model::forge::{
+    DeliveryPage, ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
+};
+use surehook_core::model::status::StatusState;
+
+use super::api::{Paging, escaped};
+use super::{Client, Dialect, line, text, time};
+
+const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
+
+pub(super) struct Github;
+
+impl Dialect for Github {
+    fn paging(&self) -> Paging {
+        PAGING
+    }
+
+    /// Oldest first, so that a new repository changes only the last page.
+    fn organization_route(&self, org: &str) -> String {
+        format!("/orgs/{org}/repos?type=all&sort=created&direction=asc")
+    }
+
+    /// The first route lists only public repositories, even for their owner.
+    fn user_routes(&self, user: &str) -> Vec<String> {
+        vec![
+            format!("/users/{user}/repos?type=owner&sort=created&direction=asc"),
+            "/user/repos?visibility=private&affiliation=owner,collaborator&sort=created&direction=asc".into(),
+        ]
+    }
+
+    /// GitHub's description omits this route, but it is where GitHub redirects the requests for a renamed repository.
+    fn repository_route(&self, id: i64) -> String {
+        format!("/repositories/{id}")
+    }
+
+    fn statuses_route(&self, _id: i64, full_name: &str, sha: &str) -> String {
+        format!("/repos/{full_name}/commits/{sha}/statuses")
+    }
+
+    fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {
+        let repository = super::repository(url, fields, ["full_name", "clone_url", "html_url", "ssh_url"])?;
+        Some(ForgeRepository {
+            is_copy: fields["fork"] == true || text(&fields["mirror_url"]).is_some(),
+            may_be_import: true,
+            ..repository
+        })
+    }
+
+    fn status(&self, fields: &Value) -> Option<ForgeStatus> {
+        Some(ForgeStatus {
+            id: fields["id"].as_i64().unwrap_or_default(),
+            state: fields["state"].as_str()?.parse().ok()?,
+            context: text(&fields["context"]).unwrap_or_else(|| "default".into()),
+            description: text(&fields["description"]),
+            target_url: line(&fields["target_url"]),
+            creator: text(&fields["creator"]["login"]),
+            reported_at: time(&fields["created_at"])?,
+        })
+    }
+}
+
+impl Client {
+    /// The latest check runs of a commit, as statuses whose context is the name of the run. Other forges have none.
+    pub async fn check_runs(&self, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
+        if self.settings.kind != ForgeKind::Github {
+            return Ok(Vec::new());
+        }
+        let route = format!("/repos/{full_name}/commits/{sha}/check-runs");
+        self.api.list(&route, PAGING, Some("check_runs"), |fields| Some(check_run(fields, self.clock()))).await
+    }
+
+    /// The organization's webhook whose URL contains `marker`, preferring an active one. GitHub only.
+    ///
+    /// The error is [`ForgeError::NotFound`] for a user, and that or [`ForgeError::Rejected`] if the token cannot manage
+    /// hooks.
+    pub async fn find_hook(&self, marker: &str) -> Result<Option<Hook>, ForgeError> {
+        let parse = |fields: &Value| {
+            let (id, url) = (fields["id"].as_i64()?, text(&fields["config"]["url"]).unwrap_or_default());
+            Some(Some(Hook { id, url, is_active: fields["active"] != false, created_at: time(&fields["created_at"]) }))
+        };
+        let hooks = self.api.list(&format!("/orgs/{}/hooks", self.settings.org), PAGING, None, parse).await?;
+        Ok(hooks.into_iter().filter(|hook| hook.url.contains(marker)).max_by_key(|hook| (hook.is_active, hook.id)))
+    }
+
+    /// Up to 100 deliveries of a hook: the newest, or those at the cursor of an earlier page. GitHub only.
+    pub async fn deliveries(&self, hook_id: i64, cursor: Option<&str>) -> Result<DeliveryPage, ForgeError> {
+        let cursor = cursor.map(|cursor| format!("&cursor={}", escaped(cursor))).unwrap_or_default();
+        let route = format!("/orgs/{}/hooks/{hook_id}/deliveries?per_page={}{cursor}", self.settings.org, PAGING.size);
+        let page = self.api.get(&route, |body| Vec::<HookDelivery>::deserialize(body).ok()).await?;
+        let cursor_in = |query: String| {
+            let cursor = url::form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "cursor");
+            let missing = || ForgeError::Unreachable("the link to the next page of deliveries has no cursor".into());
+            cursor.map(|(_, cursor)| cursor.into_owned()).ok_or_else(missing)
+        };
+        Ok(DeliveryPage { deliveries: page.body, next: page.next_query.map(cursor_in).transpose()? })
+    }
+
+    /// Requests a delivery again. GitHub sends it later, with the same `guid`. GitHub only.
+    pub async fn redeliver(&self, hook_id: i64, delivery_id: i64) -> Result<(), ForgeError> {
+        self.api.post(&format!("/orgs/{}/hooks/{hook_id}/deliveries/{delivery_id}/attempts", self.settings.org)).await
+    }
+}
+
+/// A run that is still queued may have no time of its own, and then gets `now`.
+fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus> {
+    let state = match fields["conclusion"].as_str() {
+        None => StatusState::Pending,
+        Some("success" | "neutral" | "skipped") => StatusState::Success,
+        Some("failure" | "action_required") => StatusState::Failure,
+        Some(_) => StatusState::Error,
+    };
+    Some(ForgeStatus {
+        id: fields["id"].as_i64().unwrap_or_default(),
+        state,
+        context: text(&fields["name"])?,
+        description: text(&fields["output"]["title"]).or_else(|| text(&fields["conclusion"])),
+        target_url: line(&fields["details_url"]).or_else(|| line(&fields["html_url"])),
+        creator: text(&fields["app"]["slug"]),
+        reported_at: time(&fields["completed_at"]).or(time(&fields["started_at"])).or(now)?,
+    })
+}

@@ -1,0 +1,86 @@
+//! GitLab's REST API.
+
+use serde_json::Value;
+use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
+use surehook_core::model::status::StatusState;
+
+use super::api::{Paging, escaped};
+use super::{Dialect, line, text, time};
+
+pub(super) struct Gitlab;
+
+impl Dialect for Gitlab {
+    fn paging(&self) -> Paging {
+        Paging { parameter: "per_page", size: 100 }
+    }
+
+    /// By default, GitLab adds the projects that other groups share with this one.
+    fn organization_route(&self, org: &str) -> String {
+        format!("/groups/{}/projects?include_subgroups=true&with_shared=false&order_by=id&sort=asc", escaped(org))
+    }
+
+    fn user_routes(&self, user: &str) -> Vec<String> {
+        vec![format!("/users/{}/projects?order_by=id&sort=asc", escaped(user))]
+    }
+
+    fn repository_route(&self, id: i64) -> String {
+        format!("/projects/{id}")
+    }
+
+    fn statuses_route(&self, id: i64, _full_name: &str, sha: &str) -> String {
+        format!("/projects/{id}/repository/commits/{sha}/statuses")
+    }
+
+    fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {
+        let import = fields["import_status"].as_str().unwrap_or("none");
+        Some(ForgeRepository {
+            is_copy: fields["forked_from_project"].is_object() || fields["mirror"] == true || import != "none",
+            parent: line(&fields["forked_from_project"]["path_with_namespace"]),
+            // A pull mirror passes through these states at each update.
+            is_importing: matches!(import, "scheduled" | "started")
+                && (fields["mirror"] != true || fields["empty_repo"] == true),
+            ..super::repository(url, fields, ["path_with_namespace", "http_url_to_repo", "web_url", "ssh_url_to_repo"])?
+        })
+    }
+
+    /// GitLab changes a status in place. The jobs of its own pipelines are statuses too.
+    fn status(&self, fields: &Value) -> Option<ForgeStatus> {
+        let state = match fields["status"].as_str()? {
+            // A job that is only created may never run.
+            "created" | "manual" | "skipped" => return None,
+            "success" => StatusState::Success,
+            "failed" => StatusState::Failure,
+            "canceled" => StatusState::Error,
+            _ => StatusState::Pending,
+        };
+        Some(ForgeStatus {
+            id: fields["id"].as_i64().unwrap_or_default(),
+            state,
+            context: text(&fields["name"]).unwrap_or_else(|| "default".into()),
+            description: text(&fields["description"]),
+            target_url: line(&fields["target_url"]),
+            creator: text(&fields["author"]["username"]),
+            reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,
+        })
+    }
+
+    fn has_repository(&self, fields: &Value) -> bool {
+        // GitLab renames a deleted project, and keeps listing it until it is erased.
+        let is_deleted =
+            ["marked_for_deletion_on", "marked_for_deletion_at"].iter().any(|name| fields[*name].is_string());
+        fields["repository_access_level"] != "disabled" && !is_deleted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_project_that_awaits_deletion_is_absent() {
+        assert!(Gitlab.has_repository(&json!({ "marked_for_deletion_on": null })));
+        assert!(!Gitlab.has_repository(&json!({ "marked_for_deletion_on": "2026-01-31" })));
+    }
+}

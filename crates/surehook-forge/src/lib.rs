@@ -1,0 +1,191 @@
+//! Reads the APIs of GitHub, Gitea and GitLab.
+//!
+//! [`Client`] has the operations, `api` makes the requests, and each forge's routes and fields are one [`Dialect`].
+//!
+//! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
+
+mod api;
+mod gitea;
+mod github;
+mod gitlab;
+mod rate_limit;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, LazyLock};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::Value;
+use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl};
+use uuid::Uuid;
+
+use self::api::{Api, Paging};
+
+/// The client of each connection that this process has used.
+static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);
+
+/// The routes and fields of one kind of forge. Routes are relative to the base of the API.
+trait Dialect: Sync {
+    fn paging(&self) -> Paging;
+    fn organization_route(&self, org: &str) -> String;
+    /// Together they list a user's repositories, and possibly those of other owners.
+    fn user_routes(&self, user: &str) -> Vec<String>;
+    fn repository_route(&self, id: i64) -> String;
+    fn statuses_route(&self, id: i64, full_name: &str, sha: &str) -> String;
+    /// `None` if a required field is missing or invalid.
+    fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
+    /// `None` if it is not a report of a build.
+    fn status(&self, fields: &Value) -> Option<ForgeStatus>;
+
+    /// Whether Git can fetch it.
+    fn has_repository(&self, _fields: &Value) -> bool {
+        true
+    }
+}
+
+/// The API of one connection. Clones share their connections, cached responses and rate limit.
+#[derive(Clone)]
+pub struct Client {
+    api: Arc<Api>,
+    settings: Arc<ForgeSettings>,
+}
+
+impl Client {
+    /// A client that shares nothing, for settings that are not stored yet. It makes no request.
+    pub fn new(settings: &ForgeSettings, token: &SecretString) -> Self {
+        Self { api: Arc::new(Api::new(settings, token)), settings: Arc::new(settings.clone()) }
+    }
+
+    /// The client of a stored connection. It is replaced when the address or the token changes.
+    pub fn shared(connection_id: Uuid, settings: &ForgeSettings, token: &SecretString) -> Self {
+        let access = |of: &ForgeSettings| (of.url.api(of.kind), of.allow_private, of.ca_certificates.clone());
+        let mut clients = SHARED.lock();
+        let current = clients.get(&connection_id).filter(|client| {
+            access(&client.settings) == access(settings) && client.api.token.expose_secret() == token.expose_secret()
+        });
+        let client = match current {
+            Some(current) => Self { api: Arc::clone(&current.api), settings: Arc::new(settings.clone()) },
+            None => Self::new(settings, token),
+        };
+        clients.insert(connection_id, client.clone());
+        client
+    }
+
+    /// Drops the shared clients of all other connections.
+    pub fn retain(connection_ids: &[Uuid]) {
+        SHARED.lock().retain(|id, _| connection_ids.contains(id));
+    }
+
+    /// The present by the forge's clock, from its last response. It is up to a second behind.
+    pub fn clock(&self) -> Option<Timestamp> {
+        self.api.clock()
+    }
+
+    /// Every page of the owner's repositories, including those of subgroups, by id. One failed page fails the listing.
+    ///
+    /// A deletion during the listing shifts the pages, and can hide another repository. Confirm an absence with
+    /// [`Self::repository`].
+    pub async fn repositories(&self) -> Result<Vec<ForgeRepository>, ForgeError> {
+        let (dialect, org) = (self.dialect(), &self.settings.org);
+        let listed = match self.list(&[dialect.organization_route(org)]).await {
+            Err(ForgeError::NotFound(_)) if !org.contains('/') => match self.list(&dialect.user_routes(org)).await {
+                // A token for an organization need not read users, so the name is the likelier cause.
+                Err(ForgeError::Rejected(cause)) => Err(ForgeError::NotFound(format!("as a user: {cause}"))),
+                listed => listed,
+            },
+            listed => listed,
+        };
+        let mut listed = listed.map_err(|error| match error {
+            ForgeError::NotFound(cause) => ForgeError::NotFound(format!(
+                "the token can see no organization, group or user named {org} at {} ({cause})",
+                self.settings.url.api(self.settings.kind)
+            )),
+            error => error,
+        })?;
+        listed.retain(|repository| repository.name_in(org).is_some());
+        Ok(listed)
+    }
+
+    /// The repository with this id, whoever owns it now. `None` if it is deleted, or hidden from the token.
+    pub async fn repository(&self, id: i64) -> Result<Option<ForgeRepository>, ForgeError> {
+        match self.look_up(id).await {
+            Err(ForgeError::NotFound(_)) => Ok(None),
+            found => found,
+        }
+    }
+
+    /// Like [`Self::repository`], but `None` only if the forge states that it takes no more pushes. A bare 404, which
+    /// a token without access also gets, is [`ForgeError::NotFound`].
+    pub async fn look_up(&self, id: i64) -> Result<Option<ForgeRepository>, ForgeError> {
+        Ok(self.api.get(&self.dialect().repository_route(id), |fields| self.parse_repository(fields)).await?.body)
+    }
+
+    /// The statuses of a commit, in no particular order.
+    pub async fn statuses(&self, id: i64, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
+        let dialect = self.dialect();
+        let route = dialect.statuses_route(id, full_name, sha);
+        self.api.list(&route, dialect.paging(), None, |fields| Some(dialect.status(fields))).await
+    }
+
+    async fn list(&self, routes: &[String]) -> Result<Vec<ForgeRepository>, ForgeError> {
+        let mut found = BTreeMap::new();
+        for route in routes {
+            let listed = self.api.list(route, self.dialect().paging(), None, |fields| self.parse_repository(fields));
+            found.extend(listed.await?.into_iter().map(|repository| (repository.id, repository)));
+        }
+        Ok(found.into_values().collect())
+    }
+
+    /// `None` if it is invalid, and `Some(None)` for a project without a repository.
+    fn parse_repository(&self, fields: &Value) -> Option<Option<ForgeRepository>> {
+        let repository = self.dialect().repository(&self.settings.url, fields)?;
+        Some(self.dialect().has_repository(fields).then_some(repository))
+    }
+
+    fn dialect(&self) -> &'static dyn Dialect {
+        match self.settings.kind {
+            ForgeKind::Github => &github::Github,
+            ForgeKind::Gitea => &gitea::Gitea,
+            ForgeKind::Gitlab => &gitlab::Gitlab,
+        }
+    }
+}
+
+/// A repository that is not a copy, from the fields with these names: full name, clone URL, web URL and SSH URL.
+fn repository(url: &ForgeUrl, fields: &Value, names: [&str; 4]) -> Option<ForgeRepository> {
+    let [full_name, clone_url, web_url, ssh_url] = names.map(|name| line(&fields[name]));
+    let full_name = full_name?;
+    let web_url = web_url.filter(|url| url.starts_with("https://") || url.starts_with("http://"));
+    Some(ForgeRepository {
+        id: fields["id"].as_i64().filter(|id| *id > 0)?,
+        clone_url: url.clone_url(&full_name, clone_url.as_deref())?,
+        web_url: web_url.unwrap_or_else(|| format!("{}/{full_name}", url.as_str())),
+        ssh_url,
+        default_branch: line(&fields["default_branch"]),
+        created_at: time(&fields["created_at"]),
+        is_copy: false,
+        may_be_import: false,
+        parent: line(&fields["parent"]["full_name"]),
+        is_importing: false,
+        full_name,
+    })
+}
+
+/// A string that is not empty.
+fn text(value: &Value) -> Option<String> {
+    value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+}
+
+/// A name or URL that can be stored and printed.
+fn line(value: &Value) -> Option<String> {
+    const BYTES_MAX: usize = 2048;
+    text(value).filter(|text| text.len() <= BYTES_MAX && !text.contains(char::is_control))
+}
+
+fn time(value: &Value) -> Option<Timestamp> {
+    value.as_str()?.parse().ok()
+}

@@ -1,0 +1,247 @@
+//! The conformance suite: every dialect against its mock. GitHub's own parts are at the end.
+
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
+use surehook_core::model::status::StatusState;
+use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+use surehook_testkit::{DEADLINE, eventually};
+
+use super::Client;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const SHA: &str = "0123456789012345678901234567890123456789";
+
+fn settings(forge: &MockForge, dialect: Dialect, org: &str) -> ForgeSettings {
+    ForgeSettings {
+        kind: dialect.name().parse().unwrap(),
+        url: ForgeUrl::parse(&forge.url()).unwrap(),
+        org: org.into(),
+        interval_s: 60,
+        excludes: Vec::new(),
+        allow_private: true,
+        ca_certificates: None,
+        paused: false,
+    }
+}
+
+fn client_of(forge: &MockForge, dialect: Dialect, org: &str) -> Client {
+    Client::new(&settings(forge, dialect, org), &TOKEN.into())
+}
+
+async fn start(dialect: Dialect, names: &[&str]) -> (MockForge, Client) {
+    let forge = MockForge::start(dialect).await;
+    for name in names {
+        forge.create(name);
+    }
+    let client = client_of(&forge, dialect, "acme");
+    (forge, client)
+}
+
+async fn names(client: &Client) -> String {
+    Vec::from_iter(client.repositories().await.unwrap().into_iter().map(|found| found.full_name)).join(" ")
+}
+
+fn response(code: u16, headers: &[(&str, &str)], body: &str) -> MockResponse {
+    let headers = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    MockResponse::Status { code, headers, body: body.into() }
+}
+
+#[tokio::test]
+async fn organizations_and_users_are_listed_with_their_private_repositories() {
+    for dialect in Dialect::ALL {
+        let all = ["acme/a", "acme/b", "acme/c", "acme/sub/d", "acme2/e", "ada/private", "ada/public", "bob/public"];
+        let (forge, _) = start(dialect, &all).await;
+        forge.set_page_size_max(2);
+        for name in ["ada/public", "bob/public"] {
+            forge.update(name, |repository| repository.is_private = false);
+        }
+        let listed = async |org: &str| names(&client_of(&forge, dialect, org)).await;
+        if dialect == Dialect::Gitlab {
+            assert_eq!(listed("ACME").await, "acme/a acme/b acme/c acme/sub/d");
+            assert_eq!(listed("acme/sub").await, "acme/sub/d");
+        } else {
+            assert_eq!(listed("ACME").await, "acme/a acme/b acme/c");
+        }
+        assert_eq!(listed("ada").await, "ada/private ada/public");
+        assert_eq!(listed("bob").await, "bob/public");
+        let unknown = client_of(&forge, dialect, "nobody").repositories().await;
+        assert!(matches!(&unknown, Err(ForgeError::NotFound(text)) if text.contains("named nobody")), "{unknown:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_repository_keeps_its_id_and_shows_where_it_came_from() {
+    for dialect in Dialect::ALL {
+        let (forge, client) = start(dialect, &["other/source", "acme/import"]).await;
+        let id = forge.create("acme/app");
+        forge.fork("other/source", "acme/fork");
+        forge.update("acme/import", |import| (import.is_import, import.is_importing) = (true, true));
+        let [import, app, fork] = <[_; 3]>::try_from(client.repositories().await.unwrap()).unwrap();
+        assert_eq!((app.id, app.default_branch.as_deref(), app.created_at.is_some()), (id, Some("main"), true));
+        assert_eq!(app.clone_url.as_str(), format!("{}.git", app.web_url));
+        assert_eq!(app.ssh_url.as_deref(), Some("git@forge.example.com:acme/app.git"));
+        assert_eq!((app.is_copy, fork.is_copy, import.is_copy), (false, true, true));
+        assert_eq!((fork.is_importing, import.is_importing), (false, dialect != Dialect::Github));
+        assert_eq!(client.repository(fork.id).await.unwrap().unwrap().parent.as_deref(), Some("other/source"));
+
+        forge.update("acme/app", |repository| repository.is_listed = false);
+        assert_eq!(client.repository(id).await, Ok(Some(app)));
+        forge.rename("acme/app", "acme2/app");
+        assert_eq!(client.repository(id).await.unwrap().unwrap().name_in("acme"), None);
+        forge.delete("acme2/app");
+        assert_eq!(client.repository(id).await, Ok(None));
+        forge.fail(Fault::Unavailable);
+        assert!(client.repository(id).await.is_err(), "an outage is not a deletion");
+    }
+}
+
+#[tokio::test]
+async fn an_unchanged_listing_is_free_and_still_notices_a_new_page() {
+    for dialect in Dialect::ALL {
+        let (forge, client) = start(dialect, &[]).await;
+        for number in 0..100 {
+            forge.create(&format!("acme/{number}"));
+        }
+        let (first, charged) = (names(&client).await, forge.counts().charged);
+        assert_eq!(names(&client).await, first);
+        assert_eq!(forge.counts().charged == charged, dialect != Dialect::Gitea, "only Gitea sends no ETags");
+        forge.create("acme/new");
+        assert_eq!(names(&client).await, format!("{first} acme/new"));
+    }
+}
+
+#[tokio::test]
+async fn one_bad_page_fails_the_listing() {
+    for dialect in Dialect::ALL {
+        let (forge, client) = start(dialect, &["acme/a", "acme/b", "acme/c"]).await;
+        forge.set_page_size_max(1);
+        assert_eq!(names(&client).await, "acme/a acme/b acme/c");
+        for (bad, cause) in [
+            (MockResponse::status(502), "HTTP 502"),
+            (MockResponse::status(404), "HTTP 404"),
+            (response(200, &[], "<html>Sign in</html>"), "expected JSON"),
+            (response(200, &[], r#"[{"id": 7}]"#), "expected JSON"),
+            (MockResponse::HalfBody { code: 200 }, "body"),
+            (MockResponse::Endless, "larger than 16777216 bytes"),
+        ] {
+            forge.fail(Fault::Route("&page=2", bad));
+            let listed = client.repositories().await;
+            assert!(matches!(&listed, Err(ForgeError::Unreachable(text)) if text.contains(cause)), "{listed:?}");
+        }
+    }
+    let (forge, client) = start(Dialect::Github, &[]).await;
+    forge.fail(Fault::Route("/repos", response(200, &[("Link", r#"<?page=2>; rel="next""#)], "[]")));
+    assert!(client.repositories().await.unwrap_err().to_string().contains("more than 500 pages"));
+}
+
+#[tokio::test]
+async fn no_user_of_a_connection_sends_a_request_while_it_is_rate_limited() {
+    for dialect in Dialect::ALL {
+        let (forge, _) = start(dialect, &["acme/a"]).await;
+        // The reset time is by the forge's clock.
+        forge.set_clock_offset(SignedDuration::from_hours(-5));
+        let assert_waits = async |refused: usize| {
+            let id = uuid::Uuid::new_v4();
+            let shared = || Client::shared(id, &settings(&forge, dialect, "acme"), &TOKEN.into());
+            let before = forge.counts();
+            let _ = shared().repositories().await;
+            let second = shared().repository(1).await;
+            assert!(matches!(second, Err(ForgeError::RateLimited(wait)) if wait > HOUR / 2), "{second:?}");
+            assert_eq!((forge.counts().api - before.api, forge.counts().refused - before.refused), (1, refused));
+        };
+        forge.set_allowance(1, HOUR);
+        assert_waits(0).await;
+        assert_waits(1).await;
+        forge.set_allowance(100, HOUR);
+        forge.throttle(HOUR);
+        assert_waits(1).await;
+    }
+    let (forge, client) = start(Dialect::Github, &[]).await;
+    forge.fail(Fault::Route("/repos", response(429, &[("Retry-After", "1")], "")));
+    assert!(matches!(client.repositories().await, Err(ForgeError::RateLimited(_))));
+    forge.recover();
+    eventually(DEADLINE, async || client.repositories().await.ok()).await;
+    forge
+        .fail(Fault::Route("/repos", response(403, &[], r#"{"message": "You have exceeded a secondary rate limit"}"#)));
+    assert!(matches!(client.repositories().await, Err(ForgeError::RateLimited(_))));
+}
+
+#[tokio::test]
+async fn the_token_reaches_only_the_configured_address() {
+    let other = Receiver::accepting().await;
+    for dialect in Dialect::ALL {
+        let (forge, client) = start(dialect, &["acme/a"]).await;
+        let strict = ForgeSettings { allow_private: false, ..settings(&forge, dialect, "acme") };
+        let refused = Client::new(&strict, &TOKEN.into()).repositories().await;
+        assert!(matches!(&refused, Err(ForgeError::Rejected(text)) if text.contains("--allow-private")), "{refused:?}");
+        assert_eq!(forge.counts().api, 0);
+
+        forge.update("acme/a", |repository| repository.clone_url = Some(other.url("/acme/a.git")));
+        assert_eq!(client.repositories().await.unwrap()[0].clone_url.as_str(), format!("{}/acme/a.git", forge.url()));
+        let link = format!("<{}>; rel=\"next\"", other.url("/repos?page=2"));
+        forge.fail(Fault::Route("&page=1", response(200, &[("Link", link.as_str())], "[]")));
+        assert_eq!(names(&client).await, "");
+        let echo = response(403, &[], &format!(r#"{{"message": "{TOKEN} is not allowed"}}"#));
+        for rejection in [MockResponse::RedirectTo(other.url("/")), echo] {
+            forge.fail(Fault::Route("/api/", rejection));
+            let listed = client.repositories().await;
+            assert!(matches!(&listed, Err(ForgeError::Rejected(text)) if !text.contains(TOKEN)), "{listed:?}");
+        }
+        forge.recover();
+        forge.set_token("renewed");
+        assert!(matches!(client.repositories().await, Err(ForgeError::Rejected(_))));
+    }
+    assert_eq!(other.connections(), 0);
+}
+
+#[tokio::test]
+async fn statuses_and_check_runs_have_the_four_states() {
+    use StatusState::{Error, Failure, Pending, Success};
+    for dialect in Dialect::ALL {
+        let (forge, client) = start(dialect, &[]).await;
+        let id = forge.create("acme/app");
+        forge.set_page_size_max(3);
+        for (state, conclusion) in [
+            ("pending", None),
+            ("success", Some("neutral")),
+            ("failure", Some("failure")),
+            ("error", Some("timed_out")),
+        ] {
+            forge.add_status("acme/app", SHA, state, state);
+            forge.set_check_run("acme/app", SHA, state, conclusion);
+        }
+        let statuses = client.statuses(id, "acme/app", SHA).await.unwrap();
+        let runs = client.check_runs("acme/app", SHA).await.unwrap();
+        assert_eq!(runs.is_empty(), dialect != Dialect::Github);
+        for found in [statuses].into_iter().chain((!runs.is_empty()).then_some(runs)) {
+            assert_eq!(Vec::from_iter(found.iter().map(|status| status.state)), [Error, Failure, Success, Pending]);
+            assert!(
+                found.iter().all(|status| status.context == status.state.to_string() && status.target_url.is_some())
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn github_lists_and_repeats_the_deliveries_of_a_hook() {
+    let ((forge, client), receiver) = (start(Dialect::Github, &[]).await, Receiver::accepting().await);
+    forge.set_hook(&receiver.url("/-/hooks/ours"), "secret");
+    forge.set_page_size_max(2);
+    for body in ["1", "2", "3"] {
+        forge.send_hook("issues", body).await;
+    }
+    assert_eq!(client.find_hook("/-/hooks/theirs").await, Ok(None));
+    let hook = client.find_hook("/-/hooks/ours").await.unwrap().unwrap();
+    let newest = client.deliveries(hook.id, None).await.unwrap();
+    let oldest = client.deliveries(hook.id, newest.next.as_deref()).await.unwrap();
+    assert_eq!((newest.deliveries.len(), oldest.deliveries.len(), oldest.next.is_none()), (2, 1, true));
+    client.redeliver(hook.id, oldest.deliveries[0].id).await.unwrap();
+    let repeated = receiver.wait_for(4).await.remove(3);
+    assert_eq!(
+        (repeated.text(), repeated.header("x-github-delivery")),
+        ("1", Some(oldest.deliveries[0].guid.as_str()))
+    );
+}

@@ -1,0 +1,354 @@
+//! Checks whether an existing repository can be imported, and makes the few changes that an import needs.
+//!
+//! It adds a reflog setting, an id and hooks, all as the repository's owner. Existing settings and
+//! hooks are never replaced, so [`ImportedRepository::release`] restores the original state.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use surehook_core::files::if_exists;
+use uuid::Uuid;
+
+use super::backend::ObjectFormat;
+use super::command::{Git, GitError};
+use super::hooks::{self, IMPORT_MARK, POST_RECEIVE};
+use super::hosted::ID_KEY;
+use super::network_disk;
+use super::scope::{RefScope, SCOPE_KEY};
+use crate::owner::{Owner, Relation};
+
+const LOG_KEY: &str = "core.logAllRefUpdates";
+const LOG_ALWAYS: &str = "always";
+/// Set if the import added the reflog setting.
+const LOG_ADDED_KEY: &str = "surehook.addedLogAllRefUpdates";
+/// Set if the import created the hooks directory.
+const HOOKS_ADDED_KEY: &str = "surehook.addedHooksFolder";
+/// Set if a watch enabled the reflogs of branches.
+const BRANCH_LOGS_ADDED_KEY: &str = "surehook.addedBranchReflogs";
+/// The storage that watches the repository. It identifies the installation after its database is restored.
+pub const WATCHED_BY_KEY: &str = "surehook.watchedBy";
+
+/// Why a repository cannot be imported or detached.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportedError {
+    /// The path is not a bare repository.
+    #[error("{path} is not a bare repository: {reason}")]
+    NotBare {
+        /// The path.
+        path: PathBuf,
+        /// The check that failed.
+        reason: String,
+    },
+    /// Its ref format has no reflog files.
+    #[error("{0} uses the `reftable` ref format, which is not supported; run git refs migrate --ref-format=files")]
+    RefStorage(PathBuf),
+    /// It is on a network file system.
+    #[error("{path} is on a network file system ({kind}), where changes by other machines can go undetected")]
+    NetworkDisk {
+        /// The path.
+        path: PathBuf,
+        /// The file system type.
+        kind: &'static str,
+    },
+    /// It belongs to another account, and we are not root.
+    #[error("{path} belongs to {}, and surehook writes there only as that account", .owner.name())]
+    NotOwner {
+        /// The path.
+        path: PathBuf,
+        /// Its owner.
+        owner: Owner,
+    },
+    /// git failed.
+    #[error(transparent)]
+    Git(#[from] GitError),
+    /// The file system failed.
+    #[error("{action} {path}")]
+    Io {
+        /// The operation.
+        action: &'static str,
+        /// The path.
+        path: PathBuf,
+        /// Why it failed.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// The outcome of installing the hook.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hook {
+    /// The hook is installed.
+    Installed,
+    /// The hook is installed, but has no effect because the owner cannot execute surehook.
+    Mute {
+        /// The program.
+        program: PathBuf,
+    },
+    /// Another hook exists. The operator must add a line to it.
+    Line {
+        /// The hook.
+        hook: PathBuf,
+        /// The shell command to add.
+        line: String,
+    },
+}
+
+/// The command with which the hook notifies the server.
+#[derive(Clone, Debug)]
+pub struct NotifyCommand {
+    /// This program, by an absolute path.
+    pub program: PathBuf,
+    /// The server's hook socket.
+    pub socket: PathBuf,
+}
+
+/// An existing bare repository that can be imported.
+#[derive(Clone, Debug)]
+pub struct ImportedRepository {
+    /// Its canonical path.
+    pub path: PathBuf,
+    /// Its owner.
+    pub owner: Owner,
+    /// The hash of its object ids.
+    pub object_format: ObjectFormat,
+    /// The id from an earlier import, if any.
+    pub id: Option<Uuid>,
+    git: Git,
+}
+
+impl ImportedRepository {
+    /// Checks that the repository at `path` can be imported. Writes nothing.
+    pub async fn inspect(git: &Git, path: &Path) -> Result<Self, ImportedError> {
+        let path = std::fs::canonicalize(path).map_err(failed("accessing", path))?;
+        check_layout(&path)?;
+        if let Some(kind) = network_disk::kind_of(&path).map_err(failed("checking the file system of", &path))? {
+            return Err(ImportedError::NetworkDisk { path, kind });
+        }
+        let owner = Owner::of(&path).map_err(failed("accessing", &path))?;
+        if owner.relation() == Relation::Stranger {
+            return Err(ImportedError::NotOwner { path, owner });
+        }
+        let git = git.acting_as(owner);
+        let storage = git.config_value(&path, "extensions.refStorage").await?;
+        if storage.is_some_and(|storage| !storage.eq_ignore_ascii_case("files")) || path.join("reftable").is_dir() {
+            return Err(ImportedError::RefStorage(path));
+        }
+        let id = git.config_value(&path, ID_KEY).await?.and_then(|id| Uuid::parse_str(&id).ok());
+        let opened = open(&path)?;
+        if !opened.is_bare() {
+            return Err(ImportedError::NotBare { path, reason: "it has a work tree".into() });
+        }
+        let object_format = match opened.object_hash() {
+            gix::hash::Kind::Sha256 => ObjectFormat::Sha256,
+            _ => ObjectFormat::Sha1,
+        };
+        Ok(Self { path, owner, object_format, id, git })
+    }
+
+    /// Refers to a registered repository without validating its content.
+    pub fn known(git: &Git, path: PathBuf, object_format: ObjectFormat) -> Result<Self, ImportedError> {
+        let owner = Owner::of(&path).map_err(failed("accessing", &path))?;
+        if owner.relation() == Relation::Stranger {
+            return Err(ImportedError::NotOwner { path, owner });
+        }
+        Ok(Self { git: git.acting_as(owner), path, owner, object_format, id: None })
+    }
+
+    /// Enables reflogs for all refs and writes the id. Idempotent.
+    ///
+    /// # Errors
+    /// Partial changes remain until [`Self::release`] undoes them.
+    pub async fn adopt(&self, id: Uuid) -> Result<(), ImportedError> {
+        let (git, path) = (&self.git, &self.path);
+        let logs = git.config_value(path, LOG_KEY).await?;
+        if !logs.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS)) {
+            // The marker comes first, so that `release` can undo an interrupted import.
+            git.set_config_value(path, LOG_ADDED_KEY, "true").await?;
+            git.add_config_value(path, LOG_KEY, LOG_ALWAYS).await?;
+        }
+        Ok(git.set_config_value(path, ID_KEY, &id.to_string()).await?)
+    }
+
+    /// Prepares the repository for a watch. Only branches get reflogs: on the refs of pull requests, they would keep
+    /// commits that were purged by a force push. Idempotent.
+    pub async fn adopt_watched(&self, id: Uuid, storage_id: Uuid, scope: RefScope) -> Result<(), ImportedError> {
+        let (git, path) = (&self.git, &self.path);
+        if self.setting(LOG_ADDED_KEY)?.is_some() {
+            self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
+            let logs = path.join("logs/refs/pull");
+            if logs.exists() {
+                self.owner.act(|| std::fs::remove_dir_all(&logs)).map_err(failed("removing", &logs))?;
+            }
+        }
+        if !open(path).map(|repository| logs_branches(&repository))? {
+            git.set_config_value(path, BRANCH_LOGS_ADDED_KEY, "true").await?;
+            git.add_config_value(path, LOG_KEY, "true").await?;
+        }
+        self.create_hooks_directory().await?;
+        self.install_recording_hooks()?;
+        let is_limited = (scope == RefScope::BranchesAndTags).to_string();
+        for (key, value) in
+            [(SCOPE_KEY, is_limited), (WATCHED_BY_KEY, storage_id.to_string()), (ID_KEY, id.to_string())]
+        {
+            if self.setting(key)?.as_ref() != Some(&value) {
+                git.set_config_value(path, key, &value).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The storage that last watched the repository.
+    pub fn watching_storage(&self) -> Result<Option<Uuid>, ImportedError> {
+        Ok(self.setting(WATCHED_BY_KEY)?.and_then(|id| id.parse().ok()))
+    }
+
+    /// Installs the `post-receive` hook, unless another one exists. If there is a `post-receive.d` directory, as in
+    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. Idempotent.
+    ///
+    /// # Errors
+    /// As [`Self::adopt`].
+    pub async fn install_hook(&self, id: Uuid, notify_command: &NotifyCommand) -> Result<Hook, ImportedError> {
+        let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
+        let hook = self.path.join("hooks").join(POST_RECEIVE);
+        let line = hook_line_for(id, notify_command);
+        if let Some(elsewhere) = elsewhere {
+            // Other repositories may share that directory.
+            return Ok(Hook::Line { hook: self.path.join(elsewhere).join(POST_RECEIVE), line });
+        }
+        self.create_hooks_directory().await?;
+        let text = format!(
+            "#!/bin/sh\n{IMPORT_MARK}; `surehook repo detach` removes it.\n\
+             # It notifies the server of ref updates and never fails a push. The next scan finds any that it misses.\n\
+             {line}\nexit 0\n"
+        );
+        let locations = hooks::locations(&self.path, POST_RECEIVE);
+        if locations.is_empty() {
+            return Ok(Hook::Line { hook, line });
+        }
+        for location in &locations {
+            self.owner.act(|| hooks::write(location, &text)).map_err(failed("writing", location))?;
+        }
+        if locations != [hook] {
+            self.install_recording_hooks()?;
+        }
+        let program = notify_command.program.clone();
+        let can_run = || Ok(rustix::fs::access(&program, rustix::fs::Access::EXEC_OK)?);
+        Ok(if self.owner.act(can_run).is_ok() { Hook::Installed } else { Hook::Mute { program } })
+    }
+
+    /// Undoes the changes of the import and deletes `files`. Idempotent.
+    ///
+    /// # Errors
+    /// Some changes remain. Retry the call.
+    pub async fn release(&self, files: &[&str]) -> Result<(), ImportedError> {
+        let (git, path) = (&self.git, &self.path);
+        let remove_directory = git.config_value(path, HOOKS_ADDED_KEY).await?.is_some();
+        let removed = self.owner.act(|| {
+            hooks::remove(path)?;
+            if remove_directory {
+                // This fails if other hooks were added since.
+                let _ = std::fs::remove_dir(path.join("hooks"));
+            }
+            Ok(())
+        });
+        removed.map_err(failed("removing surehook's files from", path))?;
+        self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
+        self.remove_log_setting(BRANCH_LOGS_ADDED_KEY, "^true$").await?;
+        for key in [HOOKS_ADDED_KEY, SCOPE_KEY, WATCHED_BY_KEY] {
+            git.unset_config_value(path, key).await?;
+        }
+        // Without the id, no capture writes these files again, and the detach can no longer be retried.
+        git.unset_config_value(path, ID_KEY).await?;
+        let removed = self.owner.act(|| {
+            for file in files {
+                if_exists(std::fs::remove_file(path.join(file)))?;
+            }
+            Ok(())
+        });
+        removed.map_err(failed("removing surehook's files from", path))
+    }
+
+    /// Removes the reflog setting that matches `pattern`, if `marker` shows that surehook added it.
+    async fn remove_log_setting(&self, marker: &'static str, pattern: &'static str) -> Result<(), GitError> {
+        if self.git.config_value(&self.path, marker).await?.is_some() {
+            self.git.remove_config_value(&self.path, LOG_KEY, pattern).await?;
+            self.git.unset_config_value(&self.path, marker).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_hooks_directory(&self) -> Result<(), ImportedError> {
+        let directory = self.path.join("hooks");
+        if !directory.exists() {
+            self.git.set_config_value(&self.path, HOOKS_ADDED_KEY, "true").await?;
+            self.owner.act(|| std::fs::create_dir_all(&directory)).map_err(failed("creating", &directory))?;
+        }
+        Ok(())
+    }
+
+    fn install_recording_hooks(&self) -> Result<(), ImportedError> {
+        self.owner.act(|| hooks::install_recording(&self.path)).map_err(failed("installing hooks in", &self.path))
+    }
+
+    /// Reads a setting without starting a process.
+    fn setting(&self, key: &'static str) -> Result<Option<String>, ImportedError> {
+        Ok(open(&self.path)?.config_snapshot().string(key).map(|value| value.to_string()))
+    }
+}
+
+/// Whether the repository's own configuration enables reflogs for branches.
+pub fn logs_branches(repository: &gix::Repository) -> bool {
+    let config = repository.config_snapshot();
+    config.boolean(LOG_KEY) == Some(true)
+        || config.string(LOG_KEY).is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS.as_bytes()))
+}
+
+/// Whether the effective configuration enables reflogs for all refs.
+pub async fn keeps_logs(git: &Git, repository: &Path) -> bool {
+    let value = git.effective_value(repository, LOG_KEY).await.ok().flatten();
+    value.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS))
+}
+
+/// Whether the repository has an executable `post-receive` hook, or one in `post-receive.d`, that mentions this id.
+pub async fn has_notify_hook(git: &Git, repository: &Path, id: Uuid) -> bool {
+    let elsewhere = git.config_value(repository, "core.hooksPath").await.ok().flatten();
+    let hook = repository.join(elsewhere.as_deref().unwrap_or("hooks")).join(POST_RECEIVE);
+    let parts = std::fs::read_dir(hook.with_extension("d")).into_iter().flatten().flatten();
+    let mut scripts = parts.map(|part| part.path()).chain([hook]).filter_map(|path| hooks::read_executable(&path));
+    scripts.any(|script| script.contains(&id.to_string()))
+}
+
+/// A shell command that notifies the server and never fails.
+fn hook_line_for(id: Uuid, notify_command: &NotifyCommand) -> String {
+    let (program, socket) = (quoted(&notify_command.program), quoted(&notify_command.socket));
+    format!("{program} ring --socket {socket} {id} </dev/null >/dev/null 2>&1 || true")
+}
+
+/// Quotes a path as one shell word.
+fn quoted(path: &Path) -> String {
+    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+}
+
+fn open(path: &Path) -> Result<gix::Repository, ImportedError> {
+    let opened = super::open_options().open(path);
+    opened.map_err(|error| ImportedError::NotBare { path: path.to_owned(), reason: error.to_string() })
+}
+
+fn check_layout(path: &Path) -> Result<(), ImportedError> {
+    let not_bare = |reason: String| Err(ImportedError::NotBare { path: path.to_owned(), reason });
+    if path.join(".git").exists() {
+        return not_bare("it has a work tree".into());
+    }
+    if path.join("commondir").exists() {
+        return not_bare("it is the administrative directory of a linked worktree".into());
+    }
+    match ["HEAD", "config", "objects", "refs"].iter().find(|name| !path.join(name).exists()) {
+        Some(missing) => not_bare(format!("it has no {missing}")),
+        None => Ok(()),
+    }
+}
+
+fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> ImportedError {
+    let path = path.to_owned();
+    move |source| ImportedError::Io { action, path, source }
+}

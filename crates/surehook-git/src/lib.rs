@@ -1,0 +1,46 @@
+//! Git processes, the wire protocol and repositories on disk.
+//!
+//! [`command`] starts all Git processes. [`hosted`] creates and deletes repositories, [`imported`] configures existing
+//! ones, and [`stale`] cleans up after killed processes. [`name`], [`pktline`], [`push_request`] and [`push_response`]
+//! are pure.
+//!
+//! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
+#![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
+
+pub mod advertisement;
+pub mod backend;
+pub mod command;
+mod compat;
+pub mod directory_lock;
+pub mod head;
+pub mod hooks;
+pub mod hosted;
+pub mod imported;
+pub mod lock;
+pub mod name;
+pub mod network_disk;
+pub mod owner;
+pub mod pktline;
+pub mod presence;
+pub mod process;
+pub mod protection;
+pub mod push_request;
+pub mod push_response;
+pub mod ref_lock;
+pub mod remote;
+pub mod scope;
+mod spawn;
+pub mod stale;
+pub mod working_copy;
+
+/// The largest commit, tag or tree that is read. Objects are compressed, so a small push can contain a huge one.
+pub const OBJECT_BYTES_MAX: u64 = 32 * 1024 * 1024;
+
+/// Options that open exactly the given path, regardless of its owner, without user or system configuration.
+pub fn open_options() -> gix::open::Options {
+    gix::open::Options::isolated()
+        .with_enforced_trust(gix::sec::Trust::Full)
+        .open_path_as_is(true)
+        .cli_overrides([format!("gitoxide.objects.allocLimit={OBJECT_BYTES_MAX}")])
+}

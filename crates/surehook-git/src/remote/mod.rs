@@ -1,0 +1,131 @@
+//! Lists the refs of a remote, downloads its objects, and updates the refs of a mirror.
+//!
+//! A download never changes a ref. One that fails, or outlives a killed server, leaves only unreferenced objects.
+
+mod access;
+mod failure;
+mod listing;
+mod relay;
+
+use std::collections::BTreeSet;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use command_fds::CommandFdExt as _;
+use gix::ObjectId;
+use secrecy::SecretString;
+use surehook_core::model::remote::{PollError, RemoteSettings};
+use tokio::process::Command;
+
+use self::access::{Access, memory_file};
+use self::listing::Listing;
+pub use self::listing::{RefValues, is_mirrored};
+use super::command::{Git, GitError};
+
+/// Identifies the reflog lines that a poll wrote.
+pub const FETCHER_EMAIL: &str = "surehook@localhost";
+const LIST_TIMEOUT: Duration = Duration::from_secs(45);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(3600);
+const OUTPUT_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// The part of a packet trace that is searched for `HEAD`, which a server sends first.
+const TRACE_BYTES_MAX: usize = 64 * 1024;
+const FETCH: [&str; 6] =
+    ["fetch", "--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc", "--no-recurse-submodules"];
+
+/// A remote whose address has been checked.
+pub struct Upstream<'a> {
+    git: &'a Git,
+    access: Access<'a>,
+}
+
+impl<'a> Upstream<'a> {
+    /// Applies the private-address rule. Later calls connect only to the addresses that passed it.
+    pub async fn resolve(
+        git: &'a Git,
+        settings: &'a RemoteSettings,
+        credential: Option<&'a SecretString>,
+    ) -> Result<Self, PollError> {
+        Ok(Self { git, access: Access::resolve(settings, credential).await? })
+    }
+
+    /// Lists branches and tags. The server omits all other refs, such as those of pull requests.
+    pub async fn list_refs(&self) -> Result<RefValues, PollError> {
+        Ok(self.ls_remote(&["--heads", "--tags"], &[]).await?.refs)
+    }
+
+    /// The full name of the default branch, if it exists.
+    ///
+    /// `ls-remote` would request every ref for this, including those of pull requests, so it is only the fallback.
+    pub async fn head(&self, mirror: &Path) -> Result<Option<Vec<u8>>, PollError> {
+        match self.trace_head(mirror).await {
+            Ok(Some(target)) => Ok(Some(target)),
+            Err(error) if error.is_rate_limited => Err(error),
+            Ok(None) | Err(_) => Ok(self.ls_remote(&["--symref"], &["HEAD"]).await?.head),
+        }
+    }
+
+    /// Runs a fetch that requests only `HEAD` and matches no ref. Git shows the response only in its packet trace.
+    async fn trace_head(&self, mirror: &Path) -> Result<Option<Vec<u8>>, PollError> {
+        let trace = memory_file(b"").map_err(PollError::local)?;
+        std::os::unix::fs::fchown(&trace, self.git.run_as().map(|owner| owner.user), None).map_err(PollError::local)?;
+        let inherited = OwnedFd::from(trace.try_clone().map_err(PollError::local)?);
+        let mut command = self.access.command(self.git, Some(mirror)).map_err(PollError::local)?;
+        command.env("GIT_DIR", mirror).env("GIT_TRACE_PACKET", format!("/proc/self/fd/{}", inherited.as_raw_fd()));
+        command.args(FETCH).args(["--dry-run", "--", self.access.url(), "HEAD*/none:refs/none/*"]);
+        command.stdin(Stdio::null()).preserved_fds(vec![inherited]);
+        self.run("fetch", command, LIST_TIMEOUT).await?;
+        let mut start = vec![0; TRACE_BYTES_MAX];
+        let length = trace.read_at(&mut start, 0).map_err(PollError::local)?;
+        Ok(listing::traced_head(&start[..length]))
+    }
+
+    /// Downloads everything that is reachable from the values of `refs`. Git verifies that nothing is missing.
+    pub async fn download(&self, mirror: &Path, refs: &RefValues) -> Result<(), PollError> {
+        if refs.is_empty() {
+            return Ok(());
+        }
+        let ids: BTreeSet<String> = refs.values().map(ObjectId::to_string).collect();
+        let input = memory_file(Vec::from_iter(ids).join("\n").as_bytes()).map_err(PollError::local)?;
+        let mut command = self.access.command(self.git, Some(mirror)).map_err(PollError::local)?;
+        command.env("GIT_DIR", mirror).stdin(input);
+        command.args(FETCH).args(["--stdin", "--update-shallow", "--", self.access.url()]);
+        self.run("fetch", command, FETCH_TIMEOUT).await.map(drop)
+    }
+
+    async fn ls_remote(&self, options: &[&str], patterns: &[&str]) -> Result<Listing, PollError> {
+        let mut command = self.access.command(self.git, None).map_err(PollError::local)?;
+        command.arg("ls-remote").args(options).args(["--", self.access.url()]).args(patterns).stdin(Stdio::null());
+        let output = self.run("ls-remote", command, LIST_TIMEOUT).await?;
+        Listing::parse(&output).ok_or_else(|| PollError::unreachable("the remote's list of refs is malformed"))
+    }
+
+    async fn run(&self, name: &'static str, command: Command, timeout: Duration) -> Result<Vec<u8>, PollError> {
+        let finished = tokio::select! {
+            finished = Git::finish_within(name, command, timeout, OUTPUT_BYTES_MAX) => finished,
+            Err(error) = self.access.serve_relay() => return Err(error),
+        };
+        finished.map_err(|error| match error {
+            GitError::Failed { stderr, .. } if !stderr.is_empty() => failure::explain(&self.access.redact(stderr)),
+            error => PollError::unreachable(surehook_outbox::error_chain(&error)),
+        })
+    }
+}
+
+/// Sets refs in one transaction; a null id deletes. Git inherits `lock`, so it stays held if this process is killed.
+pub async fn update_refs(git: &Git, mirror: &Path, refs: &RefValues, lock: &OwnedFd) -> Result<(), GitError> {
+    if refs.is_empty() {
+        return Ok(());
+    }
+    let mut input = Vec::new();
+    for (name, id) in refs {
+        input.extend([b"update ", name.as_slice(), format!("\0{id}\0\0").as_bytes()].concat());
+    }
+    let mut command = git.command(Some(mirror), &[]);
+    command.env("GIT_DIR", mirror).env("GIT_COMMITTER_NAME", "surehook").env("GIT_COMMITTER_EMAIL", FETCHER_EMAIL);
+    command.args(["update-ref", "-m", "fetch", "-z", "--stdin"]).stdin(memory_file(&input).map_err(GitError::Run)?);
+    command.preserved_fds(vec![lock.try_clone().map_err(GitError::Run)?]);
+    Git::finish_within("update-ref", command, FETCH_TIMEOUT, OUTPUT_BYTES_MAX).await.map(drop)
+}

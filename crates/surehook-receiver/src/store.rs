@@ -1,0 +1,392 @@
+//! SQL for `inbox_builds`: verified deliveries and their builds.
+#![expect(clippy::disallowed_methods, reason = "holds the receiver's SQL")]
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use surehook_outbox::internal::{migrations, read_row};
+use surehook_outbox::store::migrate::Migration;
+use surehook_outbox::store::session::Params;
+use surehook_outbox::store::{Database, DatabaseError};
+use surehook_webhook::BodyHash;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// The receiver's migrations.
+pub const INBOX: &[Migration] =
+    migrations!["20261202_inbox", "20261226_inbox_comments", "20261226_inbox_pruning", "20261229_inbox_reports"];
+
+/// A verified delivery. Text fields must not contain NUL.
+#[derive(Clone, Copy, Debug)]
+pub struct NewBuild<'d> {
+    /// The idempotency key.
+    pub webhook_id: &'d str,
+    /// SHA-256 of `payload`.
+    pub body_hash: &'d BodyHash,
+    /// The unmodified request body.
+    pub payload: &'d [u8],
+    /// The id of the event.
+    pub event_id: Option<&'d str>,
+    /// Builds with the same key run one after another.
+    pub repository_key: &'d str,
+    /// The name of the repository.
+    pub repository: Option<&'d str>,
+    /// The updated ref.
+    pub ref_name: &'d str,
+    /// Object id before, in lower-case hex.
+    pub before: &'d str,
+    /// Object id after, in lower-case hex.
+    pub after: &'d str,
+    /// The head commit.
+    pub commit: Option<&'d str>,
+}
+
+/// The result of [`record`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recorded {
+    /// The first delivery of this id: its build is queued.
+    New {
+        /// The number of the build.
+        build_id: i64,
+    },
+    /// A duplicate id. Nothing was changed.
+    Seen {
+        /// The build of the first delivery.
+        build_id: i64,
+        /// Whether the bytes are the same.
+        same_body: bool,
+    },
+}
+
+/// Records a delivery and queues its build atomically. Exactly one of any concurrent calls with the same id returns
+/// `New`. After an error the row may have been committed; the call is safe to repeat.
+pub async fn record(database: &Database, build: &NewBuild<'_>) -> Result<Recorded, DatabaseError> {
+    let session = database.session().await?;
+    loop {
+        // NOT EXISTS keeps duplicates from consuming build numbers. ON CONFLICT decides races.
+        let inserted = session
+            .query_opt(
+                "INSERT INTO inbox_builds (webhook_id, body_hash, payload, event_id, repository_key, repository, ref, before_sha, after_sha, commit_sha)
+                 SELECT $1, $2, $3, $4, $5, $6, $7, $8, $9, $10
+                  WHERE NOT EXISTS (SELECT 1 FROM inbox_builds WHERE webhook_id = $1)
+                 ON CONFLICT (webhook_id) DO NOTHING
+                 RETURNING build_id",
+                &[
+                    &build.webhook_id, &build.body_hash.as_slice(), &build.payload, &build.event_id, &build.repository_key,
+                    &build.repository, &build.ref_name, &build.before, &build.after, &build.commit,
+                ],
+            )
+            .await?;
+        if let Some(row) = inserted {
+            return Ok(Recorded::New { build_id: row.get(0) });
+        }
+        let seen = session
+            .query_opt(
+                "SELECT build_id, body_hash = $2 FROM inbox_builds WHERE webhook_id = $1",
+                &[&build.webhook_id, &build.body_hash.as_slice()],
+            )
+            .await?;
+        // If the row has just been deleted, insert it again.
+        if let Some(row) = seen {
+            return Ok(Recorded::Seen { build_id: row.get(0), same_body: row.get(1) });
+        }
+    }
+}
+
+/// A build that a receiver runs.
+#[derive(Clone, Debug)]
+pub struct RunningBuild {
+    /// Its number.
+    pub build_id: i64,
+    /// Identifies its processes and its result.
+    pub run_key: Uuid,
+    /// The attempt number, starting at 1.
+    pub attempt: i32,
+    /// The idempotency key of its delivery.
+    pub webhook_id: String,
+    /// The body of its delivery.
+    pub payload: Vec<u8>,
+}
+
+impl RunningBuild {
+    fn read(row: &Row) -> Result<Self, DatabaseError> {
+        Ok(read_row!(row => Self { build_id, run_key, attempt, webhook_id, payload }))
+    }
+}
+
+/// Claims the oldest queued build whose repository has no earlier or running build, if any. `builds` is the absolute
+/// path of the parent of the build directories.
+pub async fn claim(
+    database: &Database,
+    receiver_id: Uuid,
+    builds: &Path,
+) -> Result<Option<RunningBuild>, DatabaseError> {
+    let session = database.session().await?;
+    let directory = builds.join("").into_os_string().into_vec();
+    let row = session.query_opt(CLAIM, &[&receiver_id, &directory]).await?;
+    row.as_ref().map(RunningBuild::read).transpose()
+}
+
+/// A loose index scan finds each repository's first build, so queue length does not affect the cost.
+const CLAIM: &str = "
+    WITH RECURSIVE heads AS (
+        (SELECT repository_key, build_id, state FROM inbox_builds
+          WHERE state IN ('queued', 'running') ORDER BY repository_key, build_id LIMIT 1)
+        UNION ALL
+        SELECT following.* FROM heads CROSS JOIN LATERAL (
+            SELECT b.repository_key, b.build_id, b.state FROM inbox_builds AS b
+             WHERE b.state IN ('queued', 'running') AND b.repository_key > heads.repository_key
+             ORDER BY b.repository_key, b.build_id LIMIT 1) AS following
+    ),
+    taken AS MATERIALIZED (
+        SELECT b.build_id FROM heads JOIN inbox_builds AS b ON b.build_id = heads.build_id
+         WHERE heads.state = 'queued' AND b.state = 'queued'
+           AND NOT EXISTS (SELECT 1 FROM inbox_builds AS other
+                            WHERE other.repository_key = heads.repository_key AND other.state = 'running')
+         ORDER BY b.build_id LIMIT 1 FOR UPDATE OF b SKIP LOCKED
+    )
+    UPDATE inbox_builds AS b
+       SET state = 'running', attempt = 1, receiver_id = $1, folder = $2::bytea || convert_to(b.build_id::text, 'UTF8'), started_at = now()
+      FROM taken WHERE b.build_id = taken.build_id
+    RETURNING b.build_id, b.run_key, b.attempt, b.webhook_id, b.payload";
+
+/// The builds that this receiver has claimed and not recorded as ended, oldest first.
+pub async fn running(database: &Database, receiver_id: Uuid) -> Result<Vec<RunningBuild>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT build_id, run_key, attempt, webhook_id, payload FROM inbox_builds
+              WHERE state = 'running' AND receiver_id = $1 ORDER BY build_id",
+            &[&receiver_id],
+        )
+        .await?;
+    rows.iter().map(RunningBuild::read).collect()
+}
+
+/// The result of updating a running build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Changed {
+    /// The build was updated.
+    Done,
+    /// The build was not in the state that the caller saw; nothing was changed.
+    NotRunning,
+}
+
+/// Records another attempt after a runner exited without a result. `attempt` is the new number. Idempotent.
+pub async fn run_again(database: &Database, build_id: i64, attempt: i32) -> Result<Changed, DatabaseError> {
+    let sql = "UPDATE inbox_builds SET attempt = $2, started_at = CASE WHEN attempt = $2 THEN started_at ELSE now() END
+                WHERE build_id = $1 AND state = 'running' AND attempt IN ($2 - 1, $2)";
+    change_running(database, sql, &[&build_id, &attempt]).await
+}
+
+/// How the command of a build ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// It exited with this code.
+    Code(i32),
+    /// This signal terminated it.
+    Signal(i32),
+}
+
+/// The outcome of a build.
+#[derive(Clone, Debug)]
+pub struct BuildOutcome {
+    /// How the command ended.
+    pub exit: Exit,
+    /// Whether it exceeded the timeout.
+    pub timed_out: bool,
+    /// How long it ran.
+    pub duration: Duration,
+    /// The time since it finished, which is long if the receiver was down.
+    pub ended_ago: Duration,
+    /// An explanation of the outcome.
+    pub note: Option<String>,
+}
+
+/// Records a build's outcome. Repeated calls keep the first one.
+pub async fn finish(database: &Database, build_id: i64, outcome: &BuildOutcome) -> Result<Changed, DatabaseError> {
+    let (code, signal) = match outcome.exit {
+        Exit::Code(code) => (Some(code), None),
+        Exit::Signal(signal) => (None, Some(signal)),
+    };
+    let duration_ms = i64::try_from(outcome.duration.as_millis()).unwrap_or(i64::MAX);
+    let (timed_out, note, ended_ago_s) = (outcome.timed_out, &outcome.note, outcome.ended_ago.as_secs_f64());
+    let sql = "UPDATE inbox_builds
+                  SET state = 'finished', exit_code = $2, exit_signal = $3, timed_out = $4, duration_ms = $5, note = $6,
+                      finished_at = greatest(started_at, now() - make_interval(secs => $7))
+                WHERE build_id = $1 AND state = 'running'";
+    change_running(database, sql, &[&build_id, &code, &signal, &timed_out, &duration_ms, note, &ended_ago_s]).await
+}
+
+/// Marks a build as lost, with the reason. Idempotent.
+pub async fn lose(database: &Database, build_id: i64, note: &str) -> Result<Changed, DatabaseError> {
+    let sql = "UPDATE inbox_builds SET state = 'lost', finished_at = greatest(started_at, now()), note = $2
+                WHERE build_id = $1 AND state = 'running'";
+    change_running(database, sql, &[&build_id, &note]).await
+}
+
+/// Up to 100 builds that are recorded as running on other receivers, oldest first.
+pub async fn elsewhere(database: &Database, receiver_id: Uuid) -> Result<Vec<i64>, DatabaseError> {
+    let sql =
+        "SELECT build_id FROM inbox_builds WHERE state = 'running' AND receiver_id <> $1 ORDER BY build_id LIMIT 100";
+    let rows = database.session().await?.query(sql, &[&receiver_id]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+/// Requeues a build that is recorded as running on a receiver other than `here`. Use this only if that receiver's data
+/// directory is lost. Idempotent.
+pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<Changed, DatabaseError> {
+    let sql = "UPDATE inbox_builds
+                  SET state = 'queued', attempt = 0, receiver_id = NULL, folder = NULL, started_at = NULL, run_key = gen_random_uuid()
+                WHERE build_id = $1 AND state = 'running' AND receiver_id <> $2";
+    change_running(database, sql, &[&build_id, &here]).await
+}
+
+/// The receiver's first build above `after` that ended at least `age` ago and is not pruned.
+pub(super) async fn next_prunable(
+    database: &Database,
+    receiver_id: Uuid,
+    age: Duration,
+    after: i64,
+) -> Result<Option<i64>, DatabaseError> {
+    let sql = "SELECT min(build_id) FROM inbox_builds
+                WHERE receiver_id = $1 AND build_id > $2 AND finished_at IS NOT NULL AND pruned_at IS NULL
+                  AND now() - finished_at >= make_interval(secs => $3)";
+    Ok(database.session().await?.query_one(sql, &[&receiver_id, &after, &age.as_secs_f64()]).await?.get(0))
+}
+
+/// Deletes a build's payload. Returns 0 if it was already pruned, and otherwise 1.
+pub(super) async fn mark_pruned(database: &Database, build_id: i64) -> Result<u64, DatabaseError> {
+    let sql = "UPDATE inbox_builds SET payload = '', pruned_at = now() WHERE build_id = $1 AND pruned_at IS NULL";
+    database.session().await?.execute(sql, &[&build_id]).await
+}
+
+/// A build and its outcome.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+pub struct Build {
+    /// Its number.
+    pub build_id: i64,
+    /// queued, running, finished or lost.
+    pub state: String,
+    /// Exit code of the command; 0 is success.
+    pub exit_code: Option<i32>,
+    /// The signal that terminated the command.
+    pub exit_signal: Option<i32>,
+    /// Whether it exceeded the timeout.
+    pub timed_out: bool,
+    /// The number of attempts started.
+    pub attempt: i32,
+    /// The idempotency key of its delivery.
+    pub webhook_id: String,
+    /// The id of the event.
+    pub event_id: Option<String>,
+    /// The name of the repository.
+    pub repository: Option<String>,
+    /// The updated ref.
+    #[serde(rename = "ref")]
+    pub ref_name: String,
+    /// Object id before the push.
+    pub before: String,
+    /// Object id after the push.
+    pub after: String,
+    /// The head commit.
+    pub commit: Option<String>,
+    /// When the delivery was recorded.
+    pub received_at: Timestamp,
+    /// When the newest attempt began.
+    pub started_at: Option<Timestamp>,
+    /// When it ended.
+    pub finished_at: Option<Timestamp>,
+    /// How long the command ran, in milliseconds.
+    pub duration_ms: Option<i64>,
+    /// An explanation of the outcome.
+    pub note: Option<String>,
+    /// The path of its log on the receiver's machine, from its start until it is pruned.
+    #[schema(value_type = Option<String>)]
+    pub log: Option<PathBuf>,
+}
+
+const BUILD_COLUMNS: &str = "build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref, \
+     before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note, \
+     CASE WHEN pruned_at IS NULL THEN folder END AS folder";
+
+impl Build {
+    fn read(row: &Row) -> Result<Self, DatabaseError> {
+        let directory: Option<Vec<u8>> = row.try_get("folder")?;
+        Ok(read_row!(row => Self {
+            build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, received_at,
+            started_at, finished_at, duration_ms, note;
+            ref_name: row.try_get("ref")?,
+            before: row.try_get("before_sha")?,
+            after: row.try_get("after_sha")?,
+            commit: row.try_get("commit_sha")?,
+            log: directory.map(|directory| PathBuf::from(OsString::from_vec(directory)).join("log")),
+        }))
+    }
+}
+
+/// The newest builds first, at most `limit`.
+pub async fn list(database: &Database, limit: i64) -> Result<Vec<Build>, DatabaseError> {
+    list_before(database, i64::MAX, limit).await
+}
+
+/// Like [`list`], for builds with a number below `before`.
+pub async fn list_before(database: &Database, before: i64, limit: i64) -> Result<Vec<Build>, DatabaseError> {
+    let session = database.session().await?;
+    let statement =
+        format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id < $2 ORDER BY build_id DESC LIMIT $1");
+    session.query(&statement, &[&limit, &before]).await?.iter().map(Build::read).collect()
+}
+
+/// One build by its number.
+pub async fn find(database: &Database, build_id: i64) -> Result<Option<Build>, DatabaseError> {
+    let session = database.session().await?;
+    let statement = format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id = $1");
+    session.query_opt(&statement, &[&build_id]).await?.as_ref().map(Build::read).transpose()
+}
+
+/// Runs an update that matches one build if it is still running.
+async fn change_running(database: &Database, sql: &str, params: Params<'_>) -> Result<Changed, DatabaseError> {
+    let changed = database.session().await?.execute(sql, params).await?;
+    Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With a long history and a long queue of one repository, the claim reads neither.
+    #[tokio::test]
+    async fn claim_reads_only_the_first_build_of_each_repository() {
+        let test_database = surehook_testkit::postgres::empty_database().await;
+        let database = Database::connect(test_database.url(), "test", 1).unwrap();
+        surehook_outbox::store::migrate::migrate(&database, "inbox", INBOX).await.unwrap();
+        let session = database.session().await.unwrap();
+        session
+            .batch_execute(
+                "INSERT INTO inbox_builds (webhook_id, body_hash, payload, repository_key, ref, before_sha, after_sha, state,
+                                           attempt, receiver_id, folder, started_at, finished_at, exit_code, duration_ms)
+                 SELECT 'old' || n, sha256(''), '', n % 100, 'r', repeat('0', 40), repeat('1', 40), 'finished',
+                        1, gen_random_uuid(), '/', now(), now(), 0, 1 FROM generate_series(1, 20000) AS n;
+                 INSERT INTO inbox_builds (webhook_id, body_hash, payload, repository_key, ref, before_sha, after_sha)
+                 SELECT 'new' || n, sha256(''), '', 'busy', 'r', repeat('0', 40), repeat('1', 40) FROM generate_series(1, 20000) AS n;
+                 ANALYZE inbox_builds",
+            )
+            .await
+            .unwrap();
+        let explain = format!("EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) {CLAIM}");
+        let explain = explain.replace("$1", "gen_random_uuid()").replace("$2", "'/'");
+        let plan: Vec<String> = session.query(&explain, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();
+        let plan = plan.join("\n");
+        assert!(!plan.contains("Seq Scan"), "{plan}");
+        let rows = plan.split("rows=").skip(1).map(|rest| rest.split([' ', '.', ')']).next().unwrap().parse::<u64>());
+        assert!(rows.map(Result::unwrap).max().is_some_and(|rows_max| rows_max < 10), "{plan}");
+        drop(session);
+        let taken = claim(&database, Uuid::new_v4(), Path::new("/builds")).await.unwrap();
+        // EXPLAIN ANALYZE claimed the first build, which blocks the rest of that repository's queue.
+        assert!(taken.is_none(), "{taken:?}");
+    }
+}

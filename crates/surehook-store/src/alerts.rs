@@ -1,0 +1,151 @@
+//! The `alerts` table.
+
+use jiff::Timestamp;
+pub use surehook_core::model::alert::{Alert, AlertKind, KINDS, kind_names};
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use uuid::Uuid;
+
+/// The effect of opening or resolving an alert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlertChange {
+    /// A new alert was opened.
+    Opened,
+    /// Open alerts were resolved.
+    Resolved,
+    /// No state changed, although the details may have.
+    Unchanged,
+}
+
+pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseError> {
+    Ok(read_row!(row => Alert { alert_id, kind, subject, name, details, opened_at, resolved_at }))
+}
+
+/// Opens an alert, or updates the details of the open one. Idempotent.
+pub async fn open(
+    client: &impl Sql,
+    kind: AlertKind,
+    subject: &str,
+    name: &str,
+    details: &str,
+) -> Result<AlertChange, DatabaseError> {
+    open_named(client, kind.as_str(), subject, name, details).await
+}
+
+/// Like [`open`], for any of [`kind_names`].
+pub(super) async fn open_named(
+    client: &impl Sql,
+    kind: &str,
+    subject: &str,
+    name: &str,
+    details: &str,
+) -> Result<AlertChange, DatabaseError> {
+    let row = client
+        .query_one(
+            "INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
+             ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
+             DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
+             RETURNING xmax = 0",
+            &[&kind, &subject, &name, &details],
+        )
+        .await?;
+    Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
+}
+
+/// Resolves the open alerts of these kinds about this subject. May be repeated.
+pub async fn resolve(client: &impl Sql, kinds: &[AlertKind], subject: &str) -> Result<AlertChange, DatabaseError> {
+    let kinds: Vec<&str> = kinds.iter().map(|kind| kind.as_str()).collect();
+    resolve_named(client, &kinds, subject).await
+}
+
+/// Like [`resolve`], for any of [`kind_names`].
+pub(super) async fn resolve_named(
+    client: &impl Sql,
+    kinds: &[&str],
+    subject: &str,
+) -> Result<AlertChange, DatabaseError> {
+    let resolved = client
+        .execute(
+            "UPDATE alerts SET resolved_at = greatest(now(), opened_at) WHERE kind = ANY ($1) AND subject = $2 AND resolved_at IS NULL",
+            &[&kinds, &subject],
+        )
+        .await?;
+    Ok(if resolved == 0 { AlertChange::Unchanged } else { AlertChange::Resolved })
+}
+
+/// Opens the alert of a problem that no health check detects, or updates its details. Idempotent.
+pub(crate) async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertChange, DatabaseError> {
+    open_named(client, problem.kind.name(), &problem.subject, &problem.name, &problem.details).await
+}
+
+/// Resolves an alert that [`raise`] opened. Idempotent.
+pub async fn clear(client: &impl Sql, kind: Kind, subject: &str) -> Result<AlertChange, DatabaseError> {
+    resolve_named(client, &[kind.name()], subject).await
+}
+
+/// The open alerts, oldest first.
+pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
+    list_open_except(database, &[]).await
+}
+
+/// Like [`list_open`], without the alerts that these health checks opened.
+pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<Alert>, DatabaseError> {
+    let sql = "SELECT * FROM alerts WHERE resolved_at IS NULL AND coalesce(source, '') <> ALL ($1)
+                ORDER BY opened_at, kind, subject LIMIT 1000";
+    database.session().await?.query(sql, &[&sources]).await?.iter().map(read_alert).collect()
+}
+
+/// Open and resolved alerts, newest first.
+pub async fn list_all(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
+    let sql = "SELECT * FROM alerts ORDER BY opened_at DESC, kind, subject LIMIT 1000";
+    database.session().await?.query(sql, &[]).await?.iter().map(read_alert).collect()
+}
+
+/// The number of open alerts of every kind.
+pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, DatabaseError> {
+    let rows = client.query("SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind", &[]).await?;
+    let mut counts: Vec<(&'static str, i64)> = kind_names().map(|name| (name, 0)).collect();
+    for row in rows {
+        let kind: &str = row.try_get(0)?;
+        if let Some((_, count)) = counts.iter_mut().find(|(name, _)| *name == kind) {
+            *count = row.try_get(1)?;
+        }
+    }
+    Ok(counts)
+}
+
+/// The alert with this id, or else the oldest open alert of this kind.
+pub async fn find(client: &impl Sql, id: Option<Uuid>, kind: Option<&str>) -> Result<Option<Alert>, DatabaseError> {
+    let sql = "SELECT * FROM alerts WHERE alert_id = $1 OR (kind = $2 AND resolved_at IS NULL) ORDER BY opened_at, subject LIMIT 1";
+    client.query_opt(sql, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()
+}
+
+/// A page of open alerts, oldest first, or of all alerts, newest first. `after` is the opening time, kind and subject of
+/// the previous page's last alert.
+pub async fn page(
+    client: &impl Sql,
+    include_resolved: bool,
+    (since, until): (Option<Timestamp>, Option<Timestamp>),
+    after: Option<(Timestamp, String, String)>,
+    limit: i64,
+) -> Result<Vec<Alert>, DatabaseError> {
+    let (filter, follows, order) =
+        if include_resolved { ("true", "<", "DESC") } else { ("resolved_at IS NULL", ">", "ASC") };
+    let sql = format!(
+        "SELECT * FROM alerts
+          WHERE {filter} AND ($1::timestamptz IS NULL OR opened_at {follows} $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
+            AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
+          ORDER BY opened_at {order}, kind, subject LIMIT $4"
+    );
+    let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
+    client.query(&sql, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?.iter().map(read_alert).collect()
+}
+
+/// Tries to take the installation's monitor lock for this transaction. In the `public` schema it is the lock that version
+/// 0.1.0 takes, for rolling upgrades.
+pub async fn try_lock(transaction: &impl Sql) -> Result<bool, DatabaseError> {
+    let sql = "SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts', nullif(relnamespace, to_regnamespace('public')::oid))))
+                 FROM pg_class WHERE oid = 'alerts'::regclass";
+    Ok(transaction.query_one(sql, &[]).await?.try_get(0)?)
+}

@@ -1,0 +1,106 @@
+//! The `audit_log` table.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError};
+use tokio_postgres::Row;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+const RETENTION_DAYS: i32 = 365;
+/// Expired entries that one new entry deletes.
+const PRUNED_MAX: i64 = 1_000;
+
+/// An administrative action.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct AuditEntry {
+    pub audit_id: Uuid,
+    pub occurred_at: Timestamp,
+    /// The token's note, or `USER@HOST` for a local command.
+    pub actor: String,
+    /// The token that authorized the action.
+    pub(crate) token_id: Option<Uuid>,
+    /// `cli`, `api`, `dashboard` or `server`.
+    pub channel: String,
+    /// Such as `endpoint.pause`.
+    pub action: String,
+    /// The name or id of the affected record.
+    pub target: String,
+    /// The options of the action, without secrets.
+    pub details: Value,
+    /// `succeeded`, `failed`, or `started` if it is still running or was interrupted.
+    pub outcome: String,
+}
+
+pub struct NewEntry<'a> {
+    pub actor: &'a str,
+    pub token_id: Option<Uuid>,
+    pub channel: &'a str,
+    pub action: &'a str,
+    pub target: &'a str,
+    pub details: Value,
+}
+
+pub struct Filter {
+    /// An action, or only its noun.
+    pub action: Option<String>,
+    pub target: Option<String>,
+    pub since: Option<Timestamp>,
+    pub after: Option<(Timestamp, Uuid)>,
+    pub limit: i64,
+}
+
+/// Adds an entry. It also deletes expired ones, which bounds the table even if no server runs.
+pub async fn start(database: &Database, entry: NewEntry<'_>) -> Result<Uuid, DatabaseError> {
+    let NewEntry { actor, token_id, channel, action, target, details } = entry;
+    let session = database.session().await?;
+    let row = session
+        .query_one(
+            "WITH pruned AS (
+                 DELETE FROM audit_log WHERE audit_id = ANY (ARRAY(
+                     SELECT audit_id FROM audit_log WHERE occurred_at < now() - make_interval(days => $7)
+                      ORDER BY occurred_at LIMIT $8 FOR UPDATE SKIP LOCKED)))
+             INSERT INTO audit_log (actor, token_id, channel, action, target, details)
+             VALUES ($1, $2, $3, $4, $5, jsonb_strip_nulls($6::text::jsonb)) RETURNING audit_id",
+            &[&actor, &token_id, &channel, &action, &target, &details.to_string(), &RETENTION_DAYS, &PRUNED_MAX],
+        )
+        .await?;
+    Ok(row.try_get(0)?)
+}
+
+/// Records the outcome, and the target if it was unknown at the start.
+pub async fn finish(
+    database: &Database,
+    audit_id: Uuid,
+    outcome: &str,
+    target: Option<String>,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE audit_log SET outcome = $2, target = coalesce($3, target) WHERE audit_id = $1";
+    database.session().await?.execute(sql, &[&audit_id, &outcome, &target]).await.map(drop)
+}
+
+/// Lists entries, newest first.
+pub async fn list(database: &Database, filter: Filter) -> Result<Vec<AuditEntry>, DatabaseError> {
+    let (after_time, after_id) = filter.after.unzip();
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT audit_id, occurred_at, actor, token_id, channel, action, target, details::text, outcome FROM audit_log
+              WHERE ($1::text IS NULL OR $1 IN (action, split_part(action, '.', 1))) AND ($2::text IS NULL OR target = $2)
+                AND occurred_at >= coalesce($3::timestamptz, '-infinity')
+                AND (occurred_at, audit_id) < (coalesce($4::timestamptz, 'infinity'), $5)
+              ORDER BY occurred_at DESC, audit_id DESC LIMIT $6",
+            &[&filter.action, &filter.target, &filter.since, &after_time, &after_id.unwrap_or_default(), &filter.limit],
+        )
+        .await?;
+    rows.iter().map(from_row).collect()
+}
+
+fn from_row(row: &Row) -> Result<AuditEntry, DatabaseError> {
+    Ok(read_row!(row => AuditEntry {
+        audit_id, occurred_at, actor, token_id, channel, action, target, outcome;
+        details: serde_json::from_str(row.try_get("details")?).unwrap_or_default(),
+    }))
+}

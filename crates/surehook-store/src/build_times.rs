@@ -1,0 +1,31 @@
+//! Measures the time from a push to the first status of its build.
+
+use serde::{Deserialize, Serialize};
+use surehook_outbox::store::{DatabaseError, Sql};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+/// The newest builds that are measured, which bounds the cost of a live page.
+const BUILDS_MAX: i64 = 10_000;
+
+/// The time from push to build start, at endpoints with `expect_status`. Builds that have not started are not included.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct BuildStarts {
+    /// The number of builds measured: the newest 10,000 at most.
+    pub(crate) builds: i64,
+    /// The median. Null without builds.
+    pub p50_ms: Option<i64>,
+    /// The 95th percentile.
+    pub p95_ms: Option<i64>,
+}
+
+/// Measures the builds whose webhooks were delivered in the last `period_s` seconds.
+pub async fn read(client: &impl Sql, period_s: i32, endpoint_id: Option<Uuid>) -> Result<BuildStarts, DatabaseError> {
+    let sql = "SELECT count(*), percentile_disc(0.5) WITHIN GROUP (ORDER BY ms), percentile_disc(0.95) WITHIN GROUP (ORDER BY ms)
+                 FROM (SELECT greatest(extract(epoch FROM started_at - pushed_at) * 1000, 0)::bigint AS ms FROM expected_builds
+                        WHERE delivered_at > now() - $1::integer * interval '1 second' AND started_at IS NOT NULL
+                          AND ($2::uuid IS NULL OR endpoint_id = $2)
+                        ORDER BY delivered_at DESC LIMIT $3) AS started";
+    let row = client.query_one(sql, &[&period_s, &endpoint_id, &BUILDS_MAX]).await?;
+    Ok(BuildStarts { builds: row.try_get(0)?, p50_ms: row.try_get(1)?, p95_ms: row.try_get(2)? })
+}

@@ -1,0 +1,51 @@
+//! Finds out whether the database can store more data.
+
+use std::path::PathBuf;
+
+use surehook_outbox::{Database, DatabaseError};
+
+/// The cluster's directory, if the connection is local and the role may see that setting.
+pub async fn local_directory(database: &Database) -> Result<Option<PathBuf>, DatabaseError> {
+    let sql = "SELECT setting FROM pg_settings
+                WHERE name = 'data_directory' AND coalesce(inet_server_addr() << '127.0.0.0/8' OR inet_server_addr() = '::1', true)";
+    let row = database.session().await?.query_opt(sql, &[]).await?;
+    Ok(row.map(|row| row.try_get::<_, String>(0)).transpose()?.map(PathBuf::from))
+}
+
+/// Whether the database is a replica, or set to be read-only.
+pub async fn is_read_only(database: &Database) -> Result<bool, DatabaseError> {
+    let sql = "SELECT current_setting('transaction_read_only')::boolean";
+    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Why the database accepts no writes, if it does not. Changes nothing.
+pub async fn probe(database: &Database) -> Result<Option<&'static str>, DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let sql = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::boolean,
+                      has_database_privilege(current_database(), 'TEMPORARY')";
+    let row = transaction.query_one(sql, &[]).await?;
+    let cause = match (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?) {
+        (true, _, _) => Some("the database is a read-only replica"),
+        (_, true, _) => Some(READ_ONLY),
+        // Updates of existing pages still succeed on a full disk, so this writes a new file.
+        (_, _, true) => {
+            let written = transaction.batch_execute("CREATE TEMPORARY TABLE space_probe AS SELECT 1").await;
+            written.err().as_ref().and_then(rejection)
+        }
+        (false, false, false) => None,
+    };
+    transaction.rollback().await?;
+    Ok(cause)
+}
+
+const READ_ONLY: &str = "the database is read-only";
+
+/// The cause of an error, if it is that the database accepts no writes.
+pub fn rejection(error: &DatabaseError) -> Option<&'static str> {
+    match error.sqlstate()? {
+        "53100" => Some("the database's disk is full"),
+        "25006" => Some(READ_ONLY),
+        _ => None,
+    }
+}

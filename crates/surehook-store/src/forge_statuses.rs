@@ -1,0 +1,201 @@
+//! Schedules the reads of forges for expected builds, and stores the statuses that they find.
+
+use jiff::Timestamp;
+use surehook_core::model::build::BuildTarget;
+use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::forge::ForgeError;
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::session::Params;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::build_checks::{GAP_MAX_S, RESTARTS_MAX};
+use super::expected_builds::{self, ExpectedBuild, IS_CHECKED_HERE, IS_OPEN};
+use super::statuses::NewStatus;
+
+const DUE_MAX: u32 = 1_000;
+/// The most later pushes whose commits are read before a build becomes missing.
+const LATER_PUSHES_MAX: u32 = 20;
+/// The builds of the repositories of connections, with their next deadline as `t.due_at`. `$2` to `$5` are the limits.
+const ON_FORGES: &str = "expected_builds AS b JOIN repositories AS r USING (repository_id)
+    JOIN remotes AS m ON m.repository_id = b.repository_id AND m.connection_id IS NOT NULL
+    JOIN unnest($2::uuid[], $3::integer[], $4::integer[], $5::timestamptz[]) AS d (endpoint_id, within_s, result_within_s, updated_at)
+         USING (endpoint_id),
+    LATERAL (SELECT b.counted_from + least(CASE WHEN b.started_at IS NULL THEN d.within_s END, d.result_within_s) * interval '1 second' AS due_at,
+                    b.forge_tried_at - b.delivered_at AS age) AS t";
+/// Whether a deadline has passed, and the forge has not been read since.
+const IS_UNDECIDED: &str = "coalesce(b.state IN ('expected', 'running') AND t.due_at <= now() AND t.due_at > coalesce(b.forge_read_at, '-infinity'), false)";
+
+/// A build whose statuses should be read now.
+pub struct DueRead {
+    pub build: ExpectedBuild,
+    pub connection_id: Uuid,
+    pub upstream_id: i64,
+    /// Whether the build becomes missing unless this read finds a status.
+    pub is_deciding: bool,
+    pub as_of: Timestamp,
+}
+
+/// The overdue builds of one connection that cannot be decided.
+pub struct Undecided {
+    pub connection_id: Uuid,
+    pub name: String,
+    pub builds: i64,
+    pub is_rejected: bool,
+    pub error: Option<String>,
+}
+
+/// A status from a forge, dated by the database's clock.
+pub struct ReadStatus<'a> {
+    pub status: NewStatus<'a>,
+    pub key: &'a str,
+    pub created_at: Timestamp,
+}
+
+/// The reads that are due on this storage's server, deciding ones first.
+///
+/// A build is read at its deadline, and a minute after its delivery. The wait then doubles up to 10 minutes, and is later a
+/// sixth of the build's age. The order is otherwise random, so that no failing commit can hold back the others.
+/// A finished build is read once more after the deadline for its result, in case a further stage has started.
+pub async fn due(
+    database: &Database,
+    storage_id: Uuid,
+    deadlines: &[BuildDeadline],
+) -> Result<Vec<DueRead>, DatabaseError> {
+    let sql = format!(
+        "SELECT b.*, r.name AS repository, true AS is_on_forge, m.connection_id, m.upstream_id, now() AS as_of,
+                {IS_UNDECIDED} AS is_deciding
+           FROM {ON_FORGES}
+          WHERE ({IS_OPEN} OR b.forge_is_running AND b.delivered_at > now() - interval '1 day'
+                 OR b.state = 'finished' AND t.due_at > b.forge_read_at AND t.due_at <= now()
+                    AND b.delivered_at > now() - interval '1 day' - (SELECT max(s) FROM unnest($4::integer[]) AS s) * interval '1 second')
+            AND {IS_CHECKED_HERE} AND now() >= CASE
+                WHEN {IS_UNDECIDED} AND b.forge_problem IS NULL THEN t.due_at
+                WHEN {IS_UNDECIDED} THEN b.forge_tried_at + least(b.forge_tried_at - t.due_at, interval '1 minute')
+                WHEN b.forge_tried_at IS NULL THEN b.delivered_at + interval '1 minute'
+                ELSE b.forge_tried_at + greatest(interval '5 seconds', least(t.age, interval '10 minutes'), t.age / 6) END
+          ORDER BY is_deciding DESC, random() LIMIT {DUE_MAX}"
+    );
+    let read = |row: &Row| -> Result<DueRead, DatabaseError> {
+        let build = expected_builds::from_row(row)?;
+        Ok(read_row!(row => DueRead { connection_id, upstream_id, is_deciding, as_of; build }))
+    };
+    query(database, &sql, &storage_id, deadlines).await?.iter().map(read).collect()
+}
+
+/// The connections with builds that have been overdue for `grace_s`. A connection whose
+/// listings fail is left out, because it has its own alert.
+pub async fn undecided(
+    database: &Database,
+    deadlines: &[BuildDeadline],
+    grace_s: i32,
+) -> Result<Vec<Undecided>, DatabaseError> {
+    // Without a running check, the deadlines are about to start again.
+    let sql = format!(
+        "SELECT f.connection_id, f.name, count(*) AS builds, coalesce(bool_or(b.forge_problem = 'rejected'), false) AS is_rejected,
+                (array_agg(b.forge_error ORDER BY b.forge_tried_at DESC) FILTER (WHERE b.forge_problem IS NOT NULL))[1] AS error
+           FROM {ON_FORGES}, forges AS f
+          WHERE {IS_OPEN} AND {IS_UNDECIDED} AND f.connection_id = m.connection_id AND (f.failures = 0 OR f.paused)
+            AND greatest(t.due_at, d.updated_at) <= now() - $1::integer * interval '1 second'
+            AND EXISTS (SELECT FROM build_checks WHERE alive_at > now() - interval '{GAP_MAX_S} seconds')
+          GROUP BY f.connection_id"
+    );
+    let read = |row: &Row| -> Result<Undecided, DatabaseError> {
+        Ok(read_row!(row => Undecided { connection_id, name, builds, is_rejected, error }))
+    };
+    query(database, &sql, &grace_s, deadlines).await?.iter().map(read).collect()
+}
+
+/// The commits of the newest pushes to the same ref that followed this one, newest first.
+pub async fn later_commits(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
+    let sql = format!(
+        "SELECT coalesce(ids[2], ids[1]) AS sha
+           FROM (SELECT surehook_push_commits(payload, 64) AS ids FROM surehook_push_events
+                  WHERE event_type = '{EVENT_TYPE}' AND created_at >= $2
+                    AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)
+                  ORDER BY created_at DESC LIMIT {LATER_PUSHES_MAX}) AS e
+          WHERE coalesce(ids[2], ids[1]) ~ '^([0-9a-f]{{40}}|[0-9a-f]{{64}})$' AND ids[1] ~ '[^0]'"
+    );
+    let name = push.ref_name.as_bytes();
+    let rows = Plan::Indexed.query(database, &sql, &[&push.repository_id, &push.pushed_at, &name]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Stores those statuses that are new, in this order. They appear together, so that no result is seen without the
+/// pending statuses beside it.
+pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<'_>]) -> Result<(), DatabaseError> {
+    if new.is_empty() {
+        return Ok(());
+    }
+    let sql = "
+        INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator, forge_key, created_at)
+        SELECT $1::uuid, sha, state, context, description, target_url, creator, forge_key, least(created_at, clock_timestamp())
+          FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::timestamptz[])
+               WITH ORDINALITY AS n (sha, state, context, description, target_url, creator, forge_key, created_at, rank)
+         WHERE NOT EXISTS (SELECT FROM commit_statuses AS s
+                            WHERE s.repository_id = $1 AND s.sha = n.sha AND s.context = n.context AND s.forge_key = n.forge_key)
+         ORDER BY rank";
+    let shas = Vec::from_iter(new.iter().map(|new| new.status.sha));
+    let states = Vec::from_iter(new.iter().map(|new| <&str>::from(new.status.state)));
+    let contexts = Vec::from_iter(new.iter().map(|new| new.status.context));
+    let descriptions = Vec::from_iter(new.iter().map(|new| new.status.description));
+    let urls = Vec::from_iter(new.iter().map(|new| new.status.target_url));
+    let creators = Vec::from_iter(new.iter().map(|new| new.status.creator));
+    let keys = Vec::from_iter(new.iter().map(|new| new.key));
+    let times = Vec::from_iter(new.iter().map(|new| new.created_at));
+    let params: Params<'_> =
+        &[&repository_id, &shas, &states, &contexts, &descriptions, &urls, &creators, &keys, &times];
+    database.session().await?.execute(sql, params).await.map(drop)
+}
+
+/// Records a successful read. After an outage of the forge the deadline starts again, because the CI server could not
+/// report either.
+pub async fn record_read(
+    database: &Database,
+    read: &DueRead,
+    is_running: bool,
+    note: Option<&str>,
+) -> Result<(), DatabaseError> {
+    let restarts = format!(
+        "forge_problem = 'unreachable' AND state IN ('expected', 'running') AND interruptions < {RESTARTS_MAX}"
+    );
+    let sql = format!(
+        "UPDATE expected_builds
+            SET forge_read_at = $3, forge_tried_at = clock_timestamp(), forge_problem = NULL, forge_error = $4, forge_is_running = $5,
+                counted_from = CASE WHEN {restarts} THEN now() ELSE counted_from END,
+                interruptions = interruptions + CASE WHEN {restarts} THEN 1 ELSE 0 END
+          WHERE event_id = $1 AND endpoint_id = $2"
+    );
+    let params: Params<'_> = &[&read.build.push.event_id, &read.build.endpoint_id, &read.as_of, &note, &is_running];
+    database.session().await?.execute(&sql, params).await.map(drop)
+}
+
+pub async fn record_failure(database: &Database, reads: &[DueRead], error: &ForgeError) -> Result<(), DatabaseError> {
+    let sql = "UPDATE expected_builds SET forge_tried_at = clock_timestamp(), forge_problem = $3, forge_error = $4
+                WHERE (event_id, endpoint_id) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))";
+    let problem = match error {
+        ForgeError::Unreachable(_) => "unreachable",
+        ForgeError::RateLimited(_) => "rate_limited",
+        ForgeError::Rejected(_) | ForgeError::NotFound(_) => "rejected",
+    };
+    let events = Vec::from_iter(reads.iter().map(|read| read.build.push.event_id));
+    let endpoints = Vec::from_iter(reads.iter().map(|read| read.build.endpoint_id));
+    let message = error.to_string();
+    database.session().await?.execute(sql, &[&events, &endpoints, &problem, &message]).await.map(drop)
+}
+
+/// Runs a query over [`ON_FORGES`].
+async fn query(
+    database: &Database,
+    sql: &str,
+    first: &(dyn tokio_postgres::types::ToSql + Sync),
+    deadlines: &[BuildDeadline],
+) -> Result<Vec<Row>, DatabaseError> {
+    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
+    let within = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
+    let result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s));
+    let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
+    Plan::Custom.query(database, sql, &[first, &ids, &within, &result, &updated]).await
+}

@@ -1,0 +1,101 @@
+//! Schedules the listings of forge connections, and records their outcomes. A claim, which expires unless it is renewed,
+//! lets one process at a time list a connection.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use surehook_core::model::remote::PollError;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use uuid::Uuid;
+
+use super::{COLUMNS, Forge, Unfollowed, from_row, members};
+
+pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
+/// Each this many repositories add one interval between listings, which bounds the requests per hour at any size.
+const REPOSITORIES_PER_INTERVAL: i32 = 200;
+
+/// The right to list a connection, with its state when the listing started.
+pub struct Claim {
+    pub forge: Forge,
+    claim_id: Uuid,
+}
+
+/// The result of a successful listing.
+pub struct Listed {
+    /// Its start, by the forge's clock.
+    pub listed_at: Timestamp,
+    pub listed: i32,
+    pub missing: i32,
+    pub unfollowed: BTreeMap<i64, Unfollowed>,
+}
+
+/// Claims the connection `id`, due or not, or else the one that has been due for longest.
+///
+/// Signals cause at most one listing per second and per 100 repositories.
+pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>, DatabaseError> {
+    let sql = format!(
+        "UPDATE forges AS f SET claim_id = $2, claimed_until = now() + make_interval(secs => $3) WHERE connection_id = (
+             SELECT connection_id FROM forges WHERE claimed_until < now() AND coalesce(connection_id = $1, NOT paused AND (
+                    next_listing_at <= now() OR (signals > 0 AND last_listing_at < now() - make_interval(secs => 1 + listed / 100))))
+              ORDER BY next_listing_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED)
+         RETURNING {COLUMNS}"
+    );
+    let claim_id = Uuid::new_v4();
+    let row = client.query_opt(&sql, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64()]).await?;
+    row.map(|row| Ok(Claim { forge: from_row(&row)?, claim_id })).transpose()
+}
+
+impl Claim {
+    /// Returns false if another process has taken over, or the connection was removed.
+    pub async fn renew(&self, database: &Database) -> Result<bool, DatabaseError> {
+        let sql = "UPDATE forges SET claimed_until = now() + make_interval(secs => $2) WHERE claim_id = $1";
+        Ok(database.session().await?.execute(sql, &[&self.claim_id, &CLAIM_DURATION.as_secs_f64()]).await? == 1)
+    }
+
+    /// Ends the claim, and schedules the next listing. If the forge has recovered, its failed polls are retried at once.
+    pub async fn record_success(&self, database: &Database, result: &Listed) -> Result<(), DatabaseError> {
+        let sql = format!(
+            "UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
+                    last_success_at = $3, listed_at = $4, listed = $5, missing = $6, unfollowed = $7::text::jsonb,
+                    failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL,
+                    next_listing_at = now() + make_interval(secs => interval_s) * (1 + greatest($5 - 1, 0) / {REPOSITORIES_PER_INTERVAL})
+              WHERE claim_id = $1"
+        );
+        let (Self { forge, claim_id }, Listed { listed_at, listed, missing, unfollowed }) = (self, result);
+        let unfollowed = serde_json::json!(unfollowed).to_string();
+        let mut session = database.session().await?;
+        let transaction = session.transaction().await?;
+        transaction
+            .execute(&sql, &[claim_id, &forge.signals, &forge.as_of, listed_at, listed, missing, &unfollowed])
+            .await?;
+        if forge.failures > 0 {
+            members::retry_failing(&transaction, forge.connection_id).await?;
+        }
+        transaction.commit().await
+    }
+
+    /// Ends the claim, and schedules a retry. The failure persists after `alert_after`, or two rejections in a row.
+    pub async fn record_failure(
+        &self,
+        database: &Database,
+        error: &PollError,
+        retry_after: Duration,
+        alert_after: Duration,
+    ) -> Result<(), DatabaseError> {
+        let sql = "
+            UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
+                   failures = failures + 1, failing_since = coalesce(failing_since, now()), problem = $3::text, last_error = $4,
+                   failure_persists = failure_persists OR (problem IS NOT DISTINCT FROM $3 AND $3 = 'rejected')
+                                      OR extract(epoch FROM now() - coalesce(failing_since, now()))::float8 >= $6,
+                   next_listing_at = now() + make_interval(secs => $5)
+             WHERE claim_id = $1";
+        let (problem, retry_s, alert_s) =
+            (error.problem.as_str(), retry_after.as_secs_f64(), alert_after.as_secs_f64());
+        let session = database.session().await?;
+        session
+            .execute(sql, &[&self.claim_id, &self.forge.signals, &problem, &error.message, &retry_s, &alert_s])
+            .await
+            .map(drop)
+    }
+}

@@ -1,0 +1,243 @@
+//! The table `forges`: connections that follow all repositories of an organization.
+
+pub mod listings;
+pub mod members;
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use secrecy::SecretString;
+use serde::{Deserialize, Serialize};
+use surehook_core::model::first_fetch::FirstFetch;
+use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
+use surehook_core::model::remote::PollError;
+use surehook_forge::Client;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::identity::DEFAULT_PUBLIC_URL;
+pub use super::remotes::secrets::SecretKind;
+use super::remotes::secrets::Table;
+use super::remotes::{HOOKS_REJECTED_MAX, LIVE};
+
+/// The columns of `forges AS f`.
+const COLUMNS: &str = "f.*, f.unfollowed::text AS unfollowed_json, now() AS as_of,
+    (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id) WHERE s.public_url IS NOT NULL
+      ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url";
+
+/// A forge connection.
+#[derive(Clone, Debug)]
+pub struct Forge {
+    pub connection_id: Uuid,
+    pub name: String,
+    pub settings: ForgeSettings,
+    /// The base URL of a server.
+    pub public_url: String,
+    /// Pending requests for an immediate listing.
+    pub(crate) signals: i64,
+    /// Consecutive failed listings.
+    pub failures: i32,
+    /// They have lasted long enough for an alert.
+    pub failure_persists: bool,
+    pub last_error: Option<PollError>,
+    /// The start of the first successful listing, by the forge's clock.
+    pub first_listed_at: Timestamp,
+    /// The same for the latest one.
+    pub listed_at: Timestamp,
+    /// Followed repositories that the latest listing lacked, if they were too many to give up without confirmation.
+    pub missing: i32,
+    /// The listed repositories that are not followed as they should be, by their id in the forge.
+    pub unfollowed: BTreeMap<i64, Unfollowed>,
+    /// Consecutive rejected inbound webhooks, up to the threshold of the alert.
+    pub hooks_rejected: i32,
+    /// Why they are rejected, if enough of them were in a row.
+    pub hook_error: Option<String>,
+    pub last_hook_at: Option<Timestamp>,
+    pub last_listing_at: Timestamp,
+    pub last_success_at: Timestamp,
+    pub next_listing_at: Timestamp,
+    pub created_at: Timestamp,
+    pub as_of: Timestamp,
+}
+
+/// Why a listed repository is not followed. It is stored, so names must not change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Unfollowed {
+    Excluded,
+    /// Another connection follows it.
+    Elsewhere,
+    /// The forge is still importing it, or the connection has only just been added.
+    Waiting(FirstFetch),
+    /// Without a `first_fetch` it is followed, but not under this name.
+    Failed {
+        name: String,
+        reason: String,
+        first_fetch: Option<FirstFetch>,
+    },
+}
+
+impl Forge {
+    /// The API client with the stored token, which the whole process shares. The inner error: there is no token.
+    pub async fn client(&self, sql: &impl Sql) -> Result<Result<Client, ForgeError>, DatabaseError> {
+        Ok(match secret(sql, self.connection_id, SecretKind::Credential).await? {
+            Some(token) => Ok(Client::shared(self.connection_id, &self.settings, &token)),
+            None => Err(ForgeError::Rejected("the token was discarded with a lost master key".into())),
+        })
+    }
+}
+
+pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
+    let sql = format!("SELECT {COLUMNS} FROM forges AS f WHERE connection_id = $1");
+    client.query_opt(&sql, &[&id]).await?.as_ref().map(from_row).transpose()
+}
+
+pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>, DatabaseError> {
+    let sql = format!("SELECT {COLUMNS} FROM forges AS f WHERE name = $1");
+    client.query_opt(&sql, &[&name]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Like [`find`], and locks the connection until the transaction ends.
+pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
+    transaction.execute("SELECT FROM forges WHERE connection_id = $1 FOR NO KEY UPDATE", &[&id]).await?;
+    find(transaction, id).await
+}
+
+/// All connections, by name.
+pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
+    client.query(&format!("SELECT {COLUMNS} FROM forges AS f ORDER BY name"), &[]).await?.iter().map(from_row).collect()
+}
+
+/// `None` if it was discarded with a lost master key.
+pub async fn secret(client: &impl Sql, id: Uuid, kind: SecretKind) -> Result<Option<SecretString>, DatabaseError> {
+    Table::FORGES.read(client, id, kind).await
+}
+
+pub async fn set_secret(
+    client: &impl Sql,
+    id: Uuid,
+    kind: SecretKind,
+    secret: &SecretString,
+) -> Result<(), DatabaseError> {
+    Table::FORGES.store(client, id, kind.as_ref(), Some(secret)).await
+}
+
+/// Inserts a connection with the repositories of its first listing. Returns false if its name or organization is taken.
+pub async fn insert(
+    client: &impl Sql,
+    (id, name): (Uuid, &str),
+    settings: &ForgeSettings,
+    listed_at: Timestamp,
+    existing: &BTreeMap<i64, Unfollowed>,
+) -> Result<bool, DatabaseError> {
+    let sql =
+        "INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
+                                   paused, listed_at, first_listed_at, unfollowed)
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb) ON CONFLICT DO NOTHING";
+    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates: pem, paused } = settings;
+    let (kind, url, existing) = (kind.as_str(), url.as_str(), serde_json::json!(existing).to_string());
+    let inserted = client
+        .execute(
+            sql,
+            &[&id, &name, &kind, &url, org, interval_s, excludes, allow_private, pem, paused, &listed_at, &existing],
+        )
+        .await?;
+    Ok(inserted == 1)
+}
+
+/// Saves the settings that can change, also in the connection's remotes. Makes a listing due, and forgets failures.
+pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSettings) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forges SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
+                      next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
+                      failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
+                WHERE connection_id = $1";
+    let ForgeSettings { org, interval_s, excludes, allow_private, ca_certificates, paused, .. } = settings;
+    transaction.execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused]).await?;
+    members::copy_settings(transaction, id).await?;
+    members::retry_failing(transaction, id).await
+}
+
+/// Only commands and messages use the name; everything else refers to the id.
+pub async fn rename(client: &impl Sql, id: Uuid, name: &str) -> Result<(), DatabaseError> {
+    client.execute("UPDATE forges SET name = $2 WHERE connection_id = $1", &[&id, &name]).await.map(drop)
+}
+
+/// Deletes a connection with its secrets. Returns the repositories that it followed, which remain as paused remotes.
+pub async fn remove(transaction: &Transaction<'_>, id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
+    transaction.execute("SELECT FROM forges WHERE connection_id = $1 FOR UPDATE", &[&id]).await?;
+    let released = members::release_all(transaction, id).await?;
+    transaction.execute("DELETE FROM forges WHERE connection_id = $1", &[&id]).await?;
+    Ok(released)
+}
+
+/// Makes a listing due.
+pub async fn signal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
+    client.execute("UPDATE forges SET signals = signals + 1 WHERE connection_id = $1", &[&id]).await.map(drop)
+}
+
+/// Makes the poll of one repository due. Returns whether it is followed or left out on purpose; if not, call [`signal`].
+pub async fn signal_repository(client: &impl Sql, id: Uuid, upstream_id: i64) -> Result<bool, DatabaseError> {
+    let sql = r#"
+        WITH signalled AS (
+            UPDATE remotes AS m SET signals = signals + 1, last_hook_at = now() FROM repositories AS r
+             WHERE m.connection_id = $1 AND m.upstream_id = $2::bigint AND m.stopped IS NULL
+               AND r.repository_id = m.repository_id AND r.state <> 'deleted' RETURNING 1)
+        SELECT EXISTS (SELECT FROM signalled) OR EXISTS (
+            SELECT FROM forges WHERE connection_id = $1 AND unfollowed -> $2::bigint::text IN ('"excluded"', '"elsewhere"'))"#;
+    Ok(client.query_one(sql, &[&id, &upstream_id]).await?.try_get(0)?)
+}
+
+/// The id and name of the mirror of a forge's repository. It may no longer be polled.
+pub async fn repository_of(
+    client: &impl Sql,
+    id: Uuid,
+    upstream_id: i64,
+) -> Result<Option<(Uuid, String)>, DatabaseError> {
+    let sql = format!("SELECT repository_id, r.name FROM {LIVE} AND m.connection_id = $1 AND m.upstream_id = $2");
+    let row = client.query_opt(&sql, &[&id, &upstream_id]).await?;
+    row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
+}
+
+/// The connection that follows a repository, and the repository's id in the forge.
+pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Option<(Forge, i64)>, DatabaseError> {
+    let sql = format!(
+        "SELECT {COLUMNS}, m.upstream_id FROM remotes AS m JOIN forges AS f USING (connection_id) WHERE m.repository_id = $1"
+    );
+    let row = client.query_opt(&sql, &[&repository_id]).await?;
+    row.map(|row| Ok((from_row(&row)?, row.try_get("upstream_id")?))).transpose()
+}
+
+/// Records a valid inbound webhook.
+pub async fn record_hook(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
+    let sql =
+        "UPDATE forges SET last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL WHERE connection_id = $1";
+    client.execute(sql, &[&id]).await.map(drop)
+}
+
+/// Counts a rejected inbound webhook. Anyone can send one, so nothing is written once the count has reached its limit.
+pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forges SET hooks_rejected = hooks_rejected + 1, last_hook_error = $2
+                WHERE connection_id = $1 AND hooks_rejected < $3";
+    client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
+}
+
+fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
+    let invalid = |column: &str| DatabaseError::Unsuitable(format!("invalid {column} in the table forges"));
+    let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());
+    let are_hooks_rejected = row.try_get::<_, i32>("hooks_rejected")? >= HOOKS_REJECTED_MAX;
+    Ok(read_row!(row => Forge {
+        connection_id, name, signals, failures, failure_persists, first_listed_at, listed_at, missing, hooks_rejected,
+        last_hook_at, last_listing_at, last_success_at, next_listing_at, created_at, as_of;
+        settings: read_row!(row => ForgeSettings {
+            org, interval_s, excludes, allow_private, ca_certificates, paused;
+            kind: row.try_get::<_, &str>("kind")?.parse().map_err(|_| invalid("kind"))?,
+            url: ForgeUrl::parse(row.try_get("url")?).map_err(|_| invalid("url"))?,
+        }),
+        public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
+        unfollowed: serde_json::from_str(row.try_get("unfollowed_json")?).map_err(|_| invalid("unfollowed"))?,
+        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { problem, message, is_rate_limited: false }),
+        hook_error: if are_hooks_rejected { row.try_get("last_hook_error")? } else { None },
+    }))
+}

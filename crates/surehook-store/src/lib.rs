@@ -1,0 +1,91 @@
+//! The server's SQL, by table, and the embedded [`postgres`] server. The outbox's tables are accessed only through
+//! `surehook_outbox`.
+//!
+//! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
+#![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
+#![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
+
+pub mod access;
+pub mod alert_changes;
+pub mod alerts;
+pub mod audit;
+pub mod build_checks;
+pub mod build_times;
+pub mod capacity;
+pub mod cursors;
+pub mod departures;
+pub mod evidence;
+pub mod expected_builds;
+pub mod forge_statuses;
+pub mod forges;
+pub mod identity;
+pub mod ids;
+pub mod installation;
+pub mod json;
+pub mod leases;
+pub mod lifecycle;
+pub mod lookup;
+pub mod manifest;
+pub mod postgres;
+pub mod privileges;
+pub mod push_search;
+pub mod pushes;
+pub mod relay;
+pub mod remotes;
+pub mod repositories;
+pub mod repository_access;
+pub mod routes;
+pub mod scopes;
+pub mod sequence;
+pub mod sessions;
+pub mod statuses;
+pub mod storages;
+pub mod tokens;
+pub mod watches;
+
+use surehook_outbox::internal::migrations;
+use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
+use surehook_outbox::store::{Database, DatabaseError};
+
+/// The migrations for repositories, ref cursors, tokens and alerts.
+pub const REPOSITORIES: &[Migration] = migrations![
+    "20261202_repositories",
+    "20261202_alerts",
+    "20261222_alerts_muted",
+    "20261222_pushes",
+    "20261225_repository_settings",
+    "20261226_repository_comments",
+    "20261226_watches",
+    "20261226_audit_log",
+    "20261226_remotes",
+    "20261226_dashboard_sessions",
+    "20261226_access",
+    "20261227_remote_holds",
+    "20261228_inherited_grants",
+    "20261229_problem_kinds",
+    "20261229_storage_leases",
+    "20261229_commit_statuses",
+    "20261229_retired_paths",
+    "20261229_remote_problems",
+    "20261229_push_evidence",
+    "20261229_storage_retirement",
+    "20261230_former_repositories",
+    "20261230_forge_statuses",
+    "20261230_forges",
+    "20261230_relay",
+    "20261230_departures",
+];
+
+/// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
+const SUREHOOK_SERVER: &[Migration] =
+    migrations!["20261226_search", "20261226_remote_encryption", "20261230_forge_encryption"];
+
+/// The tables of a server or worker.
+pub const COMPONENTS: &[Component<'_>] =
+    &[("outbox", OUTBOX), ("repositories", REPOSITORIES), ("surehook_server", SUREHOOK_SERVER)];
+
+/// Applies pending migrations, all or none. Idempotent.
+pub async fn prepare(database: &Database) -> Result<(), DatabaseError> {
+    migrate_all(database, COMPONENTS).await.map(drop)
+}

@@ -1,0 +1,184 @@
+//! The embedded PostgreSQL server: a cluster in the data directory, run with the installed PostgreSQL programs. It
+//! opens no TCP port and touches no other cluster.
+//!
+//! **Sharing.** Any number of local processes can use it. The first one *supervises*: it holds an exclusive `flock`,
+//! starts the server and restarts it if it exits. Later ones *join*. Every user holds a shared `flock`. Locks end with
+//! their process, so a killed process needs no cleanup.
+//!
+//! **Shutdown.** The last user stops the server. If the supervisor leaves earlier, another user takes over. So a short
+//! command can start the server and exit after a service has joined, without breaking the service's connections or
+//! changing the URL.
+//!
+//! **Recovery.** If the supervisor is killed, the server keeps running, and a current or later user adopts it. If the
+//! postmaster is killed, its orphaned backends are terminated and it restarts with the same socket directory. A
+//! supervisor that cannot restart it releases its lock between attempts, so that a command makes its own attempt and
+//! reports the cause.
+//!
+//! **Access.** The socket's directory has mode 0700, so only the server's account and root can connect. Both can read
+//! the cluster's files anyway, so there is no password. Under root, the server runs as an unprivileged account.
+
+mod account;
+mod binaries;
+pub mod data_directory;
+mod database;
+pub mod dump;
+mod error;
+mod existing_data;
+mod layout;
+mod locks;
+mod processes;
+mod server;
+mod startup;
+mod supervision;
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use database::Readiness;
+pub use error::EmbeddedError;
+use existing_data::ExistingData;
+use layout::Layout;
+use locks::{LockAttempt, Locks};
+use startup::Startup;
+use supervision::{Supervision, SupervisionState};
+use tokio::{sync::Mutex, task::JoinHandle};
+use tokio_util::sync::CancellationToken;
+
+/// How long [`open`] waits for a server that another process is starting or stopping.
+const OPEN_WITHIN: Duration = Duration::from_secs(90);
+
+/// Selects a database in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Repositories and their outbox: `surehook`.
+    Surehook,
+    /// The receiver's inbox: `surehook_receive`.
+    Receive,
+}
+
+impl Role {
+    /// The database's name.
+    pub fn database(self) -> &'static str {
+        match self {
+            Self::Surehook => "surehook",
+            Self::Receive => "surehook_receive",
+        }
+    }
+}
+
+/// A handle that keeps the server running. Release it with [`Embedded::stop`].
+#[derive(Debug)]
+pub struct Embedded {
+    url: String,
+    supervision: Arc<Mutex<Supervision>>,
+    stop: CancellationToken,
+    task: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// Joins or starts the server of the data directory `data`. Creates the directory, the cluster and the database of
+/// `role` if they are missing, unless the directory has repositories that belong to another database.
+///
+/// The server accepts connections at [`Embedded::url`] until [`Embedded::stop`]. After an error, a server that no other
+/// handle uses is stopped. Safe to call concurrently, within and across processes.
+pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
+    existing_data::check_cluster(data, role)?;
+    let layout = Layout::prepare(data)?;
+    let locks = Locks::open(&layout)?;
+    let mut supervision = Supervision::new(layout, locks, role);
+    let opened = bring_up_or_join(&mut supervision, role).await;
+    let url = match opened {
+        Ok(url) => url,
+        Err(error) => {
+            if let Err(left) = supervision.leave().await {
+                tracing::warn!(error = &left as &dyn std::error::Error, "cannot stop PostgreSQL");
+            }
+            return Err(error);
+        }
+    };
+    let (supervision, stop) = (Arc::new(Mutex::new(supervision)), CancellationToken::new());
+    let task = supervision::start(Arc::clone(&supervision), stop.clone());
+    Ok(Embedded { url, supervision, stop, task: Mutex::new(Some(task)) })
+}
+
+/// Whether `data` certainly has no installation. If it cannot be inspected or has lost its cluster, [`open`] reports that.
+pub fn is_absent(data: &Path, role: Role) -> bool {
+    matches!(data.join("postgres").try_exists(), Ok(false)) && existing_data::check_cluster(data, role).is_ok()
+}
+
+async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<String, EmbeddedError> {
+    let startup = Startup::begin(supervision.layout());
+    let socket = loop {
+        if supervision.try_supervise()? == SupervisionState::Supervisor {
+            break supervision.bring_up().await?;
+        }
+        // Only the user lock guarantees that the server stays up.
+        if supervision.locks().register_user()? == LockAttempt::Taken {
+            if let Some(socket) = supervision.layout().recorded_socket() {
+                match database::probe(&socket).await {
+                    Readiness::Ready => break socket,
+                    Readiness::Unresponsive => {
+                        let (layout, waited) = (supervision.layout(), Duration::from_secs(startup.elapsed().as_secs()));
+                        return Err(EmbeddedError::NotReady { cluster: layout.cluster(), log: layout.log(), waited });
+                    }
+                    readiness => startup.check(supervision.layout(), readiness)?,
+                }
+            }
+            supervision.locks().stop_using()?;
+        }
+        if startup.elapsed() > OPEN_WITHIN {
+            return Err(EmbeddedError::Silent { data: supervision.layout().data().to_owned(), waited: OPEN_WITHIN });
+        }
+        poll_delay().await;
+    };
+    let existing = ExistingData::of_database(supervision.layout().data(), role);
+    if !database::exists(&socket, role.database()).await? {
+        if let Some(existing) = existing {
+            return Err(existing.into_error());
+        }
+        database::create(&socket, role.database()).await?;
+    }
+    Ok(database::url(&socket, role.database()))
+}
+
+impl Embedded {
+    /// The connection string, as `host='…' user='surehook' dbname='…'`. It survives restarts and changes of supervisor.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Releases the handle. The last one triggers a fast shutdown, so close connection pools first. Idempotent. After
+    /// an error the server is still running, and the next [`open`] adopts it.
+    pub async fn stop(&self) -> Result<(), EmbeddedError> {
+        self.stop.cancel();
+        if let Some(task) = self.task.lock().await.take() {
+            // A panic in the task has already been logged.
+            let _ = task.await;
+        }
+        self.supervision.lock().await.leave().await
+    }
+}
+
+impl Drop for Embedded {
+    /// Cancels the monitoring task, which releases the server as long as the runtime is still alive.
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
+
+/// The delay between polls of a lock, a process or a starting server.
+async fn poll_delay() {
+    tokio::time::sleep(Duration::from_millis(25)).await;
+}
+
+/// Marks `data` as in use by a service until the file is dropped. After a failure, [`open`] reports the cause.
+pub fn lock_for_service(data: &Path, role: Role) -> Option<std::fs::File> {
+    existing_data::check_cluster(data, role).ok()?;
+    let directory = std::fs::File::open(Layout::prepare(data).ok()?.data()).ok()?;
+    directory.lock_shared().ok()?;
+    Some(directory)
+}
+
+/// Whether a service is starting or running in `data`.
+pub fn has_service(data: &Path) -> bool {
+    std::fs::File::open(data)
+        .is_ok_and(|directory| matches!(directory.try_lock(), Err(std::fs::TryLockError::WouldBlock)))
+}

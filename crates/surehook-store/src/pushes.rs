@@ -1,0 +1,78 @@
+//! The table `pushes`: details of in-flight pushes that cannot be recovered from the refs.
+
+use std::collections::HashSet;
+
+use gix::ObjectId;
+use surehook_core::model::push::NotedPush;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use uuid::Uuid;
+
+use super::repositories::RepositoryState;
+
+/// The state of a repository at the start of a push.
+pub struct PushTarget {
+    pub name: String,
+    pub is_followed: bool,
+    /// The refs that earlier, unfinished pushes asked to delete.
+    pub pending_deletions: HashSet<Vec<u8>>,
+}
+
+/// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
+pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {
+    begin(database, repository_id, push).await.map(drop)
+}
+
+/// Like [`note`], and reads the state of the repository in the same round trip.
+pub async fn begin(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<PushTarget, DatabaseError> {
+    let refs: Vec<&[u8]> = push.updates.keys().map(Vec::as_slice).collect();
+    let ids: Vec<&[u8]> = push.updates.values().map(ObjectId::as_slice).collect();
+    let session = database.session().await?;
+    let row = session
+        .query_one(
+            "WITH expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),
+             inserted AS (
+                 INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids) VALUES ($1, $2, $3, $4, $5, $6)
+                 ON CONFLICT (push_id) DO NOTHING
+             )
+             SELECT name, state,
+                    ARRAY(SELECT u.ref FROM pushes AS p, unnest(p.refs, p.ids) AS u (ref, id)
+                           WHERE p.repository_id = $2 AND p.noted_at > now() - interval '1 day'
+                             AND btrim(u.id, decode('00', 'hex')) = '') AS deletions
+               FROM repositories WHERE repository_id = $2",
+            &[&push.push_id, &repository_id, &push.pusher, &push.push_options, &refs, &ids],
+        )
+        .await?;
+    Ok(PushTarget {
+        name: row.try_get("name")?,
+        is_followed: RepositoryState::parse(row.try_get("state")?).is_some_and(RepositoryState::is_followed),
+        pending_deletions: row.try_get::<_, Vec<Vec<u8>>>("deletions")?.into_iter().collect(),
+    })
+}
+
+/// Deletes the record of a captured push. The commit is asynchronous, because a record that reappears is harmless.
+pub async fn forget(database: &Database, push_id: Uuid) -> Result<(), DatabaseError> {
+    let session = database.session().await?;
+    session
+        .batch_execute(&format!("SET LOCAL synchronous_commit = off; DELETE FROM pushes WHERE push_id = '{push_id}'"))
+        .await
+}
+
+/// The repository's push records that are not in `known`, newest first. Records older than a day are abandoned and
+/// ignored, so that they cannot justify deletions forever.
+pub async fn noted(client: &impl Sql, repository_id: Uuid, known: &[Uuid]) -> Result<Vec<NotedPush>, DatabaseError> {
+    let rows = client
+        .query(
+            "SELECT push_id, pusher, push_options, refs, ids FROM pushes
+              WHERE repository_id = $1 AND noted_at > now() - interval '1 day' AND push_id <> ALL ($2) ORDER BY noted_at DESC",
+            &[&repository_id, &known],
+        )
+        .await?;
+    let mut pushes = Vec::new();
+    for row in rows {
+        let (refs, ids): (Vec<Vec<u8>>, Vec<&[u8]>) = (row.try_get("refs")?, row.try_get("ids")?);
+        let updates = refs.into_iter().zip(ids).filter_map(|(name, id)| Some((name, ObjectId::try_from(id).ok()?)));
+        pushes.push(read_row!(row => NotedPush { push_id, pusher, push_options; updates: updates.collect() }));
+    }
+    Ok(pushes)
+}

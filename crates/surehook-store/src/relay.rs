@@ -1,0 +1,219 @@
+//! The ids of the webhooks that forges have sent, and the state of their recovery on GitHub.
+
+use jiff::Timestamp;
+use surehook_core::model::forge::HookDelivery;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql};
+use uuid::Uuid;
+
+/// The longest id that is stored as it is.
+pub const ID_BYTES_MAX: usize = 100;
+/// Twice the longest time in which a forge repeats a delivery.
+const KEPT_DAYS_MIN: i32 = 14;
+/// A shorter pause between two heartbeats is taken for a restart or a failover.
+const OUTAGE_MIN_S: u32 = 60;
+const EXPIRED_PER_STATEMENT: u64 = 5000;
+
+/// How far the deliveries of a connection's webhook have been listed. The fields are columns of `forge_recovery`.
+pub struct Position {
+    pub hook_id: Option<i64>,
+    pub repointed_at: Option<Timestamp>,
+    pub listed_until: Timestamp,
+    pub page_cursor: Option<String>,
+    pub page_until: Option<Timestamp>,
+}
+
+/// A connection for which a run has started.
+pub struct Run {
+    pub connection_id: Uuid,
+    pub connected_at: Timestamp,
+    pub last_hook_at: Option<Timestamp>,
+    pub now: Timestamp,
+    pub position: Position,
+}
+
+/// The state of a connection's relay.
+pub struct RelayHealth {
+    pub connection_id: Uuid,
+    pub name: String,
+    pub kind: String,
+    pub has_received_hooks: bool,
+    /// Set after two failed runs, unless the connection is paused or its listings fail too.
+    pub error: Option<String>,
+    /// Missing webhooks that have been requested three times.
+    pub overdue: i64,
+    /// Webhooks that were given up in the last day.
+    pub lost: i64,
+    /// The start of a gap that was found in the last day.
+    pub gap_since: Option<Timestamp>,
+    pub gap_found_at: Option<Timestamp>,
+}
+
+/// Stores the id of a webhook. Returns `false` for a duplicate, after waiting for the transaction that stores the original.
+pub async fn store_id(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<bool, DatabaseError> {
+    let sql = "INSERT INTO forge_hooks AS h (connection_id, delivery_id, state) VALUES ($1, $2, 'stored')
+               ON CONFLICT (connection_id, delivery_id) DO UPDATE SET state = 'stored', changed_at = now() WHERE h.state <> 'stored'";
+    Ok(client.execute(sql, &[&connection_id, &delivery_id]).await? == 1)
+}
+
+/// Deletes the ids that are older than the retention period, and too old for a forge to repeat.
+pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<(), DatabaseError> {
+    let sql = format!(
+        "DELETE FROM forge_hooks WHERE ctid = ANY (ARRAY(
+             SELECT ctid FROM forge_hooks WHERE changed_at < now() - make_interval(days => $1)
+              LIMIT {EXPIRED_PER_STATEMENT} FOR UPDATE SKIP LOCKED))"
+    );
+    let days = i32::from(retention_days).clamp(KEPT_DAYS_MIN, 36_500);
+    while client.execute(&sql, &[&days]).await? == EXPIRED_PER_STATEMENT {}
+    Ok(())
+}
+
+/// Records that a server accepts the webhooks of the forges that cannot repeat any. If none did for a while, records that
+/// as a gap. It extends one whose alert is still open, so that the alert names both.
+pub async fn beat(client: &impl Sql) -> Result<(), DatabaseError> {
+    let is_outage = format!("r.listed_until < now() - interval '{OUTAGE_MIN_S} seconds'");
+    let sql = format!(
+        "INSERT INTO forge_recovery AS r (connection_id, listed_until)
+         SELECT connection_id, now() FROM forges WHERE kind <> 'github' ORDER BY connection_id
+             ON CONFLICT (connection_id) DO UPDATE
+            SET listed_until = now(), gap_found_at = CASE WHEN {is_outage} THEN now() ELSE r.gap_found_at END,
+                gap_since = CASE WHEN {is_outage} AND coalesce(r.gap_found_at < now() - interval '1 day', true)
+                                 THEN r.listed_until ELSE r.gap_since END"
+    );
+    client.execute(&sql, &[]).await.map(drop)
+}
+
+/// Starts a run for each GitHub connection that is due: after five of its intervals, but at least every five minutes.
+pub async fn start_runs(client: &impl Sql, is_forced: bool) -> Result<Vec<Run>, DatabaseError> {
+    let sql = "
+        WITH started AS (
+            INSERT INTO forge_recovery AS r (connection_id, listed_until)
+            SELECT f.connection_id, f.created_at FROM forges AS f LEFT JOIN forge_recovery AS o USING (connection_id)
+             WHERE f.kind = 'github' AND NOT f.paused
+               AND ($1 OR o.connection_id IS NULL OR o.started_at <= now() - make_interval(secs => 5 * least(f.interval_s, 60)))
+             ORDER BY f.connection_id
+            ON CONFLICT (connection_id) DO UPDATE SET started_at = now()
+            RETURNING r.*)
+        SELECT s.*, f.created_at AS connected_at, f.last_hook_at, now() AS now
+          FROM started AS s JOIN forges AS f USING (connection_id)";
+    let read = |row: &tokio_postgres::Row| -> Result<Run, DatabaseError> {
+        let position = read_row!(row => Position { hook_id, repointed_at, listed_until, page_cursor, page_until });
+        Ok(read_row!(row => Run { connection_id, connected_at, last_hook_at, now; position }))
+    };
+    client.query(sql, &[&is_forced]).await?.iter().map(read).collect()
+}
+
+/// Records those of `deliveries` that are not stored as missing, together with the position after them.
+pub async fn save_page(
+    client: &impl Sql,
+    connection_id: Uuid,
+    deliveries: &[&HookDelivery],
+    position: &Position,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        WITH missing AS (
+            INSERT INTO forge_hooks (connection_id, delivery_id, state, attempt_id, sent_at)
+            SELECT $1, id, 'missing', attempt_id, sent_at
+              FROM unnest($2::text[], $3::bigint[], $4::timestamptz[]) AS d (id, attempt_id, sent_at) ORDER BY id, sent_at
+            ON CONFLICT DO NOTHING)
+        UPDATE forge_recovery SET hook_id = $5, repointed_at = $6, listed_until = $7, page_cursor = $8, page_until = $9
+         WHERE connection_id = $1";
+    let ids = Vec::from_iter(deliveries.iter().map(|delivery| delivery.guid.as_str()));
+    let attempts = Vec::from_iter(deliveries.iter().map(|delivery| delivery.id));
+    let times = Vec::from_iter(deliveries.iter().map(|delivery| delivery.delivered_at));
+    let Position { hook_id, repointed_at, listed_until, page_cursor, page_until } = position;
+    client
+        .execute(
+            sql,
+            &[&connection_id, &ids, &attempts, &times, hook_id, repointed_at, listed_until, page_cursor, page_until],
+        )
+        .await
+        .map(drop)
+}
+
+/// Records that deliveries since this time expired before they were listed.
+pub async fn record_gap(client: &impl Sql, connection_id: Uuid, since: Timestamp) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_recovery SET gap_since = $2, gap_found_at = now() WHERE connection_id = $1";
+    client.execute(sql, &[&connection_id, &since]).await.map(drop)
+}
+
+/// Gives up the missing webhooks that were sent before this time, and have been requested. Returns their ids.
+pub async fn give_up(
+    client: &impl Sql,
+    connection_id: Uuid,
+    sent_before: Timestamp,
+) -> Result<Vec<String>, DatabaseError> {
+    let sql = "UPDATE forge_hooks SET state = 'lost', changed_at = now()
+                WHERE connection_id = $1 AND state = 'missing' AND sent_at < $2 AND requested_at < now() - interval '1 minute'
+               RETURNING delivery_id";
+    client.query(sql, &[&connection_id, &sent_before]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The delivery and attempt ids of the missing webhooks to request now, oldest first. The wait for each doubles, from one
+/// minute. With those of the last three minutes, they are at most `requests_max`.
+pub async fn due_requests(
+    client: &impl Sql,
+    connection_id: Uuid,
+    requests_max: i64,
+) -> Result<Vec<(String, i64)>, DatabaseError> {
+    let sql = "
+        SELECT delivery_id, attempt_id FROM forge_hooks
+         WHERE connection_id = $1 AND state = 'missing'
+           AND (requests = 0 OR requested_at <= now() - interval '30 seconds' * 2 ^ least(requests, 20))
+         ORDER BY requests, sent_at, attempt_id
+         LIMIT (SELECT greatest($2 - count(*), 0) FROM forge_hooks WHERE connection_id = $1 AND requested_at > now() - interval '3 minutes')";
+    let rows = client.query(sql, &[&connection_id, &requests_max]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+pub async fn count_request(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_hooks SET requests = requests + 1, requested_at = now() WHERE connection_id = $1 AND delivery_id = $2";
+    client.execute(sql, &[&connection_id, &delivery_id]).await.map(drop)
+}
+
+/// Records the end of a run. A listing that keeps failing starts again, because its cursor may have expired.
+pub async fn finish_run(client: &impl Sql, connection_id: Uuid, error: Option<&str>) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_recovery
+                  SET last_error = $2::text, failures = CASE WHEN $2::text IS NULL THEN 0 ELSE failures + 1 END,
+                      page_cursor = CASE WHEN $2::text IS NULL OR failures % 3 < 2 THEN page_cursor END,
+                      page_until = CASE WHEN $2::text IS NULL OR failures % 3 < 2 THEN page_until END
+                WHERE connection_id = $1 AND (failures > 0 OR $2::text IS NOT NULL)";
+    client.execute(sql, &[&connection_id, &error]).await.map(drop)
+}
+
+pub async fn health(client: &impl Sql) -> Result<Vec<RelayHealth>, DatabaseError> {
+    let sql = "
+        SELECT f.connection_id, f.name, f.kind, f.last_hook_at IS NOT NULL AS has_received_hooks, h.overdue, h.lost, r.gap_found_at,
+               CASE WHEN r.failures >= 2 AND f.failures = 0 AND NOT f.paused THEN r.last_error END AS error,
+               CASE WHEN r.gap_found_at > now() - interval '1 day' THEN r.gap_since END AS gap_since
+          FROM forges AS f LEFT JOIN forge_recovery AS r USING (connection_id),
+               LATERAL (SELECT count(*) FILTER (WHERE state = 'missing' AND requests >= 3) AS overdue,
+                               count(*) FILTER (WHERE state = 'lost' AND changed_at > now() - interval '1 day') AS lost
+                          FROM forge_hooks WHERE connection_id = f.connection_id AND state <> 'stored') AS h
+         ORDER BY f.name";
+    let read = |row: &tokio_postgres::Row| -> Result<RelayHealth, DatabaseError> {
+        Ok(
+            read_row!(row => RelayHealth { connection_id, name, kind, has_received_hooks, error, overdue, lost, gap_since, gap_found_at }),
+        )
+    };
+    client.query(sql, &[]).await?.iter().map(read).collect()
+}
+
+pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, DatabaseError> {
+    Ok(client.query_one("SELECT EXISTS (SELECT FROM forges WHERE kind = $1)", &[&kind]).await?.try_get(0)?)
+}
+
+/// Whether there is a connection of this kind, and the endpoint takes this event from repositories but from none of those.
+pub async fn has_only_other_repositories(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+    kind: &str,
+    event_type: &str,
+) -> Result<bool, DatabaseError> {
+    let sql = "
+        SELECT coalesce(bool_and(f.kind IS DISTINCT FROM $2), false) AND EXISTS (SELECT FROM forges WHERE kind = $2)
+          FROM repositories AS r CROSS JOIN LATERAL outbox_matching_endpoints($3, r.repository_id::text, r.name) AS e
+          LEFT JOIN remotes AS m USING (repository_id) LEFT JOIN forges AS f USING (connection_id)
+         WHERE e.endpoint_id = $1 AND r.state NOT IN ('deleted', 'detached')";
+    Ok(client.query_one(sql, &[&endpoint_id, &kind, &event_type]).await?.try_get(0)?)
+}

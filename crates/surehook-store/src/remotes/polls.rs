@@ -1,0 +1,160 @@
+//! Schedules the polls of remotes, and records their outcomes and alerts.
+
+use std::time::Duration;
+
+use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::telemetry::remotes::RemoteGauges;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use uuid::Uuid;
+
+use super::{COLUMNS, HOOKS_REJECTED_MAX, LIVE, Remote, from_row, resolve_alerts};
+use crate::{alerts, forges};
+
+/// The host and any port in the URL of the remote `m`. Empty for a local path.
+const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
+/// Whether a remote of the storage `$1` is due. Signals cause at most one poll per second.
+const IS_DUE: &str = "storage_id = $1 AND NOT paused
+    AND (next_poll_at <= now() OR ((signals > 0 OR (state = 'unavailable' AND failures = 0))
+                                   AND NOT rate_limited AND last_poll_at < now() - interval '1 second'))";
+/// The most working, and the most failing, remotes of one forge connection that are listed at a time.
+const LISTED_MAX: usize = 500;
+
+/// A remote that is due for a poll.
+pub struct Due {
+    pub repository_id: Uuid,
+    /// Its previous poll failed.
+    pub is_failing: bool,
+    /// Empty if it does not count against a host's share.
+    pub host: String,
+}
+
+/// The due remotes of a storage, the most urgent first. This reads all remotes, so it must not run for each poll.
+pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, DatabaseError> {
+    let sql = format!(
+        "SELECT repository_id, is_failing, {HOST} AS host FROM (
+             SELECT *, row_number() OVER (PARTITION BY coalesce(connection_id, repository_id), is_failing ORDER BY since) AS nth
+               FROM (SELECT repository_id, m.connection_id, m.url, failures > 0 AS is_failing,
+                            CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since
+                       FROM {LIVE} AND {IS_DUE}) AS due) AS m
+          WHERE nth <= {LISTED_MAX} ORDER BY since"
+    );
+    let rows = client.query(&sql, &[&storage_id]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => Due { repository_id, is_failing, host }))).collect()
+}
+
+/// A listed remote, unless it is no longer due.
+pub async fn find_due(client: &impl Sql, storage_id: Uuid, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
+    let sql = format!("SELECT {COLUMNS} FROM {LIVE} AND {IS_DUE} AND repository_id = $2");
+    client.query_opt(&sql, &[&storage_id, &id]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Records an inbound webhook, which makes a poll due.
+pub async fn signal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
+    let sql =
+        "UPDATE remotes SET signals = signals + 1, last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL
+                WHERE repository_id = $1";
+    client.execute(sql, &[&id]).await.map(drop)
+}
+
+/// Makes a poll due.
+pub async fn request(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
+    client.execute("UPDATE remotes SET signals = signals + 1 WHERE repository_id = $1", &[&id]).await.map(drop)
+}
+
+/// Counts a rejected inbound webhook. Anyone can send one, so nothing is written once the count has reached its limit.
+pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> Result<(), DatabaseError> {
+    let sql = "UPDATE remotes SET hooks_rejected = hooks_rejected + 1, last_hook_error = $2
+                WHERE repository_id = $1 AND hooks_rejected < $3";
+    client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
+}
+
+/// Saves the description of the upstream refs that cannot be stored.
+pub async fn save_set_aside(client: &impl Sql, id: Uuid, refs: Option<&str>) -> Result<(), DatabaseError> {
+    let sql = "UPDATE remotes SET set_aside = $2 WHERE repository_id = $1 AND set_aside IS DISTINCT FROM $2";
+    client.execute(sql, &[&id, &refs]).await.map(drop)
+}
+
+/// Makes deletions need confirmation until a poll succeeds.
+pub async fn hold_deletions(database: &Database, id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "UPDATE remotes SET deletions_held = true WHERE repository_id = $1 AND NOT deletions_held";
+    database.session().await?.execute(sql, &[&id]).await.map(drop)
+}
+
+/// Records a poll that started from the state `polled`, and schedules the next one. Does nothing unless the
+/// repository is in `storage_id`.
+///
+/// An alert opens if a problem persists for `alert_after`, or if one that needs an operator occurs twice in a row.
+/// A forge connection has one alert for all its repositories instead, and a first failure makes its listing due.
+pub async fn record(
+    database: &Database,
+    storage_id: Uuid,
+    polled: &Remote,
+    error: Option<&PollError>,
+    alert_after: Duration,
+) -> Result<(), DatabaseError> {
+    // Each remote has a fixed phase within its interval, so polls are spread evenly and do not drift.
+    let sql = "
+        UPDATE remotes AS m
+           SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4, rate_limited = $6,
+               failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
+               is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
+               deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
+               failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
+               last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
+               next_poll_at = coalesce(
+                   now() + make_interval(secs => $5::float8 * (1 + random()) / 2),
+                   date_bin(make_interval(secs => interval_s), now() + make_interval(secs => interval_s),
+                            to_timestamp(hashtext(m.repository_id::text) / 1000.0)))
+          FROM repositories AS r
+         WHERE m.repository_id = $1 AND r.repository_id = $1 AND r.storage_id = $7 AND r.state IN ('active', 'unavailable', 'held')
+        RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
+    let (id, name) = (polled.repository.repository_id, &polled.repository.name);
+    let interval = Duration::from_secs(polled.settings.interval_s.unsigned_abs().into());
+    let backoff = error.and_then(|error| error.backoff(interval, polled.failures.unsigned_abs() + 1));
+    let backoff_s = backoff.map(|wait| wait.as_secs_f64());
+    let (problem, message) = error.map(|error| (error.problem.as_str(), error.message.as_str())).unzip();
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);
+    let row = transaction
+        .query_opt(sql, &[&id, &polled.signals, &problem, &message, &backoff_s, &is_rate_limited, &storage_id])
+        .await?;
+    let Some(row) = row else { return Ok(()) };
+    if let Some(error) = error {
+        let is_repeated = polled.last_error.as_ref().is_some_and(|last| last.problem == error.problem);
+        let is_persistent = row.try_get::<_, f64>("failing_s")? >= alert_after.as_secs_f64();
+        let is_paused: bool = row.try_get("paused")?;
+        if !is_paused && (is_persistent || (is_repeated && error.problem != RemoteProblem::Unreachable)) {
+            if polled.connection_id.is_some() && error.problem != RemoteProblem::RefsMissing {
+                transaction
+                    .execute("UPDATE remotes SET failure_persists = true WHERE repository_id = $1", &[&id])
+                    .await?;
+            } else {
+                let details = format!("{name}: {error}");
+                alerts::open_named(&transaction, error.problem.alert_kind(), &id.to_string(), name, &details).await?;
+            }
+            resolve_alerts(&transaction, id, Some(error.problem)).await?;
+        }
+    } else {
+        resolve_alerts(&transaction, id, None).await?;
+    }
+    transaction.commit().await?;
+    // Outside the transaction, because a connection is locked before its remotes.
+    match polled.connection_id.filter(|_| error.is_some() && polled.failures == 0 && !is_rate_limited) {
+        Some(connection_id) => forges::signal(&session, connection_id).await,
+        None => Ok(()),
+    }
+}
+
+/// The lag leaves out first fetches, which queue up, and the polls of a forge whose failure has its own alert.
+pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
+    let sql = format!(
+        "SELECT count(*) AS followed, count(*) FILTER (WHERE paused) AS paused, count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
+                greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (WHERE NOT paused AND is_cloned AND NOT EXISTS (
+                    SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0))), 0)::bigint AS lag_s
+           FROM {LIVE} AND stopped IS NULL"
+    );
+    let row = client.query_one(&sql, &[]).await?;
+    Ok(read_row!(row => RemoteGauges { followed, paused, failing, lag_s }))
+}

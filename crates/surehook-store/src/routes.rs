@@ -1,0 +1,43 @@
+//! Queries that relate repositories to the endpoints that receive their pushes.
+
+use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::filter::REVIEW_PREFIXES;
+use surehook_outbox::internal::endpoints::in_scope;
+use surehook_outbox::store::audience;
+use surehook_outbox::{DatabaseError, Sql};
+use uuid::Uuid;
+
+/// Whether an endpoint with this `aggregate_id` can receive the events of a repository.
+pub async fn is_repository_scope(client: &impl Sql, aggregate_id: Option<&str>) -> Result<bool, DatabaseError> {
+    let sql = "SELECT $1::text IS NULL OR EXISTS (SELECT FROM repositories WHERE repository_id::text = $1)";
+    Ok(client.query_one(sql, &[&aggregate_id]).await?.try_get(0)?)
+}
+
+/// The endpoints whose scopes include a repository, whatever their event types. Ordered by name.
+pub async fn endpoints_of(client: &impl Sql, repository_id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
+    let row = client.query_one("SELECT name FROM repositories WHERE repository_id = $1", &[&repository_id]).await?;
+    let name: String = row.try_get(0)?;
+    Ok(in_scope(client, &repository_id.to_string(), &name).await?.into_iter().map(|(id, _)| id).collect())
+}
+
+/// The name and routing settings of each native endpoint that subscribes to a repository's pushes.
+pub async fn native_endpoints(
+    client: &impl Sql,
+    repository_id: Uuid,
+) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
+    let row = client.query_one("SELECT name FROM repositories WHERE repository_id = $1", &[&repository_id]).await?;
+    let name: String = row.try_get(0)?;
+    audience::native_endpoints(client, EVENT_TYPE, &repository_id.to_string(), &name).await
+}
+
+/// A pull request ref of any repository whose pushes the endpoint subscribes to.
+pub async fn review_ref_in_scope(client: &impl Sql, endpoint_id: Uuid) -> Result<Option<String>, DatabaseError> {
+    let sql = r"SELECT f.ref FROM repositories AS r
+                 CROSS JOIN LATERAL outbox_matching_endpoints($2, r.repository_id::text, r.name) AS m
+                 CROSS JOIN unnest($3::bytea[]) AS prefix
+                  JOIN repository_refs AS f ON f.repository_id = r.repository_id AND f.ref BETWEEN prefix AND prefix || '\xff'::bytea
+                 WHERE m.endpoint_id = $1 AND r.state = 'active' LIMIT 1";
+    let prefixes = REVIEW_PREFIXES.map(str::as_bytes);
+    let row = client.query_opt(sql, &[&endpoint_id, &EVENT_TYPE, &prefixes.as_slice()]).await?;
+    row.map(|row| Ok(String::from_utf8_lossy(row.try_get(0)?).into_owned())).transpose()
+}

@@ -1,0 +1,343 @@
+//! Finds endpoint scopes and token grants that match no repository, and filters that match no branch.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+
+use serde_json::{Value, json};
+use surehook_outbox::Sql;
+use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint, recent_aggregates};
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::{Database, DatabaseError};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// The event types of ref updates, in all formats.
+pub(super) const PUSH_EVENT_TYPES: [&str; 5] = ["RepositoryPushed", "push", "tag_push", "create", "delete"];
+
+/// The CTE `matches`: the repositories in each element of `$1`, which [`distinct_scopes`] builds. Globs are joined by
+/// their prefix, so the cost does not grow with scopes times repositories.
+const MATCHES: &str = "
+    live AS MATERIALIZED (SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached')),
+    scopes AS MATERIALIZED (SELECT nth - 1 AS scope_id, scope, scope ->> 'prefix' AS prefix
+                              FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS s (scope, nth)),
+    keys AS (SELECT repository_id, name, key, n
+               FROM live, (SELECT DISTINCT coalesce(length(prefix), -1) AS n FROM scopes) AS lengths,
+                    LATERAL (SELECT CASE WHEN n < 0 THEN repository_id::text ELSE left(name, n) END AS key) AS k
+              WHERE n <= length(name)),
+    matches AS MATERIALIZED (
+        SELECT s.scope_id, k.repository_id
+          FROM keys AS k JOIN scopes AS s ON coalesce(s.prefix, s.scope ->> 'aggregate_id') = k.key
+         WHERE outbox_scope_matches(s.scope, k.repository_id::text, k.name))";
+
+/// A scope of an endpoint that no push can reach.
+#[derive(Clone, Debug)]
+pub struct UnmatchedEndpoint {
+    pub endpoint_id: Uuid,
+    pub name: String,
+    /// Pushes were delivered to it, and its receiver probably expects more from this scope.
+    pub expects_pushes: bool,
+    /// Another of its scopes matches a repository.
+    pub has_other_matches: bool,
+    /// The repository name or glob.
+    pub scope: String,
+    /// Names the endpoint and the cause; no final period.
+    pub problem: String,
+    pub advice: String,
+}
+
+/// An endpoint that followed a rename, and misses the pushes to a new repository with the old name.
+pub struct FormerName<'a> {
+    pub endpoint: &'a StoredEndpoint,
+    pub former: String,
+    pub current: String,
+}
+
+/// Why a scope matches no repository.
+enum Cause {
+    /// A glob that matches no name.
+    Empty(String),
+    /// Its repository is deleted or detached.
+    Gone { name: String, state: String, is_name_reused: bool },
+}
+
+impl fmt::Display for UnmatchedEndpoint {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}. {}", self.problem, self.advice)
+    }
+}
+
+/// Lists the [`unmatched`] scopes of all endpoints.
+pub async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
+    let endpoints = endpoints::list(database, false).await?;
+    unmatched(&database.session().await?, &endpoints).await
+}
+
+/// Lists the scopes of these endpoints that are a glob without a match, or a deleted or detached repository.
+///
+/// An endpoint that receives another producer's events is not reported.
+pub async fn unmatched(
+    session: &impl Sql,
+    endpoints: &[StoredEndpoint],
+) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
+    let endpoints = Vec::from_iter(endpoints.iter().filter(|endpoint| endpoint.state != EndpointState::Removed));
+    let causes = causes(session, &endpoints).await?;
+    let mut found = Vec::new();
+    for endpoint in endpoints {
+        let scopes = &endpoint.settings.scopes;
+        let own = Vec::from_iter(scopes.iter().filter_map(|scope| causes.get(scope)));
+        let is_reported = |cause: &&Cause| {
+            matches!(cause, Cause::Gone { .. }) || takes_pushes(endpoint.settings.event_types.as_deref())
+        };
+        let has_other_matches = own.len() < scopes.len();
+        found.extend(own.into_iter().filter(is_reported).map(|cause| describe(endpoint, cause, has_other_matches)));
+    }
+    if found.is_empty() {
+        return Ok(found);
+    }
+    let ids = BTreeSet::from_iter(found.iter().map(|scope| scope.endpoint_id));
+    let was_push = last_event_was_push(session, &Vec::from_iter(ids)).await?;
+    found.retain_mut(|scope| {
+        scope.expects_pushes &= was_push.get(&scope.endpoint_id) == Some(&true);
+        was_push.get(&scope.endpoint_id) != Some(&false)
+    });
+    Ok(found)
+}
+
+async fn causes<'a>(
+    session: &impl Sql,
+    endpoints: &[&'a StoredEndpoint],
+) -> Result<HashMap<&'a Selector, Cause>, DatabaseError> {
+    let (ids, scopes) = distinct_scopes(endpoints);
+    let sql = format!(
+        "WITH {MATCHES}
+         SELECT s.scope_id, r.name, r.state, r.name IN (SELECT name FROM live)
+           FROM scopes AS s LEFT JOIN repositories AS r ON r.repository_id::text = s.scope ->> 'aggregate_id'
+          WHERE s.scope_id IN (SELECT scope_id FROM scopes EXCEPT SELECT scope_id FROM matches)"
+    );
+    let rows = session.query(&sql, &[&scopes]).await?;
+    let rows: HashMap<i64, &Row> =
+        rows.iter().map(|row| Ok((row.try_get(0)?, row))).collect::<Result<_, DatabaseError>>()?;
+    let mut causes = HashMap::new();
+    for (scope, id) in ids {
+        let Some(row) = rows.get(&id) else { continue };
+        let cause = match (scope, row.try_get::<_, Option<String>>(1)?) {
+            (Selector::Pattern(glob), _) if glob != "*" => Cause::Empty(glob.clone()),
+            (_, Some(name)) => Cause::Gone { name, state: row.try_get(2)?, is_name_reused: row.try_get(3)? },
+            // `*` cannot be mistyped, and an unknown id is an application's aggregate.
+            _ => continue,
+        };
+        causes.insert(scope, cause);
+    }
+    Ok(causes)
+}
+
+/// Finds each [`FormerName`], unless the endpoint's scopes have been set since the rename, or some endpoint selects
+/// the new repository by its id. Either shows that an operator has decided.
+pub async fn former_names<'a>(
+    session: &impl Sql,
+    all: &'a [StoredEndpoint],
+) -> Result<Vec<FormerName<'a>>, DatabaseError> {
+    let sql = "SELECT renamed.repository_id, renamed.name, successor.repository_id, successor.name, d.endpoint_id
+                 FROM repository_departures AS d JOIN repositories AS renamed USING (repository_id)
+                 JOIN repositories AS successor ON successor.name = d.former_name
+                WHERE renamed.repository_id = ANY ($1) AND renamed.state NOT IN ('deleted', 'detached')
+                  AND successor.repository_id <> ALL ($1) AND successor.state NOT IN ('deleted', 'detached')
+                  AND successor.last_sequence > 0";
+    let (ids, mut found) = (Vec::from_iter(all.iter().flat_map(repository_ids)), Vec::new());
+    for row in session.query(sql, &[&ids]).await? {
+        let (renamed, current): (Uuid, String) = (row.try_get(0)?, row.try_get(1)?);
+        let (successor, former): (Uuid, String) = (row.try_get(2)?, row.try_get(3)?);
+        let endpoint_id: Uuid = row.try_get(4)?;
+        let covering = endpoints::in_scope(session, &successor.to_string(), &former).await?;
+        for endpoint in all.iter().filter(|endpoint| endpoint.endpoint_id == endpoint_id) {
+            if repository_ids(endpoint).any(|id| id == renamed)
+                && takes_pushes(endpoint.settings.event_types.as_deref())
+                && !covering.iter().any(|(id, _)| *id == endpoint.endpoint_id)
+            {
+                found.push(FormerName { endpoint, former: former.clone(), current: current.clone() });
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Those of `globs` that match neither a repository nor one of the `planned` names.
+pub async fn unmatched_globs(
+    session: &impl Sql,
+    globs: &BTreeSet<&str>,
+    planned: &BTreeSet<String>,
+) -> Result<Vec<String>, DatabaseError> {
+    let scopes = Value::from_iter(globs.iter().filter_map(|glob| Selector::Pattern((*glob).into()).to_json().ok()));
+    let sql = "WITH names AS MATERIALIZED (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached')
+                                           UNION ALL SELECT unnest($2::text[]))
+               SELECT s.scope ->> 'glob' FROM jsonb_array_elements($1::text::jsonb) AS s (scope)
+                WHERE NOT EXISTS (SELECT FROM names WHERE starts_with(name, s.scope ->> 'prefix')
+                                                      AND outbox_scope_matches(s.scope, '', name))";
+    let rows = session.query(sql, &[&scopes.to_string(), &Vec::from_iter(planned)]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The name of each repository that these endpoints select by id, and whether it still exists. The key is the id.
+pub async fn repository_names(
+    session: &impl Sql,
+    endpoints: &[StoredEndpoint],
+) -> Result<HashMap<String, (String, bool)>, DatabaseError> {
+    let ids = Vec::from_iter(endpoints.iter().flat_map(repository_ids));
+    let sql = "SELECT repository_id::text, name, state NOT IN ('deleted', 'detached') FROM repositories
+                WHERE repository_id = ANY ($1)";
+    let rows = session.query(sql, &[&ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?)))).collect()
+}
+
+/// The ids among an endpoint's scopes that can belong to a repository.
+pub fn repository_ids(endpoint: &StoredEndpoint) -> impl Iterator<Item = Uuid> {
+    endpoint.settings.scopes.iter().filter_map(|scope| match scope {
+        Selector::Aggregate(id) => id.parse().ok(),
+        Selector::Pattern(_) => None,
+    })
+}
+
+/// For each of these endpoints that has received events, whether a recent one came from a repository.
+pub async fn last_event_was_push(session: &impl Sql, ids: &[Uuid]) -> Result<HashMap<Uuid, bool>, DatabaseError> {
+    let (served, aggregates): (Vec<Uuid>, Vec<String>) = recent_aggregates(session, ids).await?.into_iter().unzip();
+    let sql = "SELECT endpoint_id, repository_id IS NOT NULL FROM unnest($1::uuid[], $2::text[]) AS d (endpoint_id, aggregate_id)
+                 LEFT JOIN repositories ON repository_id::text = aggregate_id";
+    let mut was_push: HashMap<Uuid, bool> = HashMap::new();
+    for row in session.query(sql, &[&served, &aggregates]).await? {
+        was_push.insert(row.try_get(0)?, row.try_get(1)?);
+    }
+    Ok(was_push)
+}
+
+/// Of these endpoints with the full names of the branches that they select, those whose repositories have none of them,
+/// although another branch was updated after the last one was deleted or, if none ever existed, after the endpoint changed.
+pub async fn without_branches(
+    session: &impl Sql,
+    endpoints: &[(&StoredEndpoint, Vec<String>)],
+) -> Result<Vec<Uuid>, DatabaseError> {
+    let (ids, scopes) = distinct_scopes(&Vec::from_iter(endpoints.iter().map(|(endpoint, _)| *endpoint)));
+    let wanted = Value::from_iter(endpoints.iter().map(|(endpoint, branches)| {
+        let scope_ids = Vec::from_iter(endpoint.settings.scopes.iter().filter_map(|scope| ids.get(scope)));
+        json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches, "changed_at": endpoint.updated_at.to_string() })
+    }));
+    // `--ref` also selects the refs below a name, which come and go.
+    let sql = format!(
+        r"WITH {MATCHES},
+             e AS (SELECT * FROM json_to_recordset($2::text::json) AS e (id uuid, scope_ids bigint[], branches text[], changed_at timestamptz)),
+             lost AS MATERIALIZED (
+                 SELECT e.id, array_agg(DISTINCT s.repository_id) AS repository_ids, coalesce(max(f.updated_at), e.changed_at) AS since
+                   FROM e CROSS JOIN unnest(e.scope_ids) AS scope_id JOIN matches AS s USING (scope_id)
+                  CROSS JOIN unnest(e.branches) AS branch CROSS JOIN convert_to(branch, 'UTF8') AS n
+                   LEFT JOIN LATERAL (SELECT f.updated_at, f.ref <> n OR btrim(f.value, '\x00'::bytea) <> ''::bytea AS is_present
+                                        FROM repository_refs AS f
+                                       WHERE f.repository_id = s.repository_id AND f.ref >= n AND f.ref < n || '0'::bytea
+                                         AND (f.ref = n OR f.ref >= n || '/'::bytea) ORDER BY f.ref DESC LIMIT 1) AS f ON true
+                  GROUP BY e.id, e.changed_at HAVING bool_or(f.is_present) IS NOT TRUE)
+        SELECT id FROM lost WHERE EXISTS (
+            SELECT FROM repository_refs AS f
+             WHERE f.repository_id = ANY (lost.repository_ids) AND f.ref > 'refs/heads/'::bytea AND f.ref < 'refs/heads0'::bytea
+               AND f.updated_at >= lost.since AND btrim(f.value, '\x00'::bytea) <> ''::bytea)"
+    );
+    let rows = session.query(&sql, &[&scopes, &wanted.to_string()]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Lists the grants of a token that match no repository. `*` cannot be mistyped and is never reported.
+pub async fn unmatched_grants(database: &Database, token_id: Uuid) -> Result<Vec<String>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT g.repository
+               FROM (SELECT token_id, repository FROM token_grants UNION SELECT token_id, repository FROM token_status_grants) AS g
+              WHERE g.token_id = $1 AND g.repository <> '*' AND NOT EXISTS (
+                    SELECT FROM repositories AS r WHERE r.state NOT IN ('deleted', 'detached')
+                       AND (r.name = g.repository
+                            OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1)))))
+              ORDER BY 1",
+            &[&token_id],
+        )
+        .await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Names the endpoints and tokens that cover a repository under the name `old` but not under `new`. It has one of them.
+pub async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result<Vec<String>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = "SELECT coalesce((SELECT repository_id::text FROM repositories
+                                 WHERE name IN ($1, $2) AND state NOT IN ('deleted', 'detached') ORDER BY name = $1 LIMIT 1), '')";
+    let id: String = session.query_one(sql, &[&old, &new]).await?.try_get(0)?;
+    let kept = BTreeSet::from_iter(endpoints::in_scope(&session, &id, new).await?);
+    let mut lost = endpoints::in_scope(&session, &id, old).await?;
+    lost.retain(|endpoint| !kept.contains(endpoint));
+    let rows = session
+        .query(
+            "WITH patterns (subscriber, pattern) AS (
+                 SELECT 'the ' || access || ' grant of token ' || token_id, repository
+                   FROM (SELECT token_id, access, repository FROM token_grants
+                         UNION ALL SELECT token_id, 'status', repository FROM token_status_grants) AS g
+                   JOIN tokens USING (token_id) WHERE revoked_at IS NULL AND NOT is_admin
+             ), matches AS (
+                 SELECT subscriber, name FROM patterns, unnest(ARRAY[$1::text, $2::text]) AS name
+                  WHERE pattern = name OR (right(pattern, 1) = '*' AND starts_with(name, left(pattern, -1)))
+             )
+             SELECT subscriber FROM matches WHERE name = $1 EXCEPT SELECT subscriber FROM matches WHERE name = $2 ORDER BY 1",
+            &[&old, &new],
+        )
+        .await?;
+    let endpoints = lost.iter().map(|(_, name)| Ok(format!("endpoint {name}")));
+    endpoints.chain(rows.iter().map(|row| Ok(row.try_get(0)?))).collect()
+}
+
+/// Whether an endpoint with these event types receives any ref updates.
+pub fn takes_pushes(event_types: Option<&[String]>) -> bool {
+    let is_push = |name: &String| PUSH_EVENT_TYPES.contains(&name.as_str());
+    event_types.is_none_or(|types| types.iter().any(is_push))
+}
+
+/// The distinct scopes of these endpoints as a JSON array, and the position of each in it.
+fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<&'a Selector, i64>, String) {
+    let (mut ids, mut scopes) = (HashMap::new(), Vec::new());
+    for scope in endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes) {
+        ids.entry(scope).or_insert_with(|| {
+            scopes.push(scope.to_json().unwrap_or_default());
+            scopes.len() as i64 - 1
+        });
+    }
+    (ids, Value::from(scopes).to_string())
+}
+
+fn describe(endpoint: &StoredEndpoint, cause: &Cause, has_other_matches: bool) -> UnmatchedEndpoint {
+    let (name, is_list) = (&endpoint.name, endpoint.settings.scopes.len() > 1);
+    let set = |scope: &str| match is_list {
+        true => format!("surehook endpoint set {name} --repo {scope}, repeating --repo for each scope to keep"),
+        false => format!("surehook endpoint set {name} --repo {scope}"),
+    };
+    let (scope, reason, advice) = match cause {
+        Cause::Empty(glob) => (
+            glob,
+            format!("there is no repository in {glob}"),
+            format!("Create one, or correct the scope with: {}", set("REPO")),
+        ),
+        Cause::Gone { name: scope, state, is_name_reused: true } => (
+            scope,
+            format!("it subscribes to an earlier repository named {scope}, which was {state}"),
+            format!("Subscribe it to the current one with: {}", set(scope)),
+        ),
+        Cause::Gone { name: scope, state, .. } => (
+            scope,
+            format!("repository {scope} was {state}"),
+            format!("Restore the repository, remove the endpoint, or change its scope with: {}", set("REPO")),
+        ),
+    };
+    let subject = if has_other_matches { "a scope of endpoint" } else { "endpoint" };
+    UnmatchedEndpoint {
+        endpoint_id: endpoint.endpoint_id,
+        name: name.clone(),
+        // A glob among working scopes may never have had a repository.
+        expects_pushes: !has_other_matches || matches!(cause, Cause::Gone { .. }),
+        has_other_matches,
+        scope: scope.clone(),
+        problem: format!("{subject} {name} matches nothing: {reason}"),
+        advice,
+    }
+}

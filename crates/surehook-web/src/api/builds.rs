@@ -1,0 +1,23 @@
+//! `/builds`: the builds that endpoints expect.
+
+use surehook_app::Page;
+use surehook_app::expectations::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+
+use super::extract::{Admin, Body, Paged};
+use super::{Reply, ok};
+
+define_routes!(list, dismiss);
+
+/// List expected builds, most recently delivered first
+#[utoipa::path(get, path = "/builds", params(Paged<BuildQuery>),
+    responses((status = 200, body = Page<ExpectedBuildView>)))]
+async fn list(Admin(app): Admin, Paged(query, page): Paged<BuildQuery>) -> Reply<Page<ExpectedBuildView>> {
+    ok(expectations::list(&app, query, page).await?)
+}
+
+/// Dismiss an endpoint's missing builds
+#[utoipa::path(post, path = "/builds/dismiss", request_body = DismissBuilds,
+    responses((status = 200, body = DismissedBuilds)))]
+async fn dismiss(Admin(app): Admin, Body(request): Body<DismissBuilds>) -> Reply<DismissedBuilds> {
+    ok(expectations::dismiss(&app, request).await?)
+}

@@ -1,0 +1,82 @@
+//! `/deliveries`: webhooks and their attempts.
+
+use serde::Deserialize;
+use surehook_app::deliveries::{
+    self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
+};
+use surehook_app::replay::{self, QueuedRedelivery, ReplayOptions};
+use surehook_app::{Caller, Page};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use super::extract::{Admin, Body, NoFilter, Paged, Path};
+use super::{Reply, ok};
+
+define_routes!(list, show, explain, explain_many, retry, skip, redeliver);
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SkipDelivery {
+    /// Skip it even while it is being sent. It may still arrive.
+    #[serde(default)]
+    force: bool,
+}
+
+/// List deliveries, newest first
+///
+/// Open to repository tokens.
+#[utoipa::path(get, path = "/deliveries", params(Paged<DeliveryQuery>),
+    responses((status = 200, body = Page<DeliveryView>)))]
+async fn list(caller: Caller, Paged(query, page): Paged<DeliveryQuery>) -> Reply<Page<DeliveryView>> {
+    ok(caller.deliveries(query, page).await?)
+}
+
+/// Show a delivery and its attempts
+///
+/// Open to repository tokens.
+#[utoipa::path(get, path = "/deliveries/{id}", params(("id" = Uuid, Path)),
+    responses((status = 200, body = DeliveryDetail)))]
+async fn show(caller: Caller, Path(id): Path<Uuid>) -> Reply<DeliveryDetail> {
+    ok(caller.delivery(id).await?)
+}
+
+/// Explain why a delivery is waiting or has failed
+#[utoipa::path(get, path = "/deliveries/{id}/explanation", params(("id" = Uuid, Path)),
+    responses((status = 200, body = DeliveryExplanation)))]
+async fn explain(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<DeliveryExplanation> {
+    ok(deliveries::explain(&app, id).await?)
+}
+
+/// Explain the deliveries of a commit, or of another filter
+///
+/// A page has at most 50 items.
+#[utoipa::path(get, path = "/deliveries/explanations", params(Paged<DeliveryQuery>),
+    responses((status = 200, body = Page<DeliveryExplanation>)))]
+async fn explain_many(Admin(app): Admin, Paged(query, page): Paged<DeliveryQuery>) -> Reply<Page<DeliveryExplanation>> {
+    ok(deliveries::explain_many(&app, query, page).await?)
+}
+
+/// Retry the first delivery of a lane now
+#[utoipa::path(post, path = "/deliveries/{id}/retry", params(("id" = Uuid, Path)),
+    responses((status = 200, body = DeliveryChange)))]
+async fn retry(Admin(app): Admin, Path(id): Path<Uuid>, _: Body<NoFilter>) -> Reply<DeliveryChange> {
+    ok(deliveries::retry(&app, id).await?)
+}
+
+/// Give up on the first delivery of a lane
+#[utoipa::path(post, path = "/deliveries/{id}/skip", params(("id" = Uuid, Path)), request_body = SkipDelivery,
+    responses((status = 200, body = DeliveryChange)))]
+async fn skip(Admin(app): Admin, Path(id): Path<Uuid>, Body(request): Body<SkipDelivery>) -> Reply<DeliveryChange> {
+    ok(deliveries::skip(&app, id, request.force).await?)
+}
+
+/// Send a delivered, skipped or failed webhook again
+#[utoipa::path(post, path = "/deliveries/{id}/redeliver", params(("id" = Uuid, Path)), request_body = ReplayOptions,
+    responses((status = 200, body = QueuedRedelivery)))]
+async fn redeliver(
+    Admin(app): Admin,
+    Path(id): Path<Uuid>,
+    Body(request): Body<ReplayOptions>,
+) -> Reply<QueuedRedelivery> {
+    ok(replay::redeliver(&app, id, request).await?)
+}

@@ -1,0 +1,169 @@
+//! `/endpoints`: webhook endpoints. `{name}` is an endpoint's name or id.
+
+use serde::Deserialize;
+use surehook_app::Page;
+use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
+use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
+use surehook_app::endpoints::{
+    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView,
+    RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
+};
+use utoipa::ToSchema;
+
+use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
+use super::reply::mask;
+use super::{Created, Reply, created, ok};
+
+define_routes!(
+    list,
+    create,
+    show,
+    update,
+    remove,
+    pause,
+    resume,
+    retry,
+    rotate_secret,
+    send_test,
+    start_backfill,
+    preview_backfill
+);
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct EndpointFilter {
+    /// Include removed endpoints.
+    #[serde(default)]
+    removed: bool,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct PauseEndpoint {
+    /// A note for other operators.
+    reason: Option<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct TestEndpoint {
+    /// Defaults to a ping.
+    subject: Option<TestSubject>,
+}
+
+/// List endpoints with their health
+#[utoipa::path(get, path = "/endpoints", params(Paged<EndpointFilter>),
+    responses((status = 200, body = Page<EndpointView>)))]
+async fn list(Admin(app): Admin, Paged(query, page): Paged<EndpointFilter>) -> Reply<Page<EndpointView>> {
+    let key = |EndpointView { record, .. }: &EndpointView| {
+        (record.state == "removed", record.name.clone(), record.endpoint_id)
+    };
+    ok(page.slice(endpoints::list(&app, query.removed).await?, key)?)
+}
+
+/// Add an endpoint
+///
+/// Only this response contains a generated secret.
+#[utoipa::path(post, path = "/endpoints", request_body = CreateEndpoint,
+    responses((status = 201, body = SavedEndpoint)))]
+async fn create(Admin(app): Admin, Body(request): Body<CreateEndpoint>) -> Created<SavedEndpoint> {
+    created(endpoints::create(&app, request).await?)
+}
+
+/// Show an endpoint
+#[utoipa::path(get, path = "/endpoints/{name}", params(("name" = String, Path)),
+    responses((status = 200, body = EndpointDetail)))]
+async fn show(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointDetail> {
+    ok(endpoints::show(&app, &name).await?)
+}
+
+/// Change an endpoint's settings
+///
+/// A URL or header value that is sent back as it was displayed keeps its real value.
+#[utoipa::path(patch, path = "/endpoints/{name}", params(("name" = String, Path)), request_body = EndpointPatch,
+    responses((status = 200, body = SavedEndpoint)))]
+async fn update(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<EndpointPatch>,
+) -> Reply<SavedEndpoint> {
+    ok(endpoints::update(&app, &name, request).await?)
+}
+
+/// Remove an endpoint and cancel its pending deliveries
+#[utoipa::path(delete, path = "/endpoints/{name}", params(("name" = String, Path)),
+    responses((status = 200, body = RemovedEndpoint)))]
+async fn remove(Admin(app): Admin, Path(name): Path<String>, _: Query<NoFilter>) -> Reply<RemovedEndpoint> {
+    ok(endpoints::remove(&app, &name).await?)
+}
+
+/// Pause delivery to an endpoint
+#[utoipa::path(post, path = "/endpoints/{name}/pause", params(("name" = String, Path)), request_body = PauseEndpoint,
+    responses((status = 200, body = EndpointRecord)))]
+async fn pause(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<PauseEndpoint>,
+) -> Reply<EndpointRecord> {
+    ok(endpoints::pause(&app, &name, request.reason.as_deref().unwrap_or(DEFAULT_PAUSE_REASON)).await?)
+}
+
+/// Resume delivery to an endpoint
+#[utoipa::path(post, path = "/endpoints/{name}/resume", params(("name" = String, Path)),
+    responses((status = 200, body = EndpointRecord)))]
+async fn resume(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<EndpointRecord> {
+    ok(endpoints::resume(&app, &name).await?)
+}
+
+/// Retry all waiting deliveries now
+///
+/// A dead letter is retried only if it blocks later deliveries. Fails if the endpoint is paused.
+#[utoipa::path(post, path = "/endpoints/{name}/retry", params(("name" = String, Path)),
+    responses((status = 200, body = RetriedEndpoint)))]
+async fn retry(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<RetriedEndpoint> {
+    ok(endpoints::retry(&app, &name).await?)
+}
+
+/// Generate a second signing secret
+///
+/// Only this response contains it. To drop the old one, update the endpoint with `end_rotation`.
+#[utoipa::path(post, path = "/endpoints/{name}/rotate-secret", params(("name" = String, Path)),
+    responses((status = 200, body = SavedEndpoint)))]
+async fn rotate_secret(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<SavedEndpoint> {
+    ok(endpoints::rotate_secret(&app, &name).await?)
+}
+
+/// Send a test webhook from the server
+///
+/// If the receiver rejects it, the status is still 200 and `accepted` is false.
+#[utoipa::path(post, path = "/endpoints/{name}/test", params(("name" = String, Path)), request_body = TestEndpoint,
+    responses((status = 200, body = TestReport)))]
+async fn send_test(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<TestEndpoint>,
+) -> Reply<TestReport> {
+    ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping)).await?.masked(mask()))
+}
+
+/// Start a job that delivers the past events that an endpoint has not received
+#[utoipa::path(post, path = "/endpoints/{name}/backfill", params(("name" = String, Path)),
+    request_body = BackfillRequest, responses((status = 201, body = StartedBackfill)))]
+async fn start_backfill(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<BackfillRequest>,
+) -> Created<StartedBackfill> {
+    created(backfill::start(&app, &name, request).await?)
+}
+
+/// Count the deliveries that a backfill would create
+#[utoipa::path(post, path = "/endpoints/{name}/backfill-preview", params(("name" = String, Path)),
+    request_body = BackfillRequest, responses((status = 200, body = BackfillPreview)))]
+async fn preview_backfill(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<BackfillRequest>,
+) -> Reply<BackfillPreview> {
+    ok(backfill::preview(&app, &name, request).await?)
+}

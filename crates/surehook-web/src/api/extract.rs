@@ -1,0 +1,159 @@
+//! Reads the caller and the input of a request. Every rejection is a [`Problem`].
+
+use std::time::Duration;
+
+use axum::body::HttpBody as _;
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::http::{Method, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use surehook_app::{App, AppError, Caller, PageRequest, access};
+use surehook_core::listener::BodyLimit;
+use utoipa::ToSchema;
+
+use super::Problem;
+use crate::WebState;
+
+/// Twice the largest event payload, to leave room for whitespace and escapes.
+const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 2 * 1024 * 1024, timeout: Duration::from_secs(30) };
+const DEFAULT_LIMIT: u32 = 50;
+
+/// The access of an admin token. Other tokens are rejected.
+pub(super) struct Admin(pub(super) App);
+
+/// The parameters in the path.
+pub(super) struct Path<T>(pub(super) T);
+
+/// The query string.
+pub(super) struct Query<T>(pub(super) T);
+
+/// The query string of a list: its filter, and `limit` and `cursor`.
+pub(super) struct Paged<T>(pub(super) T, pub(super) PageRequest);
+
+/// A JSON object, whatever the declared media type. An empty body is an empty object.
+pub(super) struct Body<T>(pub(super) T);
+
+/// The query or body of a request that has no filters or options. Any field is an error.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NoFilter {}
+
+#[derive(Deserialize, ToSchema)]
+pub(super) struct PageParameters {
+    /// The most items to return.
+    #[schema(minimum = 1, maximum = 10000, default = 50)]
+    limit: Option<u32>,
+    /// The cursor from the previous response.
+    cursor: Option<String>,
+}
+
+/// Rejects input that would be ignored, such as `?dry_run=true` on a change, and NUL in the URL.
+pub(super) async fn reject_misplaced_input(request: Request, next: Next) -> Result<Response, Problem> {
+    let query = request.uri().query().unwrap_or_default();
+    if request.uri().path().contains("%00") || query.contains("%00") {
+        return Err(Problem::malformed("The URL contains a NUL character."));
+    }
+    match *request.method() {
+        Method::POST | Method::PATCH if !query.is_empty() => {
+            Err(Problem::malformed("This request takes no query string.").hint("Put its options in the JSON body."))
+        }
+        Method::GET | Method::DELETE if request.body().size_hint().lower() > 0 => {
+            Err(Problem::malformed("This request takes no body.").hint("Put its options in the query string."))
+        }
+        _ => Ok(next.run(request).await),
+    }
+}
+
+impl FromRequestParts<WebState> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
+        let credentials =
+            parts.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
+        let (_, token) = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).ok_or_else(|| {
+            AppError::unauthenticated("The request has no bearer token.")
+                .hint("Send the header Authorization: Bearer TOKEN. Create a token with: surehook token create --admin")
+        })?;
+        Ok(access::authenticate(state.system(), token.trim()).await?)
+    }
+}
+
+impl FromRequestParts<WebState> for Admin {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
+        Ok(Self(Caller::from_request_parts(parts, state).await?.admin()?.clone()))
+    }
+}
+
+impl<T: DeserializeOwned + Send> FromRequestParts<WebState> for Path<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
+        let path = axum::extract::Path::from_request_parts(parts, state).await;
+        path.map(|path| Self(path.0)).map_err(|rejection| Problem::malformed(rejection.body_text()))
+    }
+}
+
+impl<T: DeserializeOwned> FromRequestParts<WebState> for Query<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &WebState) -> Result<Self, Problem> {
+        parse_query(parts.uri.query().unwrap_or_default()).map(Self)
+    }
+}
+
+impl<T: DeserializeOwned> FromRequestParts<WebState> for Paged<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &WebState) -> Result<Self, Problem> {
+        // `#[serde(flatten)]` would neither reject unknown parameters nor parse numbers.
+        let pairs = parts.uri.query().unwrap_or_default().split('&');
+        let (paging, filter): (Vec<_>, Vec<_>) =
+            pairs.partition(|pair| pair.starts_with("limit=") || pair.starts_with("cursor="));
+        let PageParameters { limit, cursor } = parse_query(&paging.join("&"))?;
+        Ok(Self(parse_query(&filter.join("&"))?, PageRequest { limit: limit.unwrap_or(DEFAULT_LIMIT), cursor }))
+    }
+}
+
+impl<T: DeserializeOwned> FromRequest<WebState> for Body<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, _: &WebState) -> Result<Self, Problem> {
+        let body = BODY_LIMIT.read(request.into_body()).await?;
+        let body = if body.is_empty() { b"{}" } else { &body[..] };
+        check_object(body)?;
+        let parsed = axum::Json::from_bytes(body);
+        parsed.map(|json| Self(json.0)).map_err(|rejection| Problem::malformed(rejection.body_text()))
+    }
+}
+
+/// Uses axum's parser, whose errors name the parameter.
+fn parse_query<T: DeserializeOwned>(query: &str) -> Result<T, Problem> {
+    let uri = format!("/?{query}").parse().map_err(|_| Problem::malformed("The query string is malformed."))?;
+    let parsed = axum::extract::Query::try_from_uri(&uri);
+    parsed.map(|query| query.0).map_err(|rejection| Problem::malformed(rejection.body_text()))
+}
+
+fn check_object(body: &[u8]) -> Result<(), Problem> {
+    let problem = match serde_json::from_slice::<Value>(body) {
+        Err(error) => format!("The body is not valid JSON: {error}."),
+        Ok(value) if !value.is_object() => "The body must be a JSON object.".into(),
+        Ok(value) if contains_nul(&value) => "The body contains \\u0000, which PostgreSQL cannot store.".into(),
+        Ok(_) => return Ok(()),
+    };
+    Err(Problem::malformed(problem))
+}
+
+fn contains_nul(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.contains('\0'),
+        Value::Array(items) => items.iter().any(contains_nul),
+        Value::Object(fields) => fields.iter().any(|(name, value)| name.contains('\0') || contains_nul(value)),
+        _ => false,
+    }
+}

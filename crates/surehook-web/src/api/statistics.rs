@@ -1,0 +1,21 @@
+//! `/overview` and `/statistics`: the current state and the recent history.
+
+use surehook_app::overview::{self, Overview};
+use surehook_app::statistics::{self, Statistics, StatisticsQuery};
+
+use super::extract::{Admin, Query};
+use super::{Reply, ok};
+
+define_routes!(summarize, show);
+
+/// Show the open alerts, the backlog and each endpoint's health
+#[utoipa::path(get, path = "/overview", responses((status = 200, body = Overview)))]
+async fn summarize(Admin(app): Admin) -> Reply<Overview> {
+    ok(overview::show(&app).await?)
+}
+
+/// Show outcomes, response times and the backlog over time
+#[utoipa::path(get, path = "/statistics", params(Query<StatisticsQuery>), responses((status = 200, body = Statistics)))]
+async fn show(Admin(app): Admin, Query(query): Query<StatisticsQuery>) -> Reply<Statistics> {
+    ok(statistics::show(&app, query).await?)
+}

@@ -1,0 +1,212 @@
+//! Turns handlers into routes. Every route requires a session, and every action also its CSRF token.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{FromRequest, FromRequestParts as _, RawPathParams, Request, State};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::future::{BoxFuture, FutureExt as _};
+use http::header::LOCATION;
+use http::{HeaderMap, Method, StatusCode};
+use surehook_app::sessions::{self, Session};
+use surehook_app::{AppError, ErrorKind};
+use surehook_core::listener::{BodyLimit, Slot};
+
+use super::layout::{self, Screen};
+use super::params::Params;
+use super::visit::Visit;
+use super::{links, security};
+use crate::state::too_many_anonymous;
+use crate::{WebState, status_of};
+
+const FORM_LIMIT: BodyLimit = BodyLimit { bytes_max: 1024 * 1024, timeout: Duration::from_secs(10) };
+/// A decoded field takes many times the memory of its text.
+const FIELDS_MAX: usize = 1_000;
+
+pub(super) type PageResult = Result<Reply, AppError>;
+
+/// A handler's response.
+pub(super) enum Reply {
+    Screen(Screen),
+    /// A form with invalid input.
+    Invalid(Screen),
+    /// The next page shows the first notice as a confirmation, and the others as warnings.
+    Redirect {
+        to: String,
+        notices: Vec<String>,
+    },
+}
+
+impl Reply {
+    pub(super) fn redirect(to: impl Into<String>) -> Self {
+        Self::Redirect { to: to.into(), notices: Vec::new() }
+    }
+
+    /// Confirms an action on the page `to`.
+    pub(super) fn done(to: impl Into<String>, message: impl Into<String>, warnings: Vec<String>) -> Self {
+        Self::Redirect { to: to.into(), notices: [vec![message.into()], warnings].concat() }
+    }
+}
+
+/// A GET route.
+pub(super) fn page<F: Future<Output = PageResult> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<WebState> {
+    route(MethodFilter::GET, Arc::new(move |visit| handler(visit).boxed()))
+}
+
+/// A POST route.
+pub(super) fn action<F: Future<Output = PageResult> + Send + 'static>(
+    handler: fn(Visit) -> F,
+) -> MethodRouter<WebState> {
+    route(MethodFilter::POST, Arc::new(move |visit| handler(visit).boxed()))
+}
+
+/// A request that has been read. As an extractor, it requires no session.
+#[derive(Clone)]
+pub(super) struct Incoming {
+    pub(super) state: WebState,
+    pub(super) headers: HeaderMap,
+    /// Relative to `/-/`.
+    pub(super) path: String,
+    pub(super) query: String,
+    pub(super) params: Params,
+    is_action: bool,
+    _anonymous_slot: Option<Arc<Slot>>,
+}
+
+impl FromRequest<WebState> for Incoming {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &WebState) -> Result<Self, Response> {
+        Self::read(request, state, None).await.map_err(|rejection| *rejection)
+    }
+}
+
+impl Incoming {
+    async fn read(request: Request, state: &WebState, session: Option<&Session>) -> Result<Self, Box<Response>> {
+        let (mut parts, body) = request.into_parts();
+        let slot = (session.is_none() && !body.is_end_stream()).then(|| state.admit_anonymous_form()).transpose();
+        let busy = |error: AppError| (status_of(&error), error.message).into_response();
+        let _anonymous_slot = slot.map_err(busy)?.map(Arc::new);
+        let in_path =
+            RawPathParams::from_request_parts(&mut parts, state).await.map_err(IntoResponse::into_response)?;
+        let path = parts.uri.path().strip_prefix("/-/").unwrap_or_default().to_owned();
+        let query = parts.uri.query().unwrap_or_default().to_owned();
+        let (headers, is_action) = (parts.headers, parts.method == Method::POST);
+        let reading = read_params(&query, body);
+        let params = match &_anonymous_slot {
+            Some(slot) => slot.wait_for_client(reading).await.ok_or_else(|| busy(too_many_anonymous()))?,
+            None => reading.await,
+        };
+        let mut params = params.map_err(IntoResponse::into_response)?;
+        for (name, value) in &in_path {
+            params.set(name, value);
+        }
+        let incoming = Self { state: state.clone(), headers, path, query, params, is_action, _anonymous_slot };
+        if is_action {
+            security::check_origin(&incoming.headers, &state.public_url).map_err(|error| incoming.reject(&error))?;
+        }
+        Ok(incoming)
+    }
+
+    /// The relative URL of `/-/` from this request's URL.
+    pub(super) fn base(&self) -> String {
+        format!("./{}", "../".repeat(self.path.matches('/').count()))
+    }
+
+    /// A link to this path. An unknown path could read as a link to another site.
+    pub(super) fn own_path(&self) -> &str {
+        links::local(&self.path).unwrap_or(links::HOME)
+    }
+
+    /// A link to this path and query.
+    pub(super) fn own_url(&self) -> String {
+        format!("{}{}{}", self.own_path(), if self.query.is_empty() { "" } else { "?" }, self.query)
+    }
+
+    pub(super) fn redirect(&self, to: &str) -> Response {
+        // A script cannot read the target of a real redirect without loading it.
+        let status = if self.is_from_script() { StatusCode::NO_CONTENT } else { StatusCode::SEE_OTHER };
+        (status, [(LOCATION, format!("{}{to}", self.base()))]).into_response()
+    }
+
+    fn is_from_script(&self) -> bool {
+        self.headers.get("x-requested-with").is_some_and(|value| value == "fetch")
+    }
+
+    fn reject(&self, error: &AppError) -> Response {
+        (status_of(error), Html(layout::standalone(self, &Screen::error(error)))).into_response()
+    }
+
+    fn check_csrf_token(&self, session: Session) -> Result<Session, AppError> {
+        if self.is_action {
+            session.check_csrf_token(self.params.text("csrf"))?;
+        }
+        Ok(session)
+    }
+}
+
+async fn read_params(query: &str, body: Body) -> Result<Params, (StatusCode, String)> {
+    let form = FORM_LIMIT.read(body).await.map_err(|error| (error.status(), error.to_string()))?;
+    let encoded = [query.as_bytes(), b"&", &form].concat();
+    if url::form_urlencoded::parse(&encoded).nth(FIELDS_MAX).is_some() {
+        return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("The form has more than {FIELDS_MAX} fields.")));
+    }
+    Ok(Params::decode(&encoded))
+}
+
+async fn authenticate(state: &WebState, headers: &HeaderMap) -> Result<Session, AppError> {
+    for secret in security::session_secrets(headers) {
+        match sessions::resume(state.system(), secret).await {
+            Err(error) if error.kind == ErrorKind::Unauthenticated => {}
+            session => return session,
+        }
+    }
+    Err(AppError::unauthenticated("Sign in."))
+}
+
+/// Type-erased, so that the code below is compiled once.
+type Handler = Arc<dyn Fn(Visit) -> BoxFuture<'static, PageResult> + Send + Sync>;
+
+fn route(method: MethodFilter, handler: Handler) -> MethodRouter<WebState> {
+    on(method, move |State(state): State<WebState>, request: Request| async move {
+        let session = authenticate(&state, request.headers()).await;
+        let request = match Incoming::read(request, &state, session.as_ref().ok()).await {
+            Ok(request) => request,
+            Err(rejection) => return *rejection,
+        };
+        match session.and_then(|session| request.check_csrf_token(session)) {
+            Ok(session) => {
+                let visit = Visit { request, session };
+                respond(&visit, handler(visit.clone()).await).await
+            }
+            Err(error) if error.kind == ErrorKind::Unauthenticated => {
+                let next = if request.is_action { request.params.text("back").to_owned() } else { request.own_url() };
+                request.redirect(&links::with_query("sign-in", [("next", next.as_str())]))
+            }
+            Err(error) => request.reject(&error),
+        }
+    })
+}
+
+async fn respond(visit: &Visit, outcome: PageResult) -> Response {
+    let Visit { request, session } = visit;
+    let (status, screen) = match outcome {
+        Ok(Reply::Screen(screen)) => (StatusCode::OK, screen),
+        Ok(Reply::Invalid(screen)) => (StatusCode::UNPROCESSABLE_ENTITY, screen),
+        Err(error) => (status_of(&error), Screen::error(&error)),
+        Ok(Reply::Redirect { to, notices }) => {
+            if !notices.is_empty() {
+                session.set_notices(request.state.system(), &notices).await;
+            }
+            return request.redirect(&to);
+        }
+    };
+    // A live update in another tab must not take the notices.
+    let notices = if request.is_from_script() { &[] } else { session.notices.as_slice() };
+    if !notices.is_empty() {
+        session.set_notices(request.state.system(), &[]).await;
+    }
+    (status, Html(layout::framed(visit, &screen, notices))).into_response()
+}

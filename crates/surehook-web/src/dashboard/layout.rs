@@ -1,0 +1,180 @@
+//! A page's content, and the document and navigation around it.
+
+use jiff::Timestamp;
+use maud::{DOCTYPE, Markup, Render, html};
+use surehook_app::AppError;
+
+use super::dispatch::{Incoming, Reply};
+use super::ui::{self, Icon, Tone};
+use super::visit::Visit;
+use super::{assets, links};
+use crate::status_of;
+
+/// Path, label and icon.
+type Section = (&'static str, &'static str, Icon);
+
+const EVENTS: Section = ("events", "Events", Icon::Commit);
+const DELIVERIES: Section = ("deliveries", "Deliveries", Icon::Send);
+const REPOSITORY_MENU: &[&[Section]] = &[&[EVENTS, DELIVERIES]];
+const ADMIN_MENU: &[&[Section]] = &[
+    &[
+        ("", "Overview", Icon::Chart),
+        EVENTS,
+        DELIVERIES,
+        ("builds", "Builds", Icon::Check),
+        ("dead-letters", "Dead letters", Icon::Tray),
+    ],
+    &[
+        ("endpoints", "Endpoints", Icon::Target),
+        ("repositories", "Repositories", Icon::Folder),
+        ("forges", "Forges", Icon::Cloud),
+        ("tokens", "Tokens", Icon::Key),
+    ],
+    &[("alerts", "Alerts", Icon::Alert), ("jobs", "Jobs", Icon::Repeat), ("audit", "Audit log", Icon::List)],
+];
+
+/// The content of a page.
+#[derive(Default)]
+pub(super) struct Screen {
+    title: String,
+    parent: Markup,
+    subtitle: Markup,
+    actions: Markup,
+    body: Markup,
+    is_live: bool,
+}
+
+impl Screen {
+    pub(super) fn new(title: impl Into<String>) -> Self {
+        Self { title: title.into(), ..Self::default() }
+    }
+
+    pub(super) fn error(error: &AppError) -> Self {
+        let title = status_of(error).canonical_reason().unwrap_or("Error");
+        Self::new(title).parent(links::HOME, "Dashboard").body(ui::problem(error))
+    }
+
+    pub(super) fn parent(self, path: &str, label: &str) -> Self {
+        Self { parent: html! { a href=(path) { span aria-hidden="true" { "← " } (label) } }, ..self }
+    }
+
+    pub(super) fn subtitle(self, subtitle: impl Render) -> Self {
+        Self { subtitle: html! { div.row.muted { (subtitle) } }, ..self }
+    }
+
+    pub(super) fn actions(self, actions: Markup) -> Self {
+        Self { actions: html! { div.row { (actions) } }, ..self }
+    }
+
+    pub(super) fn body(self, body: Markup) -> Self {
+        Self { body, ..self }
+    }
+
+    /// Responds with a page that stays as it is.
+    pub(super) fn show(self, body: Markup) -> Reply {
+        Reply::Screen(self.body(body))
+    }
+
+    /// Responds with a page that updates itself. Give the items of changing lists a `data-key`.
+    pub(super) fn show_live(self, body: Markup) -> Reply {
+        Self { is_live: true, ..self }.show(body)
+    }
+
+    fn heading(&self) -> Markup {
+        html! {
+            div.heading {
+                div { (self.parent) h1 { (self.title) } (self.subtitle) }
+                (self.actions)
+            }
+        }
+    }
+}
+
+/// A document without navigation, for a visitor who is not signed in.
+pub(super) fn standalone(request: &Incoming, screen: &Screen) -> String {
+    document(request, screen, None, html! { div.standalone { main { (brand()) (screen.heading()) (screen.body) } } })
+}
+
+pub(super) fn framed(visit: &Visit, screen: &Screen, notices: &[String]) -> String {
+    let content = html! {
+        a.button.skip href={ (visit.request.own_url()) "#content" } { "Skip to content" }
+        div.shell {
+            (sidebar(visit))
+            (topbar(visit, screen.is_live))
+            main id="content" tabindex="-1" {
+                (screen.heading())
+                @if let Some((confirmation, warnings)) = notices.split_first() {
+                    div.stack role="status" data-keep="true" {
+                        (ui::notice(Tone::Good, ui::prose(confirmation)))
+                        (ui::warnings(warnings))
+                    }
+                }
+                (screen.body)
+            }
+        }
+    };
+    document(&visit.request, screen, Some(visit.session.now), content)
+}
+
+fn document(request: &Incoming, screen: &Screen, now: Option<Timestamp>, content: Markup) -> String {
+    let document = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                base href=(request.base());
+                title { (screen.title) " · surehook" }
+                (assets::head())
+            }
+            body data-now=[now.map(ui::machine_time)] { (content) }
+        }
+    };
+    document.into_string()
+}
+
+fn brand() -> Markup {
+    html! { a.brand href=(links::HOME) { img src=(assets::url("icon.svg")) alt="" width="26" height="26"; "surehook" } }
+}
+
+fn sidebar(visit: &Visit) -> Markup {
+    let (menu, role) =
+        if visit.is_admin() { (ADMIN_MENU, "Administrator") } else { (REPOSITORY_MENU, "Repository access") };
+    let section = visit.request.path.split('/').next();
+    html! {
+        aside.sidebar {
+            div {
+                (brand())
+                nav aria-label="Main" {
+                    @for group in menu {
+                        ul {
+                            @for (path, label, icon) in *group {
+                                @let current = (section == Some(*path)).then_some("page");
+                                li { a href={ (links::HOME) (path) } aria-current=[current] { (icon) (label) } }
+                            }
+                        }
+                    }
+                }
+                div.account {
+                    p { strong { (visit.caller().actor().name) } small { (role) } }
+                    (visit.form("sign-out", html! { button.quiet { "Sign out" } }))
+                }
+            }
+        }
+    }
+}
+
+fn topbar(visit: &Visit, is_live: bool) -> Markup {
+    html! {
+        header.topbar {
+            form.search role="search" action="search" {
+                (Icon::Search)
+                input type="search" name="q" value=(visit.params().text("q")) required
+                    aria-label="Search" placeholder="Find a commit, branch or id";
+                kbd.needs-script aria-hidden="true" { "/" }
+            }
+            @if is_live { button.quiet.good.needs-script id="live" title="Pause or resume updates" { "Live" } }
+            button.quiet.needs-script id="theme" aria-label="Switch theme" title="Switch theme" { (Icon::Theme) }
+        }
+    }
+}

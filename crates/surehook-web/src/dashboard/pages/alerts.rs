@@ -1,0 +1,53 @@
+//! Open and resolved alerts.
+
+use maud::{Markup, html};
+use surehook_app::alerts::{self, AlertQuery, AlertView};
+use surehook_core::model::problem::Kind;
+
+use super::ui::{self, Tone};
+use super::{PageResult, Screen, Visit};
+
+pub(super) async fn list(visit: Visit) -> PageResult {
+    let (app, params) = (visit.admin()?, visit.params());
+    let found = async {
+        let query = AlertQuery { all: params.has("show"), since: params.time("since")?, until: params.time("until")? };
+        alerts::list(app, query, visit.page()).await
+    };
+    let screen = Screen::new("Alerts")
+        .subtitle("An alert resolves on its own once its cause is fixed.")
+        .actions(visit.tabs("show", &[("", "Open"), ("all", "All")]));
+    let tab = html! { input type="hidden" name="show" value=(params.text("show")); };
+    visit.list(screen, tab, found.await, |alerts| {
+        html! {
+            @if alerts.is_empty() {
+                (ui::empty("No alerts", html! {
+                    p { "To be notified of the next one in Slack, PagerDuty or elsewhere, add an endpoint for alerts." }
+                    a.button href="add-endpoint?alerts=on" { "Add alert endpoint" }
+                }))
+            } @else {
+                ul.card.issues { @for alert in alerts { (item(alert)) } }
+            }
+        }
+    })
+}
+
+pub(super) fn item(alert: &AlertView) -> Markup {
+    let (tone, state) = match (alert.resolved_at, alert.severity.as_deref()) {
+        (Some(_), _) => (Tone::Good, "resolved"),
+        (None, None | Some("warning")) => (Tone::Warning, "warning"),
+        (None, Some(severity)) => (Tone::Bad, severity),
+    };
+    let description = html! {
+        strong data-problem=(alert.kind) { (ui::label(&alert.kind)) @if !alert.name.is_empty() { ": " (alert.name) } }
+        (ui::prose(&alert.details))
+        @if alert.resolved_at.is_none() {
+            details.muted { summary { "Next steps" } @for step in &alert.what_to_do { (ui::prose(step)) } }
+        }
+    };
+    let since = html! {
+        (ui::badge(tone, ui::label(state)))
+        small { (ui::time(alert.resolved_at.unwrap_or(alert.opened_at))) }
+        @if let Some(path) = Kind::parse(&alert.kind).and_then(|kind| kind.subject_page(&alert.name)) { a.button href=(path) { "Inspect" } }
+    };
+    ui::issue(&alert.alert_id.to_string(), tone, description, since)
+}

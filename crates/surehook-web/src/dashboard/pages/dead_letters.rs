@@ -1,0 +1,175 @@
+//! Dead letters grouped by cause, and their replay or dismissal in bulk.
+
+use maud::{Markup, html};
+use surehook_app::AppError;
+use surehook_app::causes::{self, CauseGroup};
+use surehook_app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView};
+use surehook_app::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
+use surehook_app::time::TimeSpec;
+use surehook_app::wording::count;
+
+use super::ui::{self, Field, Tone};
+use super::{PageResult, Params, Reply, Routes, Screen, Visit, action, diagnosis, jobs, links, page, status};
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/dead-letters", page(list))
+        .route("/-/dead-letters/replay", page(preview).merge(action(start_replay)))
+        .route("/-/dead-letters/dismiss", action(dismiss))
+}
+
+/// Shows a dead letter that has outlived its delivery.
+pub(super) async fn show_retained(visit: &Visit) -> PageResult {
+    let DeadLetterDetail { letter, body, diagnosis, .. } = dead_letters::show(visit.admin()?, visit.id()?).await?;
+    let screen = Screen::new(format!("Delivery to {}", letter.endpoint_name))
+        .parent("dead-letters", "Dead letters")
+        .subtitle("Its attempts are older than the retention period.");
+    let tone = if letter.state == DeadLetterState::Dead { Tone::Bad } else { Tone::Neutral };
+    Ok(screen.show(html! {
+        (diagnosis::panel(visit, tone, &diagnosis))
+        @if let Some(body) = body { (ui::card("Request body", ui::body(&body.to_string()))) }
+    }))
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let (app, endpoint) = (visit.admin()?, visit.params().text("endpoint"));
+    let found = async { dead_letters::list(app, selection(visit.params())?, visit.page()).await }.await;
+    let mut groups = causes::list(app).await?;
+    groups.retain(|group| endpoint.is_empty() || group.endpoint_name == endpoint);
+    // The groups ignore the time range, so their buttons would select more than the list shows.
+    let has_range = visit.params().has("since") || visit.params().has("until");
+    let review = ["endpoint", "since", "until"].map(|name| (name, visit.params().text(name)));
+    let actions = html! {
+        @if groups.len() > 1 || has_range {
+            a.button href=(links::with_query("dead-letters/replay", review)) { "Review all" }
+        }
+    };
+    let screen = Screen::new("Dead letters")
+        .subtitle("Webhooks that are no longer retried. Fix the cause, then replay them.")
+        .actions(actions);
+    let fields = html! { (Field::new("endpoint", "Endpoint").input(endpoint)) };
+    visit.list(screen, fields, found, |letters| html! {
+        @if letters.is_empty() {
+            (ui::empty("No dead letters", html! {
+                p { "A webhook that runs out of attempts is kept here, so that you can send it again." }
+                a.button href="deliveries?status=pending" { "See pending deliveries" }
+            }))
+        } @else {
+            @if !has_range { (ui::card("By cause", html! { ul.issues { @for group in &groups { (cause(group)) } } })) }
+            (ui::card("Most recent", table(letters)))
+        }
+    })
+}
+
+async fn preview(visit: Visit) -> PageResult {
+    let app = visit.admin()?;
+    // The buttons apply to the dead letters that were counted, not to later ones.
+    let mut params = Params::default();
+    let (now, given) = (visit.session.now, visit.params());
+    params.set("until", given.time("until")?.unwrap_or(TimeSpec::At(now)).resolve(app).await?.min(now).to_string());
+    if let Some(since) = given.time("since")? {
+        params.set("since", since.resolve(app).await?.to_string());
+    }
+    for name in ["endpoint", "cause", "force"] {
+        params.set(name, visit.params().text(name));
+    }
+    let preview = replay::preview(app, bulk_replay(&params)?).await?;
+    let letters = dead_letters::list(app, selection(&params)?, visit.page()).await?;
+    let screen = Screen::new("Replay dead letters")
+        .parent("dead-letters", "Dead letters")
+        .actions(visit.tabs("force", &[("", "Skip superseded pushes"), ("on", "Include them")]));
+    Ok(screen.show(html! {
+        @if preview.letters == 0 {
+            (ui::empty("Nothing to replay", html! { p { "These dead letters were already replayed or dismissed." } }))
+        } @else {
+            (confirmation(&visit, &params, &preview))
+            (table(&letters.items))
+            (visit.pager(&letters))
+        }
+    }))
+}
+
+async fn start_replay(visit: Visit) -> PageResult {
+    let started = replay::start(visit.admin()?, bulk_replay(visit.params())?).await?;
+    Ok(Reply::redirect(links::job(started.job.job_id)))
+}
+
+async fn dismiss(visit: Visit) -> PageResult {
+    let result = dead_letters::dismiss_many(visit.admin()?, selection(visit.params())?).await?;
+    let kept = (result.stop_their_lanes > 0).then(|| {
+        format!("Kept {} blocking later deliveries. Replay or skip each one.", letters(result.stop_their_lanes))
+    });
+    Ok(Reply::done("dead-letters", format!("Dismissed {}.", letters(result.dismissed)), Vec::from_iter(kept)))
+}
+
+fn selection(params: &Params) -> Result<DeadLetterQuery, AppError> {
+    Ok(DeadLetterQuery {
+        state: Some(DeadLetterState::Dead),
+        endpoint: params.optional("endpoint"),
+        cause: params.optional("cause"),
+        since: params.time("since")?,
+        until: params.time("until")?,
+        ..DeadLetterQuery::default()
+    })
+}
+
+fn bulk_replay(params: &Params) -> Result<BulkReplay, AppError> {
+    let options = ReplayOptions { force: params.has("force"), new_id: params.has("new_id") };
+    Ok(BulkReplay { filter: selection(params)?, options, rate: None })
+}
+
+fn letters(number: i64) -> String {
+    count(number, "dead letter", "dead letters")
+}
+
+fn cause(group: &CauseGroup) -> Markup {
+    let endpoint = group.endpoint_id.to_string();
+    let review = links::with_query("dead-letters/replay", [("endpoint", endpoint.as_str()), ("cause", &group.cause)]);
+    let description = html! {
+        div.row { strong { (letters(group.letters)) " for " (group.endpoint_name) } code.chip { (group.cause) } }
+        p { (group.message) }
+        small { (group.fix) " Last failure: " (ui::time(group.newest_at)) "." }
+    };
+    let actions = html! {
+        a.button.quiet href=(links::delivery(group.sample_delivery_id)) { "See an example" }
+        a.button href={ (links::endpoint(&endpoint)) "/edit?back=dead-letters" } { "Edit endpoint" }
+        a.button.primary href=(review) { "Review and replay" }
+    };
+    ui::issue(&review, Tone::Bad, description, actions)
+}
+
+fn confirmation(visit: &Visit, selection: &Params, preview: &ReplayPreview) -> Markup {
+    let path = |verb: &str| links::with_query(&format!("dead-letters/{verb}"), selection.pairs());
+    let new_id =
+        Field::new("new_id", "Use new delivery ids").hint("For a receiver that would drop them as duplicates.");
+    let dismiss = format!("Dismiss {}", letters(preview.letters));
+    let content = html! {
+        p { "Replays are sent to the endpoint's current URL, oldest first." }
+        (jobs::skipped(&preview.skipped))
+        div.row.choices {
+            @if preview.replayable > 0 {
+                (visit.form(&path("replay"), html! {
+                    (new_id.checkbox(false))
+                    div.row { button.primary { "Replay " (letters(preview.replayable)) } }
+                }))
+            }
+            (visit.danger_button(&path("dismiss"), &dismiss, &format!("{dismiss} without sending?")))
+        }
+    };
+    ui::card(&format!("{} of {} will be replayed", preview.replayable, letters(preview.letters)), content)
+}
+
+fn table(letters: &[DeadLetterView]) -> Markup {
+    let rows = html! {
+        @for letter in letters {
+            @let path = links::delivery(letter.delivery_id);
+            tr data-key=(letter.delivery_id) {
+                (status::event_cell(&path, &letter.aggregate_name, &letter.push, &letter.event_type))
+                td { (letter.endpoint_name) }
+                td { (ui::masked(letter.last_error.as_deref().unwrap_or(letter.reason.as_str()))) }
+                td { (ui::time(letter.failed_at)) }
+            }
+        }
+    };
+    ui::table("Dead letters", &["Event", "Endpoint", "Last error", "Failed"], rows)
+}

@@ -1,0 +1,171 @@
+//! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
+
+use maud::{Markup, Render as _, html};
+use surehook_app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
+use surehook_app::endpoints::probe::TestRequest;
+use surehook_app::mask::Mask;
+use surehook_app::replay::{self, ReplayOptions};
+use surehook_app::{self as app, AppError, ErrorKind, Page};
+
+use super::ui::{self, Field};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
+
+const STATUSES: &[(&str, &str)] = &[
+    ("", "Any"),
+    ("pending", "Pending"),
+    ("published", "Delivered"),
+    ("failed", "Failed"),
+    ("skipped", "Skipped"),
+    ("cancelled", "Cancelled"),
+];
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/deliveries", page(list))
+        .route("/-/deliveries/{id}", page(show))
+        .route("/-/deliveries/{id}/retry", action(retry))
+        .route("/-/deliveries/{id}/skip", action(skip))
+        .route("/-/deliveries/{id}/replay", action(replay))
+        .route("/-/deliveries/{id}/redeliver", action(redeliver))
+        .route("/-/deliveries/{id}/dismiss", action(dismiss))
+}
+
+pub(super) fn table(deliveries: &[DeliveryView]) -> Markup {
+    let rows = html! {
+        @for delivery in deliveries {
+            @let path = links::delivery(delivery.delivery_id);
+            @let error = delivery.last_error.as_ref().filter(|_| delivery.status != DeliveryStatus::Published);
+            tr data-key=(delivery.delivery_id) {
+                (status::event_cell(&path, delivery.source(), &delivery.push, &delivery.webhook_name))
+                td { (delivery.endpoint_name) }
+                td { (status::delivery_badge(delivery)) @if let Some(error) = error { small { (ui::masked(error)) } } }
+                td { (delivery.attempts) }
+                td { (ui::time(delivery.created_at)) }
+            }
+        }
+    };
+    ui::table("Deliveries", &["Event", "Endpoint", "Status", "Attempts", "Queued"], rows)
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let params = visit.params();
+    let status = params.text("status").replace("delivered", "published");
+    let screen = Screen::new("Deliveries").subtitle("One webhook for each event and endpoint.");
+    let fields = html! {
+        (Field::new("status", "Status").select(&status, STATUSES))
+        (Field::new("repository", "Repository").input(params.text("repository")))
+        @if visit.is_admin() { (Field::new("endpoint", "Endpoint").input(params.text("endpoint"))) }
+        (Field::new("commit", "Commit").input(params.text("commit")))
+    };
+    visit.list(screen, fields, matching(&visit).await, |deliveries| {
+        html! {
+            @if !deliveries.is_empty() {
+                (table(deliveries))
+            } @else if visit.is_filtered() {
+                (ui::empty("No matching deliveries", html! { p { "Change or clear the filters." } }))
+            } @else {
+                (ui::empty("No deliveries yet", html! { p { "Push to a repository that an endpoint subscribes to." } }))
+            }
+        }
+    })
+}
+
+async fn matching(visit: &Visit) -> Result<Page<DeliveryView>, AppError> {
+    let params = visit.params();
+    let [endpoint, repository, commit] = ["endpoint", "repository", "commit"].map(|name| params.optional(name));
+    let (status, since, until) = (params.typed("status")?, params.time("since")?, params.time("until")?);
+    let event_id = params.typed("event")?;
+    let query = DeliveryQuery { status, endpoint, repository, aggregate_id: None, event_id, commit, since, until };
+    visit.caller().deliveries(query, visit.page()).await
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let id = visit.id()?;
+    let Ok(app) = visit.admin() else {
+        let detail = visit.caller().delivery(id).await?;
+        return Ok(
+            screen(&detail.delivery).show_live(history(&visit, &detail.delivery, &detail.attempt_list, None).await?)
+        );
+    };
+    let explanation = match deliveries::explain(app, id).await {
+        Err(error) if error.kind == ErrorKind::NotFound => {
+            return dead_letters::show_retained(&visit).await.or(Err(error));
+        }
+        explanation => explanation?,
+    };
+    let delivery = &explanation.delivery;
+    let request = deliveries::request(app, delivery).await?;
+    let history = history(&visit, delivery, &explanation.attempts, request).await?;
+    let actions = html! {
+        @if matches!(delivery.status, DeliveryStatus::Published | DeliveryStatus::Skipped) {
+            (visit.button(&format!("{}/redeliver", links::delivery(id)), "Redeliver"))
+        }
+    };
+    Ok(screen(delivery).actions(actions).show_live(html! {
+        (diagnosis::panel(&visit, status::of_delivery(delivery).0, &explanation.diagnosis))
+        (history)
+    }))
+}
+
+fn screen(delivery: &DeliveryView) -> Screen {
+    Screen::new(format!("Delivery to {}", delivery.endpoint_name))
+        .parent("deliveries", "Deliveries")
+        .subtitle(html! { (status::delivery_badge(delivery)) (status::origin(delivery.source(), &delivery.push)) })
+}
+
+async fn history(
+    visit: &Visit,
+    delivery: &DeliveryView,
+    attempts: &[AttemptView],
+    request: Option<TestRequest>,
+) -> Result<Markup, AppError> {
+    let progress = visit.caller().delivery_progress(delivery.delivery_id).await?;
+    let endpoint = visit.is_admin().then(|| links::endpoint(delivery.endpoint_id));
+    let details = ui::facts([
+        ("Endpoint", html! { a href=[endpoint] { (delivery.endpoint_name) } }),
+        ("URL", html! { @if visit.is_admin() { (Mask::Hide.url(&delivery.webhook_url)) } }),
+        ("Webhook", delivery.webhook_name.render()),
+        ("Attempts", delivery.attempts.render()),
+        ("Delivery id", html! { code { (delivery.delivery_id) } }),
+    ]);
+    Ok(html! {
+        div.split {
+            div.stack {
+                (ui::card("Timeline", timeline::of_delivery(delivery, attempts, &progress)))
+                @if let Some(request) = request {
+                    (ui::collapsed("Request", html! {
+                        small { "The stored body, with the endpoint's current URL and headers." }
+                        (ui::http_message(&format!("POST {}", request.url), &request.headers, &request.body))
+                    }))
+                }
+            }
+            (ui::card("Details", details))
+        }
+    })
+}
+
+async fn retry(visit: Visit) -> PageResult {
+    deliveries::retry(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Requested an immediate retry."))
+}
+
+async fn skip(visit: Visit) -> PageResult {
+    deliveries::skip(visit.admin()?, visit.id()?, false).await?;
+    Ok(visit.done("Skipped the delivery."))
+}
+
+async fn replay(visit: Visit) -> PageResult {
+    let options = ReplayOptions { force: visit.params().has("force"), new_id: false };
+    let queued = replay::one(visit.admin()?, visit.id()?, options).await?;
+    Ok(Reply::redirect(links::delivery(queued.delivery_id)))
+}
+
+async fn redeliver(visit: Visit) -> PageResult {
+    replay::redeliver(visit.admin()?, visit.id()?, ReplayOptions::default()).await?;
+    Ok(visit.done("Queued the webhook again, with the same id."))
+}
+
+async fn dismiss(visit: Visit) -> PageResult {
+    app::dead_letters::dismiss(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Dismissed the dead letter."))
+}

@@ -1,0 +1,55 @@
+//! Shows why a delivery waits or failed, with a button for each suggested step.
+
+use maud::{Markup, html};
+use surehook_app::diagnosis::{Action, Diagnosis};
+use uuid::Uuid;
+
+use super::ui::{self, Tone};
+use super::{Visit, links};
+
+pub(super) fn panel(visit: &Visit, tone: Tone, diagnosis: &Diagnosis) -> Markup {
+    let content = html! {
+        strong { (diagnosis.summary) }
+        @if let Some(cause) = &diagnosis.cause { p { (cause.message) " " (cause.fix) } }
+        @if let Some(waiting) = &diagnosis.waiting { (ui::prose(&waiting.message)) }
+        @for note in &diagnosis.notes { (ui::prose(note)) }
+        div.row { @for action in &diagnosis.actions { (control(visit, action)) } }
+    };
+    ui::notice(tone, content)
+}
+
+fn control(visit: &Visit, action: &Action) -> Markup {
+    let label = action.label();
+    let on_delivery = |id: &Uuid, verb: &str| format!("{}/{verb}", links::delivery(*id));
+    let on_endpoint = |name: &str, verb: &str| format!("{}/{verb}", links::endpoint(name));
+    let edit = |name: &str, label: &str| {
+        let path = links::with_query(&on_endpoint(name, "edit"), [("back", visit.request.own_path())]);
+        html! { a.button href=(path) { (label) } }
+    };
+    match action {
+        Action::Explain { delivery_id } => html! { a.button href=(links::delivery(*delivery_id)) { (label) } },
+        Action::Retry { delivery_id } => visit.button(&on_delivery(delivery_id, "retry"), label),
+        Action::Dismiss { delivery_id } => visit.button(&on_delivery(delivery_id, "dismiss"), label),
+        Action::Skip { delivery_id } => {
+            visit.danger_button(&on_delivery(delivery_id, "skip"), label, "Skip this webhook? It will not be sent.")
+        }
+        Action::Replay { delivery_id, force: false } => {
+            visit.form(&on_delivery(delivery_id, "replay"), html! { button.primary { (label) } })
+        }
+        Action::Replay { delivery_id, force: true } => {
+            let question = "Send this push after a newer one? The receiver may build or deploy the older commit.";
+            visit.danger_button(&on_delivery(delivery_id, "replay?force=on"), label, question)
+        }
+        Action::ShowEndpoint { endpoint } => edit(endpoint, "Edit the endpoint"),
+        Action::SetSecret { endpoint } => edit(endpoint, label),
+        Action::TestEndpoint { endpoint } => visit.button(&on_endpoint(endpoint, "test"), label),
+        Action::ResumeEndpoint { endpoint } => visit.button(&on_endpoint(endpoint, "resume"), label),
+        Action::AllowPrivate { endpoint } => visit.button(&on_endpoint(endpoint, "edit?allow_private=on"), label),
+        Action::AcceptConflicts { endpoint } => visit.button(&on_endpoint(endpoint, "edit?conflict=success"), label),
+        Action::SetUrl { endpoint, url } => {
+            let path = links::with_query(&on_endpoint(endpoint, "edit"), [("url", url.as_str())]);
+            visit.form(&path, html! { button data-confirm={ "Send all webhooks to " (url) "?" } { (label) } })
+        }
+        Action::CheckHealth => ui::code(&action.command()),
+    }
+}

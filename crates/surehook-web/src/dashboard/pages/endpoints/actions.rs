@@ -1,0 +1,120 @@
+//! Creates, changes, tests and removes endpoints.
+
+use maud::{Markup, html};
+use surehook_app::endpoints::probe::{self, TestAttempt, TestSubject};
+use surehook_app::endpoints::{self, CreateEndpoint, EndpointPatch, SavedEndpoint};
+use surehook_app::mask::Mask;
+use surehook_app::wording::count;
+
+use super::fields;
+use crate::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
+use crate::dashboard::ui::{self, Tone};
+
+pub(super) async fn create(visit: Visit) -> PageResult {
+    let (app, form) = (visit.admin()?, visit.params());
+    let request = CreateEndpoint {
+        name: form.text("name").into(),
+        format: form.optional("format"),
+        alerts: form.has("alerts"),
+        backfill_since: None,
+        settings: fields::changes(form)?,
+    };
+    let saved = endpoints::create(app, request).await?;
+    Ok(with_secret(saved, "Endpoint added", "Enter it as the webhook secret in the receiver."))
+}
+
+pub(super) async fn update(visit: Visit) -> PageResult {
+    let (app, id) = (visit.admin()?, visit.params().text("id"));
+    let saved = endpoints::update(app, id, fields::changes(visit.params())?).await?;
+    let mut message = format!("Saved endpoint {}.", saved.detail.endpoint.record.name);
+    if saved.retried > 0 {
+        message += &format!(" Retrying {} now.", count(saved.retried, "delivery", "deliveries"));
+    }
+    if saved.detail.endpoint.dead_letters > 0 {
+        message += " Its dead letters are sent only when you replay them.";
+    }
+    Ok(Reply::done(visit.back(), message, saved.detail.warnings))
+}
+
+pub(super) async fn pause(visit: Visit) -> PageResult {
+    let reason = format!("paused in the dashboard by {}", visit.caller().actor().name);
+    endpoints::pause(visit.admin()?, visit.params().text("id"), &reason).await?;
+    Ok(Reply::redirect(visit.back()))
+}
+
+pub(super) async fn resume(visit: Visit) -> PageResult {
+    let endpoint = endpoints::resume(visit.admin()?, visit.params().text("id")).await?;
+    Ok(visit.done(format!("Resumed endpoint {}.", endpoint.name)))
+}
+
+pub(super) async fn retry(visit: Visit) -> PageResult {
+    Ok(visit.done(endpoints::retry(visit.admin()?, visit.params().text("id")).await?.message()))
+}
+
+pub(super) async fn rotate(visit: Visit) -> PageResult {
+    let saved = endpoints::rotate_secret(visit.admin()?, visit.params().text("id")).await?;
+    let instructions = "Add it to the receiver beside the old one, then finish the rotation. If the receiver takes \
+                        only one secret, pause the endpoint until you have done both.";
+    Ok(with_secret(saved, "Rotation started", instructions))
+}
+
+pub(super) async fn end_rotation(visit: Visit) -> PageResult {
+    let settings = EndpointPatch { end_rotation: true, ..EndpointPatch::default() };
+    endpoints::update(visit.admin()?, visit.params().text("id"), settings).await?;
+    Ok(visit.done("Requests are now signed only with the new secret."))
+}
+
+pub(super) async fn remove(visit: Visit) -> PageResult {
+    let removed = endpoints::remove(visit.admin()?, visit.params().text("id")).await?;
+    let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
+    Ok(Reply::done(
+        "endpoints",
+        format!("Removed endpoint {} and cancelled {cancelled}.", removed.record.name),
+        Vec::new(),
+    ))
+}
+
+pub(super) async fn test(visit: Visit) -> PageResult {
+    let subject = if visit.params().has("latest") { TestSubject::Latest } else { TestSubject::Ping };
+    let report = probe::send(visit.admin()?, visit.params().text("id"), subject).await?.masked(Mask::Hide);
+    let (tone, verdict) =
+        if report.accepted { (Tone::Good, "The receiver accepted the test.") } else { (Tone::Bad, "The test failed.") };
+    let path = visit.request.own_path();
+    let screen = Screen::new("Test result").parent(visit.back(), "Back").actions(html! {
+        (visit.button(path, "Send another ping"))
+        (visit.form(&format!("{path}?latest=on"), html! {
+            button data-confirm="Send the latest event again? It may start a build." { "Send the latest event" }
+        }))
+    });
+    Ok(screen.show(html! {
+        (ui::notice(tone, html! { strong { (verdict) } @if let Some(hint) = &report.hint { (ui::prose(hint)) } }))
+        (ui::warnings(report.paused_notice.as_slice()))
+        @for attempt in &report.attempts { (exchange(attempt)) }
+    }))
+}
+
+fn exchange(attempt: &TestAttempt) -> Markup {
+    html! {
+        (ui::card(&format!("Result after {} ms", attempt.duration_ms), html! {
+            @if let Some(response) = &attempt.response {
+                (ui::http_message(&format!("HTTP {}", response.status_code), &response.headers, &response.body))
+                @if response.truncated { small { "The body is incomplete." } }
+            } @else if let Some(error) = &attempt.error {
+                p { (error) }
+            }
+        }))
+        @if let Some(request) = &attempt.request {
+            (ui::card("Request", ui::http_message(&format!("POST {}", request.url), &request.headers, &request.body)))
+        }
+    }
+}
+
+/// A generated secret is shown in the response itself, because the notices of a redirect are stored.
+fn with_secret(SavedEndpoint { detail, secret, .. }: SavedEndpoint, title: &str, instructions: &str) -> Reply {
+    let path = links::endpoint(detail.endpoint.record.endpoint_id);
+    let Some(secret) = secret else { return Reply::done(path, format!("{title}."), detail.warnings) };
+    Screen::new(title).show(html! {
+        (ui::warnings(&detail.warnings))
+        (ui::secret("Signing secret", &secret, instructions, &path))
+    })
+}

@@ -1,0 +1,308 @@
+//! The fields of the endpoint form: their controls, their initial values, and the change that they submit.
+//!
+//! The form carries the values that it started with, and only edited fields are saved. Masked credentials therefore
+//! survive, and so do changes that were made elsewhere in the meantime.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+use surehook_app::AppError;
+use surehook_app::endpoints::{EndpointPatch, EndpointView};
+use surehook_app::mask::HIDDEN;
+
+use crate::dashboard::params::Params;
+use crate::dashboard::ui::{self, Field};
+
+const ON_DEAD: &[(&str, &str)] = &[("skip", "Continue with the next webhook"), ("block", "Wait for an operator")];
+const CONFLICT: &[(&str, &str)] =
+    &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
+const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
+
+/// The URL as it was entered, with its template and a placeholder for its user and password.
+pub(super) fn url(masked: &EndpointView) -> String {
+    let url = match &masked.template.path {
+        Some(path) => format!("{}{path}", masked.record.url.trim_end_matches('/')),
+        None => masked.record.url.clone(),
+    };
+    if masked.record.options.basic_auth { url.replacen("://", &format!("://{HIDDEN}@"), 1) } else { url }
+}
+
+/// The initial values. An option or filter fills the field of the same name.
+pub(super) fn values(masked: &EndpointView) -> Params {
+    let EndpointView { record, filter, template, .. } = masked;
+    let is_application = record.aggregate_id.is_some() && masked.repository.is_none();
+    let others = json!({
+        "url": url(masked),
+        "repository": (!is_application).then(|| masked.scope()),
+        "aggregate_id": is_application.then(|| masked.scope()),
+        "event_types": record.event_types,
+        "headers": Vec::from_iter(record.headers.iter().map(|(name, value)| format!("{name}: {value}"))),
+        "body_template": template.body,
+        "content_type": template.content_type,
+        "timeout_ms": (!record.options.adaptive_timeout).then_some(record.options.timeout_ms),
+        "client_certificate": null,
+        "client_subject": record.options.client_certificate.as_ref().map(ToString::to_string),
+        "unordered": !record.options.ordered,
+    });
+    let mut values = Params::default();
+    for group in [json!(record.options), json!(filter), others] {
+        for (name, value) in group.as_object().into_iter().flatten() {
+            values.set(name, field_text(value));
+        }
+    }
+    values
+}
+
+fn field_text(value: &Value) -> String {
+    match value {
+        Value::Null | Value::Bool(false) => String::new(),
+        Value::Bool(true) => "on".into(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => Vec::from_iter(items.iter().map(field_text)).join("\n"),
+        Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+/// The settings that differ from the form's `original` values. Lists every field, so that a forgotten one does not compile.
+pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
+    let original = Params::decode(form.text("original").as_bytes());
+    let is_edited = |name: &str| form.text(name) != original.text(name);
+    let is_cleared = |name| is_edited(name) && !form.has(name);
+    let text = |name| is_edited(name).then(|| form.text(name).to_owned());
+    let filled = |name| text(name).filter(|text| !text.is_empty());
+    let lines = |name| is_edited(name).then(|| form.lines(name));
+    let checkbox = |name| is_edited(name).then(|| form.has(name));
+    let number = |name| is_edited(name).then(|| form.parse(name)).transpose();
+    let number_or_zero = |name| if is_cleared(name) { Ok(Some(0)) } else { number(name) };
+    let scopes = text("repository").map(|text| scopes(&text));
+    let patch = EndpointPatch {
+        url: text("url"),
+        replace_url: is_edited("url"),
+        repository: None,
+        // An emptied field is an error, unless an aggregate id replaces it.
+        repositories: (is_cleared("repository") && !form.has("aggregate_id")).then(Vec::new),
+        aggregate_id: filled("aggregate_id"),
+        secret: text("secret"),
+        secret_next: text("secret_next"),
+        allow_private: checkbox("allow_private"),
+        allowed_ranges: lines("allowed_ranges"),
+        branches: lines("branches"),
+        tags: lines("tags"),
+        refs: lines("refs"),
+        paths: lines("paths"),
+        skip_ci: checkbox("skip_ci"),
+        event_types: lines("event_types"),
+        headers: lines("headers").map(|lines| headers(&lines)).transpose()?,
+        body_template: text("body_template"),
+        content_type: text("content_type"),
+        signature_prefix: text("signature_prefix"),
+        ca_certificates: text("ca_certificates"),
+        clear_ca_certificates: form.has("clear_ca_certificates"),
+        client_certificate: filled("client_certificate"),
+        client_key: filled("client_key"),
+        clear_client_certificate: form.has("clear_client_certificate"),
+        timeout_ms: if is_cleared("timeout_ms") { None } else { number("timeout_ms")? },
+        adaptive_timeout: is_cleared("timeout_ms"),
+        max_attempts: number("max_attempts")?,
+        max_unanswered: number("max_unanswered")?,
+        count_every_silence: checkbox("count_every_silence"),
+        max_age_s: number("max_age_s")?,
+        retry_max_delay_ms: number("retry_max_delay_ms")?,
+        in_flight_max: number("in_flight_max")?,
+        rate_max_per_s: number_or_zero("rate_max_per_s")?,
+        expect_status: text("expect_status"),
+        expect_within_s: number_or_zero("expect_within_s")?,
+        expect_result_within_s: number_or_zero("expect_result_within_s")?,
+        accept_statuses: lines("accept_statuses").map(|lines| statuses(&lines)).transpose()?,
+        on_dead: text("on_dead"),
+        conflict: text("conflict"),
+        ordered: checkbox("unordered").map(|is_unordered| !is_unordered),
+        // A button ends a rotation, and empty lists clear the filters.
+        end_rotation: false,
+        clear_filters: false,
+        clear_templates: false,
+        optional_repositories: BTreeSet::new(),
+    };
+    Ok(patch.with_repositories(scopes.unwrap_or_default()))
+}
+
+/// Splits at spaces, and at the commas that are not part of a glob.
+fn scopes(text: &str) -> Vec<String> {
+    let mut depth = 0;
+    let is_separator = |c: char| {
+        depth += i32::from(matches!(c, '{' | '[')) - i32::from(matches!(c, '}' | ']'));
+        depth <= 0 && (c == ',' || c.is_whitespace())
+    };
+    text.split(is_separator).filter(|scope| !scope.is_empty()).map(str::to_owned).collect()
+}
+
+fn headers(lines: &[String]) -> Result<BTreeMap<String, String>, AppError> {
+    let mut headers = BTreeMap::new();
+    for line in lines {
+        let (name, value) =
+            line.split_once(':').ok_or_else(|| AppError::invalid("Write each header as Name: value."))?;
+        if headers.insert(name.trim().to_owned(), value.trim().to_owned()).is_some() {
+            return Err(AppError::invalid(format!("The header {name} is listed twice.")));
+        }
+    }
+    Ok(headers)
+}
+
+fn statuses(lines: &[String]) -> Result<Vec<u16>, AppError> {
+    let invalid = |line| AppError::invalid(format!("{line:?} is not an HTTP status. Enter one number per line."));
+    lines.iter().map(|line| line.parse().map_err(|_| invalid(line))).collect()
+}
+
+pub(super) fn repository(values: &Params, scopes: &[String]) -> Markup {
+    let field = Field::new("repository", "Repository")
+        .hint("Names or globs, separated by commas, such as tools/ci, web/*, team/svc-*. Enter * for all.");
+    field.suggest(scopes).input(values.text("repository"))
+}
+
+pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> Markup {
+    let url = Field::new("url", "URL").example("https://ci.example.com/github-webhook/");
+    let url = if needs_url { url.required() } else { url };
+    let private = Field::new("allow_private", "Allow private addresses")
+        .hint("For a receiver on this machine or on your own network.");
+    html! {
+        (url.input(values.text("url")))
+        (private.checkbox(values.has("allow_private")))
+        // Not a password field, which a browser would fill with the saved access token.
+        (Field::new("secret", "Signing secret").hint(secret_hint).input(""))
+    }
+}
+
+pub(super) fn filters(values: &Params) -> Markup {
+    let globs = |name, label, example| Field::new(name, label).example(example).textarea(values.text(name));
+    let types = Field::new("event_types", "Event types").hint("One per line, such as push, create and delete.");
+    let aggregate = Field::new("aggregate_id", "Aggregate id")
+        .hint("Instead of a repository: the id under which your application publishes events.");
+    let fields = html! {
+        p.muted { "Enter one glob per line. A leading ! excludes." }
+        div.fields {
+            (globs("branches", "Branches", "release/*"))
+            (globs("tags", "Tags", "v*"))
+            (globs("paths", "Changed paths", "!docs/**"))
+            (globs("refs", "Other refs", "refs/changes/**"))
+        }
+        (types.textarea(values.text("event_types")))
+        (Field::new("skip_ci", "Ignore pushes marked [skip ci]").checkbox(values.has("skip_ci")))
+        (aggregate.input(values.text("aggregate_id")))
+    };
+    ui::collapsed("Filters", fields)
+}
+
+pub(super) fn builds(values: &Params) -> Markup {
+    let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
+    let context = Field::new("expect_status", "Expected status")
+        .hint("A glob for the context; * matches any. An alert opens if a delivered push gets no such commit status.");
+    let fields = html! {
+        (context.example("ci/*").input(values.text("expect_status")))
+        div.fields {
+            (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
+            (number("expect_result_within_s", "Seconds until the result", "Leave empty for no limit."))
+        }
+    };
+    ui::collapsed("Builds", fields)
+}
+
+pub(super) fn request(values: &Params, has_template: bool) -> Markup {
+    let list = |name, label, hint| Field::new(name, label).hint(hint).textarea(values.text(name));
+    let prefix = Field::new("signature_prefix", "X-Signature prefix");
+    let second_secret = Field::new("secret_next", "Second secret").hint("Starts a rotation with a secret of your own.");
+    let fields = html! {
+        (list("headers", "Headers", "One Name: value per line. *** keeps a stored value."))
+        @if has_template {
+            (list("body_template", "Body template", "Jinja, for the custom template format."))
+            (Field::new("content_type", "Content type").example("application/json").input(values.text("content_type")))
+        }
+        div.fields {
+            (prefix.select(values.text("signature_prefix"), SIGNATURE_PREFIX))
+            (second_secret.input(""))
+        }
+        (list("allowed_ranges", "Allowed ranges", "Private networks, one per line, instead of all private addresses."))
+        (list("ca_certificates", "CA certificates", "PEM, for a private authority. Leave empty for no change."))
+        @if values.has("ca_subjects") {
+            (Field::new("clear_ca_certificates", "Remove the stored certificates").checkbox(false))
+        }
+        div.fields {
+            (list("client_certificate", "Client certificate", "PEM, for mutual TLS. Leave empty for no change."))
+            (list("client_key", "Client key", "PEM, without a passphrase. It is never shown again."))
+        }
+        @if values.has("client_subject") {
+            (Field::new("clear_client_certificate", "Remove the client certificate").hint(values.text("client_subject")).checkbox(false))
+        }
+    };
+    ui::collapsed("Request", fields)
+}
+
+pub(super) fn retries(values: &Params) -> Markup {
+    let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
+    let checkbox = |name, label, hint| Field::new(name, label).hint(hint).checkbox(values.has(name));
+    let statuses = Field::new("accept_statuses", "Accepted statuses").hint("Besides 2xx, one per line.");
+    let fields = html! {
+        div.fields {
+            (number("max_attempts", "Rejection limit", "Error responses before dead-lettering."))
+            (number("max_unanswered", "Transient failure limit", "Timeouts and connection failures."))
+            (number("timeout_ms", "Timeout in milliseconds", "Leave empty to adapt to the receiver."))
+            (number("retry_max_delay_ms", "Longest delay in milliseconds", "Between two attempts."))
+            (number("max_age_s", "Retry period in seconds", "Until a delivery is dead-lettered."))
+            (number("in_flight_max", "Concurrent requests", "The most per worker."))
+            (number("rate_max_per_s", "Requests per second", "The most per worker. Leave empty for no limit."))
+            (statuses.textarea(values.text("accept_statuses")))
+            (Field::new("on_dead", "After a dead letter").select(values.text("on_dead"), ON_DEAD))
+            (Field::new("conflict", "HTTP 409 means").select(values.text("conflict"), CONFLICT))
+        }
+        (checkbox("count_every_silence", "Count all transient failures", "Even while the whole endpoint is down."))
+        (checkbox("unordered", "Deliver in any order", "A failing webhook does not delay later ones."))
+    };
+    ui::collapsed("Retries and order", fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use utoipa::PartialSchema as _;
+
+    use super::*;
+
+    #[test]
+    fn every_setting_has_a_control() {
+        let mut values = Params::default();
+        values.set("ca_subjects", "CN=Test");
+        values.set("client_subject", "CN=Test");
+        let sections = [
+            repository(&values, &[]),
+            receiver(&values, "", true),
+            filters(&values),
+            builds(&values),
+            request(&values, true),
+        ];
+        let form = sections.map(Markup::into_string).concat() + &retries(&values).into_string();
+        let schema = json!(EndpointPatch::schema());
+        let mut missing: Vec<_> = schema["properties"].as_object().unwrap().keys().collect();
+        missing.retain(|name| !form.contains(&format!("name=\"{name}\"")));
+        missing.sort();
+        // `changes` derives these from other controls.
+        assert_eq!(
+            missing,
+            ["adaptive_timeout", "clear_filters", "end_rotation", "ordered", "replace_url", "repositories"]
+        );
+    }
+
+    #[test]
+    fn scopes_are_split_outside_of_globs() {
+        assert_eq!(scopes("tools/ci,web/*  {a,b}/x, "), ["tools/ci", "web/*", "{a,b}/x"]);
+    }
+
+    #[test]
+    fn deleting_the_credentials_replaces_the_url() {
+        let mut form = Params::default();
+        form.set("url", "https://***@ci.test/hook");
+        let original = form.encode();
+        form.set("original", original);
+        assert_eq!(changes(&form).unwrap().url, None);
+        form.set("url", "https://ci.test/hook");
+        assert!(changes(&form).unwrap().replace_url);
+    }
+}

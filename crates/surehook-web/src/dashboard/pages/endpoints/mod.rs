@@ -1,0 +1,219 @@
+//! Lists and shows endpoints.
+
+mod actions;
+mod fields;
+mod form;
+
+use maud::{Markup, Render as _, html};
+use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
+use surehook_app::diagnosis::Action;
+use surehook_app::endpoints::{self, EndpointDetail, EndpointHealth, EndpointView};
+use surehook_app::mask::Mask;
+use surehook_app::wording::{count, span_words};
+use surehook_app::{AppError, PageRequest};
+
+use super::statistics::{self, Backlog};
+use super::ui::{self, Field};
+use super::{PageResult, Routes, Screen, Visit, action, deliveries, diagnosis, links, page, status};
+
+const DELIVERIES_SHOWN: u32 = 10;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/endpoints", page(list))
+        // Not /-/endpoints/new, because an endpoint can have that name.
+        .route("/-/add-endpoint", page(form::add).merge(action(actions::create)))
+        .route("/-/endpoints/{id}", page(show))
+        .route("/-/endpoints/{id}/edit", page(form::edit).merge(action(actions::update)))
+        .route("/-/endpoints/{id}/test", action(actions::test))
+        .route("/-/endpoints/{id}/pause", action(actions::pause))
+        .route("/-/endpoints/{id}/resume", action(actions::resume))
+        .route("/-/endpoints/{id}/retry", action(actions::retry))
+        .route("/-/endpoints/{id}/rotate", action(actions::rotate))
+        .route("/-/endpoints/{id}/end-rotation", action(actions::end_rotation))
+        .route("/-/endpoints/{id}/remove", action(actions::remove))
+}
+
+pub(super) fn dead_letters_link(name: &str) -> Markup {
+    html! { a.button href=(links::with_query("dead-letters", [("endpoint", name)])) { "Review dead letters" } }
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let mut endpoints = endpoints::list(visit.admin()?, false).await?;
+    let screen = Screen::new("Endpoints")
+        .subtitle("The URLs that receive webhooks.")
+        .actions(html! { a.button.primary href="add-endpoint" { "Add endpoint" } });
+    if endpoints.is_empty() {
+        let advice =
+            html! { p { "Add your CI server's webhook URL. It then receives every push, signed and in order." } };
+        return Ok(screen.show_live(ui::empty("No endpoints yet", advice)));
+    }
+    let wanted = visit.params().text("match");
+    endpoints.retain(|endpoint| {
+        let text = format!("{} {} {}", endpoint.record.name, endpoint.scope(), endpoint.health);
+        text.to_lowercase().contains(&wanted.to_lowercase())
+    });
+    Ok(screen.show_live(html! {
+        (visit.filters(Field::new("match", "Name, repository or health").input(wanted)))
+        @if endpoints.is_empty() {
+            (ui::empty("No matching endpoints", html! { p { "Change or clear the filter." } }))
+        } @else {
+            (table(&endpoints))
+        }
+    }))
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let EndpointDetail { endpoint, now, warnings, .. } =
+        endpoints::show(visit.admin()?, visit.params().text("id")).await?;
+    let endpoint = endpoint.masked(Mask::Hide);
+    let id = endpoint.record.endpoint_id.to_string();
+    let backlog =
+        Backlog { pending: now.pending, oldest_pending_at: now.oldest_pending_at, dead_letters: now.dead_letters };
+    let charts = statistics::section(&visit, Some(id.clone()), backlog).await?;
+    let query = DeliveryQuery { endpoint: Some(id.clone()), ..DeliveryQuery::default() };
+    let latest = visit.caller().deliveries(query.clone(), PageRequest::first(DELIVERIES_SHOWN)).await?.items;
+    let delay = delay(&visit, endpoint.health, query).await?;
+    let is_removed = endpoint.health == EndpointHealth::Removed;
+    let screen = Screen::new(&endpoint.record.name)
+        .parent("endpoints", "Endpoints")
+        .subtitle(html! { (status::health_badge(endpoint.health)) code { (fields::url(&endpoint)) } })
+        .actions(html! { @if !is_removed { (controls(&visit, &endpoint)) } });
+    let all =
+        links::with_query("deliveries", [("endpoint", if is_removed { &id } else { &endpoint.record.name }.as_str())]);
+    Ok(screen.show_live(html! {
+        (delay)
+        (problems(&endpoint))
+        (ui::warnings(&warnings))
+        div.row { (statistics::range_tabs(&visit)) }
+        (charts)
+        @if latest.is_empty() {
+            (ui::empty("No deliveries yet", html! { p { "Send a test, or push a commit." } }))
+        } @else {
+            (ui::card("Latest deliveries", deliveries::table(&latest)))
+            p { a href=(all) { "All deliveries" } }
+        }
+        div.split {
+            (ui::card("Settings", settings(&endpoint)))
+            @if !is_removed { (ui::card("Signing secret", rotation(&visit, &endpoint))) }
+        }
+    }))
+}
+
+/// Diagnoses the delivery at the front of a stalled queue.
+async fn delay(visit: &Visit, health: EndpointHealth, query: DeliveryQuery) -> Result<Markup, AppError> {
+    if !matches!(health, EndpointHealth::Blocked | EndpointHealth::Failing | EndpointHealth::Delayed) {
+        return Ok(html! {});
+    }
+    let query = DeliveryQuery { status: Some(DeliveryStatus::Pending), ..query };
+    let Some(newest) = visit.caller().deliveries(query, PageRequest::first(1)).await?.items.pop() else {
+        return Ok(html! {});
+    };
+    let mut explanation = explain(visit.admin()?, newest.delivery_id).await?;
+    if let Some(head) = explanation.head_delivery_id {
+        explanation = explain(visit.admin()?, head).await?;
+    }
+    explanation.diagnosis.actions.insert(0, Action::Explain { delivery_id: explanation.delivery.delivery_id });
+    Ok(diagnosis::panel(visit, status::health_tone(health), &explanation.diagnosis))
+}
+
+fn problems(endpoint: &EndpointView) -> Markup {
+    let tone = status::health_tone(endpoint.health);
+    html! {
+        @if endpoint.health == EndpointHealth::Paused {
+            (ui::notice(tone, html! {
+                strong { "Deliveries are queued until you resume this endpoint." }
+                @if let Some(reason) = &endpoint.record.state_reason { p { "Reason: " (ui::masked(reason)) } }
+            }))
+        }
+        @if endpoint.dead_letters > 0 {
+            (ui::notice(tone, html! {
+                strong { (count(endpoint.dead_letters, "webhook is", "webhooks are")) " no longer retried." }
+                @if let Some(error) = &endpoint.last_error { p { "Last error: " (error) } }
+                div.row { (dead_letters_link(&endpoint.record.name)) }
+            }))
+        }
+    }
+}
+
+pub(super) fn table(endpoints: &[EndpointView]) -> Markup {
+    let rows = html! {
+        @for endpoint in endpoints {
+            @let record = &endpoint.record;
+            tr data-key=(record.endpoint_id) {
+                td {
+                    a.row-link href=(links::endpoint(record.endpoint_id)) { (record.name) }
+                    small { (Mask::Hide.url(&record.url)) }
+                }
+                td { (status::health_badge(endpoint.health)) }
+                td { (scope_summary(&endpoint.scopes())) }
+                td { (record.format) }
+                td { (ui::number(endpoint.pending)) }
+                td { (ui::number(endpoint.dead_letters)) }
+                td { (ui::time_or(record.last_success_at, "Never")) }
+            }
+        }
+    };
+    ui::table(
+        "Endpoints",
+        &["Endpoint", "Health", "Receives", "Format", "Pending", "Dead letters", "Last success"],
+        rows,
+    )
+}
+
+fn scope_summary(scopes: &[String]) -> Markup {
+    let (shown, others) = scopes.split_at(scopes.len().min(3));
+    html! {
+        @for scope in shown { code.chip { (scope) } " " }
+        @if !others.is_empty() { small { "and " (others.len()) " more" } }
+    }
+}
+
+fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
+    let path = links::endpoint(endpoint.record.endpoint_id);
+    let verb = if endpoint.health == EndpointHealth::Paused { "resume" } else { "pause" };
+    html! {
+        @if endpoint.pending > 0 && verb == "pause" { (visit.button(&format!("{path}/retry"), "Retry all now")) }
+        (visit.button(&format!("{path}/test"), "Send test"))
+        (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
+        a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }
+    }
+}
+
+fn settings(endpoint: &EndpointView) -> Markup {
+    let EndpointView { record, filter, .. } = endpoint;
+    let chips = |items: &[String]| html! { @for item in items { code.chip { (item) } " " } };
+    ui::facts([
+        ("Receives", chips(&endpoint.scopes())),
+        ("Format", record.format.render()),
+        ("Event types", chips(record.event_types.as_deref().unwrap_or_default())),
+        ("Branches", chips(&filter.branches)),
+        ("Tags", chips(&filter.tags)),
+        ("Refs", chips(&filter.refs)),
+        ("Paths", chips(&filter.paths)),
+        ("[skip ci]", html! { @if filter.skip_ci { "Honored" } }),
+        ("Headers", chips(&record.headers.keys().cloned().collect::<Vec<_>>())),
+        (
+            "Client certificate",
+            html! { @if let Some(found) = &record.options.client_certificate { (found.to_string()) } },
+        ),
+        ("Order", html! { @if record.options.ordered { "Per repository" } @else { "Any" } }),
+        ("Timeout", ui::duration(record.options.current_timeout_ms.into()).render()),
+        ("Retry period", span_words(record.options.max_age_s.unsigned_abs().into()).render()),
+        ("Rejection limit", record.options.max_attempts.render()),
+    ])
+}
+
+fn rotation(visit: &Visit, EndpointView { record, .. }: &EndpointView) -> Markup {
+    let path = links::endpoint(record.endpoint_id);
+    let question = "Stop signing with the old secret? The receiver must have the new one.";
+    html! {
+        @if record.rotating_secret {
+            p { "A rotation is in progress. Finish it once the receiver has the new secret." }
+            div.row { (visit.danger_button(&format!("{path}/end-rotation"), "Finish rotation", question)) }
+        } @else {
+            p.muted { "A rotation generates a new secret. The old one stays in use until you finish the rotation." }
+            div.row { (visit.button(&format!("{path}/rotate"), "Rotate secret")) }
+        }
+    }
+}

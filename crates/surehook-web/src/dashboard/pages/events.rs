@@ -1,0 +1,193 @@
+//! Lists, searches and shows events. Repository tokens can use these pages.
+
+use maud::{Markup, Render as _, html};
+use surehook_app::deliveries::DeliveryStatus;
+use surehook_app::deliveries::progress::EndpointProgress;
+use surehook_app::events::{EventDetail, EventQuery, EventView};
+use surehook_app::ids::Kind;
+use surehook_app::search::SearchQuery;
+use surehook_app::{AppError, Page};
+use surehook_core::model::event::PushEvent;
+
+use super::ui::{self, Field, Tone};
+use super::{PageResult, Reply, Routes, Screen, Visit, links, page, status};
+
+const COMMITS_SHOWN: usize = 20;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/events", page(list))
+        .route("/-/events/{id}", page(show))
+        .route("/-/push", page(open_push))
+        .route("/-/search", page(search))
+}
+
+pub(super) fn table(events: &[EventView]) -> Markup {
+    let rows = html! {
+        @for event in events {
+            tr data-key=(event.event_id) {
+                (status::event_cell(&links::event(event.event_id), &event.aggregate_name, &event.push, &event.event_type))
+                td { div.row { (delivery_counts(event)) } }
+                td { (ui::time(event.created_at)) }
+            }
+        }
+    };
+    ui::table("Events", &["Event", "Deliveries", "Recorded"], rows)
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let params = visit.params();
+    let screen = Screen::new("Events").subtitle("Every push, and whether its webhooks arrived.");
+    let fields = html! {
+        (Field::new("repository", "Repository").input(params.text("repository")))
+        (Field::new("ref", "Branch or tag").input(params.text("ref")))
+        (Field::new("commit", "Commit").input(params.text("commit")))
+    };
+    visit.list(screen, fields, matching(&visit).await, |events| html! {
+        @if !events.is_empty() {
+            (table(events))
+        } @else if visit.is_filtered() {
+            (ui::empty("No matching events", html! { p { "Change the filters, or wait here for a matching push." } }))
+        } @else {
+            (ui::empty("No events yet", html! { p { "Push to a repository. The push appears here within seconds." } }))
+        }
+    })
+}
+
+/// The target of the link that `git push` prints.
+async fn open_push(visit: Visit) -> PageResult {
+    Ok(Reply::redirect(match matching(&visit).await?.items.as_slice() {
+        [event] => links::event(event.event_id),
+        _ => links::with_query("events", visit.params().pairs()),
+    }))
+}
+
+async fn matching(visit: &Visit) -> Result<Page<EventView>, AppError> {
+    let [repository, ref_name, commit] = ["repository", "ref", "commit"].map(|name| visit.params().optional(name));
+    let (since, until) = (visit.params().time("since")?, visit.params().time("until")?);
+    let query = EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() };
+    visit.caller().events(query, visit.page()).await
+}
+
+async fn search(visit: Visit) -> PageResult {
+    let (caller, text) = (visit.caller(), visit.params().text("q"));
+    let events = caller.search(SearchQuery { q: text.into() }, visit.page()).await?;
+    if let ([event], false) = (events.items.as_slice(), visit.params().has("cursor")) {
+        // A delivery's id leads to its timeline. Any other text fails to resolve.
+        let delivery = caller.resolve_id(Kind::Delivery, text).await.ok().filter(|id| *id != event.event_id);
+        return Ok(Reply::redirect(delivery.map_or_else(|| links::event(event.event_id), links::delivery)));
+    }
+    Ok(Screen::new(format!("Results for “{text}”")).show(html! {
+        @if events.items.is_empty() {
+            (ui::empty("Nothing found", html! {
+                p { "Enter a whole branch or tag name, 7 or more digits of a commit, or 8 or more of an event or delivery id." }
+                a.button href="events" { "Browse events" }
+            }))
+        } @else {
+            (table(&events.items))
+        }
+        (visit.pager(&events))
+    }))
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let EventDetail { event, payload, .. } = visit.caller().event(visit.id()?).await?;
+    let lines = visit.caller().event_progress(event.event_id).await?;
+    let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
+    let screen = Screen::new(status::title(&event.push, &event.event_type))
+        .parent("events", "Events")
+        .subtitle(status::origin(&event.aggregate_name, &event.push));
+    Ok(screen.show_live(html! {
+        div.split {
+            div.stack {
+                (ui::card("Webhooks and builds", progress_table(&lines)))
+                @if let Some(push) = &push { (commits(push)) }
+                (ui::collapsed("Payload", ui::body(payload.as_str())))
+            }
+            (ui::card("Details", details(&event, push.as_ref())))
+        }
+    }))
+}
+
+fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
+    let counts = [
+        (DeliveryStatus::Failed, statuses.failed),
+        (DeliveryStatus::Pending, statuses.pending),
+        (DeliveryStatus::Published, statuses.published),
+        (DeliveryStatus::Skipped, statuses.skipped),
+        (DeliveryStatus::Cancelled, statuses.cancelled),
+    ];
+    html! {
+        @for (status, count) in counts {
+            @let (tone, word) = status::of_status(status);
+            @if count > 0 { (ui::badge(tone, format!("{count} {word}"))) }
+        }
+        @if counts.iter().all(|(_, count)| *count == 0) { (ui::badge(Tone::Neutral, "No deliveries")) }
+    }
+}
+
+fn progress_table(lines: &[EndpointProgress]) -> Markup {
+    if lines.is_empty() {
+        let advice = html! { p { "An administrator can add one, and send it earlier events with a backfill." } };
+        return ui::empty("No endpoint subscribes to this event", advice);
+    }
+    html! {
+        ul.issues aria-label="Endpoints" {
+            @for line in lines {
+                @let tone = status::progress_tone(line.state);
+                @let description = html! {
+                    div.row {
+                        strong {
+                            @if let Some(id) = line.delivery_id { a href=(links::delivery(id)) { (line.endpoint) } }
+                            @else { (line.endpoint) }
+                        }
+                        (ui::badge(tone, ui::label(&line.state.to_string())))
+                    }
+                    small { bdi { (line.detail) } }
+                };
+                @let link = html! {
+                    @if let Some(url) = &line.target_url { a.button href=(url) rel="noreferrer" { "Open build" } }
+                };
+                (ui::issue(&line.endpoint_id.to_string(), tone, description, link))
+            }
+        }
+    }
+}
+
+fn commits(push: &PushEvent) -> Markup {
+    let shown = push.commits.len().min(COMMITS_SHOWN);
+    let omitted = push.total_commits.saturating_sub(shown as u64);
+    let list = html! {
+        ol.issues {
+            @for commit in push.commits.iter().rev().take(shown) {
+                li {
+                    div.stack {
+                        strong { (commit.title()) }
+                        @if let Some((_, rest)) = commit.message.trim_end().split_once('\n') { p.message { (rest.trim()) } }
+                        small { (commit.author.name) }
+                    }
+                    code.chip { (commit.id.get(..7).unwrap_or_default()) }
+                }
+            }
+            @if omitted > 0 { li.muted { "and " (omitted) " more" } }
+        }
+    };
+    html! { @if shown > 0 { (ui::card("Commits", list)) } }
+}
+
+fn details(event: &EventView, push: Option<&PushEvent>) -> Markup {
+    let mut facts = vec![("Type", event.event_type.render()), ("Recorded", ui::local_time(event.created_at, "exact"))];
+    if let Some(push) = push {
+        facts.extend([
+            ("Pusher", html! { @if let Some(pusher) = &push.pusher { (pusher.name) } }),
+            ("Ref", html! { code { (push.name) } @if push.forced { " " (ui::badge(Tone::Warning, "Forced")) } }),
+            ("Before", html! { @if !push.created { code { (push.before) } } }),
+            ("After", html! { @if !push.deleted { code { (push.after) } } }),
+            ("Sequence", push.sequence.render()),
+        ]);
+    }
+    let deliveries = links::with_query("deliveries", [("event", event.event_id.to_string().as_str())]);
+    facts.push(("Deliveries", html! { a.row href=(deliveries) { (delivery_counts(event)) } }));
+    facts.push(("Event id", html! { code { (event.event_id) } }));
+    ui::facts(facts)
+}

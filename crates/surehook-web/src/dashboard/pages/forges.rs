@@ -1,0 +1,158 @@
+//! Lists forge connections, and shows the state of one.
+
+use maud::{Markup, Render as _, html};
+use surehook_app::forges::{self, ForgeView, SyncForge, UpdateForge};
+use surehook_app::wording::count;
+
+use super::ui::{self, Field, Tone};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, links, page};
+
+const PROBLEMS_SHOWN_MAX: usize = 20;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/forges", page(list))
+        .route("/-/forges/{name}", page(show))
+        .route("/-/forges/{name}/sync", action(sync))
+        .route("/-/forges/{name}/prune", action(prune))
+        .route("/-/forges/{name}/token", action(replace_token))
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let forges = forges::list(visit.admin()?).await?;
+    let screen = Screen::new("Forges").subtitle("Each connection follows every repository of an organization.");
+    if forges.is_empty() {
+        let steps = html! {
+            p { "Connect an organization on GitHub, GitLab or Gitea:" }
+            (ui::code("surehook forge add NAME --kind github --org ORG --token-file FILE"))
+        };
+        return Ok(screen.show_live(ui::empty("No forges yet", steps)));
+    }
+    let rows = html! {
+        @for forge in &forges {
+            tr data-key=(forge.connection_id) {
+                td {
+                    a.row-link href=(links::forge(&forge.name)) { (forge.name) }
+                    small { (forge.org) " on " (forge.url) }
+                }
+                td { (status_badge(forge)) }
+                td { (forge.repositories) }
+                td { (ui::time(forge.last_success_at)) }
+                td { (ui::time_or(forge.last_hook_at, "Never")) }
+                td { (rejected_hooks(forge)) }
+            }
+        }
+    };
+    let columns = ["Forge", "Status", "Repositories", "Last listing", "Last webhook", "Rejected webhooks"];
+    Ok(screen.show_live(ui::table("Forges", &columns, rows)))
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let forge = forges::show(visit.admin()?, visit.params().text("name")).await?;
+    let path = |verb: &str| format!("{}/{verb}", links::forge(&forge.name));
+    let screen = Screen::new(&forge.name).parent("forges", "Forges").subtitle(status_badge(&forge)).actions(html! {
+        (visit.button(&path("sync"), "List repositories now"))
+        @if forge.missing > 0 {
+            (visit.danger_button(&path("prune"), "Confirm missing repositories", "Stop polling the missing repositories?"))
+        }
+    });
+    let token_fields = html! {
+        (Field::new("token", "New access token").hint("It is saved only if it works.").required().password())
+        div.row { button { "Replace token" } }
+    };
+    Ok(screen.show_live(html! {
+        (ui::warnings(&problems(&forge)))
+        div.split {
+            div.stack { (ui::card("Repositories", repositories(&forge))) (ui::card("Inbound webhooks", hooks(&forge))) }
+            div.stack {
+                (ui::card("Settings", settings(&forge)))
+                (ui::card("Access token", visit.form(&path("token"), token_fields)))
+            }
+        }
+    }))
+}
+
+async fn sync(visit: Visit) -> PageResult {
+    run_listing(visit, SyncForge { prune: false }).await
+}
+
+async fn prune(visit: Visit) -> PageResult {
+    run_listing(visit, SyncForge { prune: true }).await
+}
+
+async fn run_listing(visit: Visit, request: SyncForge) -> PageResult {
+    let forge = forges::sync(visit.admin()?, visit.params().text("name"), request).await?;
+    Ok(visit.done(format!("Following {}.", count(forge.repositories, "repository", "repositories"))))
+}
+
+async fn replace_token(visit: Visit) -> PageResult {
+    let (name, token) = (visit.params().text("name"), visit.params().text("token").to_owned());
+    let request = UpdateForge { token: Some(token), ..UpdateForge::default() };
+    let saved = forges::update(visit.admin()?, name, request).await?;
+    Ok(Reply::done(links::forge(name), format!("Replaced the token of {name}."), saved.warnings))
+}
+
+fn problems(forge: &ForgeView) -> Vec<String> {
+    let mut problems = Vec::from_iter(forge.last_error.iter().map(|error| format!("The listing failed: {error}.")));
+    problems.extend(forge.hook_error.iter().map(|error| format!("Inbound webhooks are rejected: {error}.")));
+    if forge.missing > 0 {
+        problems.push(format!("The forge no longer lists {} of the repositories.", forge.missing));
+    }
+    let skipped = forge.skipped.iter().take(PROBLEMS_SHOWN_MAX);
+    problems.extend(skipped.map(|skipped| format!("{}: {}.", skipped.name, skipped.reason)));
+    if forge.skipped.len() > PROBLEMS_SHOWN_MAX {
+        problems.push(format!("List the others with: surehook forge show {}", forge.name));
+    }
+    problems
+}
+
+fn repositories(forge: &ForgeView) -> Markup {
+    let unless_zero = |number: usize| html! { @if number > 0 { (number) } };
+    let facts = ui::facts([
+        ("Followed", forge.repositories.render()),
+        ("Awaiting the first fetch", unless_zero(forge.pending)),
+        ("Being imported", unless_zero(forge.importing)),
+        ("Excluded", unless_zero(forge.excluded)),
+        ("Gone from the forge", unless_zero(forge.gone.len())),
+        ("Last listing", ui::time(forge.last_success_at)),
+    ]);
+    let all = links::with_query("repositories", [("forge", forge.name.as_str())]);
+    html! { (facts) div.row { a.button href=(all) { "Show repositories" } } }
+}
+
+fn hooks(forge: &ForgeView) -> Markup {
+    html! {
+        (ui::facts([("Last webhook", ui::time_or(forge.last_hook_at, "Never")), ("Rejected webhooks", rejected_hooks(forge))]))
+        p.muted { "Add a webhook to this URL in the organization's settings:" }
+        (ui::code(&forge.hook_url))
+    }
+}
+
+fn settings(forge: &ForgeView) -> Markup {
+    ui::facts([
+        ("Kind", forge.kind.as_str().render()),
+        ("URL", forge.url.render()),
+        ("Organization", forge.org.render()),
+        ("Poll interval", ui::duration(i64::from(forge.interval_s) * 1000).render()),
+        ("Excluded names", forge.excludes.join(", ").render()),
+    ])
+}
+
+/// Counting stops when the rejections become a problem.
+fn rejected_hooks(forge: &ForgeView) -> Markup {
+    match (forge.hooks_rejected, &forge.hook_error) {
+        (0, _) => html! { span.muted { "None" } },
+        (rejected, None) => ui::badge(Tone::Warning, rejected),
+        (rejected, Some(_)) => ui::badge(Tone::Bad, format!("{rejected} or more")),
+    }
+}
+
+fn status_badge(forge: &ForgeView) -> Markup {
+    let tone = match forge.status.as_str() {
+        "healthy" => Tone::Good,
+        "paused" => Tone::Neutral,
+        "rejected" | "unreachable" => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    ui::badge(tone, ui::label(&forge.status))
+}

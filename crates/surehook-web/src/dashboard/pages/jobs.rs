@@ -1,0 +1,125 @@
+//! The progress of replays and backfills.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use surehook_app::PageRequest;
+use surehook_app::deliveries::DeliveryQuery;
+use surehook_app::jobs::{self, JobQuery, JobState, JobView};
+use surehook_app::time::TimeSpec;
+
+use super::ui::{self, Tone};
+use super::{PageResult, Routes, Screen, Visit, action, deliveries, links, page};
+
+const DELIVERIES_SHOWN: u32 = 15;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/jobs", page(list))
+        .route("/-/jobs/{id}", page(show))
+        .route("/-/jobs/{id}/cancel", action(cancel))
+        .route("/-/jobs/{id}/resume", action(resume))
+}
+
+/// Explains the counts of skipped items.
+pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
+    let explain = |(reason, count): (&String, &i64)| {
+        let reason = match reason.as_str() {
+            "outdated" => "superseded by a newer push to the same ref",
+            "body_missing" => "the body is no longer stored",
+            other => &other.replace('_', " "),
+        };
+        format!("{} skipped: {reason}.", ui::number(*count))
+    };
+    ui::warnings(&counts.iter().map(explain).collect::<Vec<_>>())
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let (app, params) = (visit.admin()?, visit.params());
+    let found = async {
+        let query = JobQuery { state: None, since: params.time("since")?, until: params.time("until")? };
+        jobs::list(app, query, visit.page()).await
+    };
+    let screen = Screen::new("Jobs").subtitle("Replays and backfills run in the background.");
+    visit.list(screen, html! {}, found.await, |jobs| {
+        html! {
+            @let rows = html! {
+                @for job in jobs {
+                    tr data-key=(job.job_id) {
+                        td { a.row-link href=(links::job(job.job_id)) { (title(job)) } }
+                        td { (state_badge(job.state)) }
+                        td { (progress(job)) }
+                        td { (ui::time(job.created_at)) }
+                    }
+                }
+            };
+            @if jobs.is_empty() {
+                (ui::empty(if visit.is_filtered() { "No matching jobs" } else { "No jobs yet" }, html! {
+                    p { "Replay a group of " a href="dead-letters" { "dead letters" } " to follow its progress here." }
+                }))
+            } @else {
+                (ui::table("Jobs", &["Job", "State", "Progress", "Started"], rows))
+            }
+        }
+    })
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let job = jobs::show(visit.admin()?, visit.id()?).await?;
+    let query = DeliveryQuery {
+        endpoint: job.endpoint_id.map(String::from),
+        since: Some(TimeSpec::At(job.created_at)),
+        ..DeliveryQuery::default()
+    };
+    let latest = visit.caller().deliveries(query, PageRequest::first(DELIVERIES_SHOWN)).await?.items;
+    let path = links::job(job.job_id);
+    let actions = match job.state {
+        JobState::Running => visit.button(&format!("{path}/cancel"), "Cancel"),
+        JobState::Cancelled => visit.button(&format!("{path}/resume"), "Resume"),
+        JobState::Failed => html! {
+            (visit.button(&format!("{path}/resume"), "Resume")) (visit.button(&format!("{path}/cancel"), "Cancel"))
+        },
+        JobState::Done => html! {},
+    };
+    let screen = Screen::new(title(&job))
+        .parent("jobs", "Jobs")
+        .subtitle(html! { (state_badge(job.state)) span { "Started " (ui::time(job.created_at)) } })
+        .actions(actions);
+    Ok(screen.show_live(html! {
+        (ui::card("Progress", html! {
+            progress aria-label="Items processed" max=(job.items_total) value=(job.items_done + job.items_skipped()) {}
+            p { strong { (progress(&job)) ". " } "A webhook that runs out of attempts becomes a dead letter." }
+            (skipped(&job.skipped))
+            @if let Some(error) = &job.last_error { (ui::notice(Tone::Bad, ui::prose(error))) }
+        }))
+        @if !latest.is_empty() { (ui::card("Latest deliveries since the start", deliveries::table(&latest))) }
+    }))
+}
+
+async fn cancel(visit: Visit) -> PageResult {
+    jobs::cancel(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Cancelled the job. Deliveries that it has queued are still sent."))
+}
+
+async fn resume(visit: Visit) -> PageResult {
+    jobs::resume(visit.admin()?, visit.id()?).await?;
+    Ok(visit.done("Resumed the job."))
+}
+
+fn title(job: &JobView) -> String {
+    format!("{} to {}", ui::label(job.kind.as_str()), job.endpoint_name.as_deref().unwrap_or("all endpoints"))
+}
+
+fn progress(job: &JobView) -> String {
+    format!("{} of {} queued", ui::number(job.items_done), ui::number(job.items_total))
+}
+
+fn state_badge(state: JobState) -> Markup {
+    let tone = match state {
+        JobState::Running => Tone::Busy,
+        JobState::Done => Tone::Good,
+        JobState::Cancelled => Tone::Neutral,
+        JobState::Failed => Tone::Bad,
+    };
+    ui::badge(tone, ui::label(state.as_str()))
+}

@@ -1,0 +1,55 @@
+//! The pages and their actions, one module per noun.
+
+mod alerts;
+mod audit;
+mod builds;
+mod dead_letters;
+mod deliveries;
+mod diagnosis;
+mod endpoints;
+mod events;
+mod forges;
+mod jobs;
+mod overview;
+mod remotes;
+mod repositories;
+mod statistics;
+mod status;
+mod timeline;
+mod tokens;
+mod watches;
+
+use axum::Router;
+use surehook_app::AppError;
+
+use super::dispatch::{PageResult, Reply, action, page};
+use super::layout::Screen;
+use super::params::Params;
+use super::visit::Visit;
+use super::{links, ui};
+use crate::WebState;
+
+type Routes = Router<WebState>;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/", page(overview::show))
+        .route("/-/alerts", page(alerts::list))
+        .route("/-/audit", page(audit::list))
+        .route("/-/watches/{id}/unwatch", action(watches::unwatch))
+        .merge(builds::routes())
+        .merge(dead_letters::routes())
+        .merge(deliveries::routes())
+        .merge(endpoints::routes())
+        .merge(events::routes())
+        .merge(forges::routes())
+        .merge(jobs::routes())
+        .merge(remotes::routes())
+        .merge(repositories::routes())
+        .merge(tokens::routes())
+        .route("/-/{*unknown}", page(not_found))
+}
+
+async fn not_found(_: Visit) -> PageResult {
+    Err(AppError::not_found("There is no such page.").hint("Check the address, or search for a commit, branch or id."))
+}

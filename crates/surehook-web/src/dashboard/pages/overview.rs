@@ -1,0 +1,181 @@
+//! The home page: problems first, then charts, endpoints by health, and the latest events.
+
+use maud::{Markup, html};
+use surehook_app::alerts::AlertView;
+use surehook_app::events::EventQuery;
+use surehook_app::overview::{self, EndpointSummary, Overview, ProblemView};
+use surehook_app::repositories::RepositoryQuery;
+use surehook_app::wording::count;
+use surehook_app::{PageRequest, repositories};
+use surehook_core::model::problem::Kind;
+
+use super::statistics::{self, Backlog};
+use super::ui::{self, Tone};
+use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, links, status};
+
+const NOTICE: &str = "notice";
+const PROBLEMS_SHOWN: usize = 6;
+const ENDPOINTS_SHOWN: usize = 10;
+const EVENTS_SHOWN: u32 = 5;
+
+pub(super) async fn show(visit: Visit) -> PageResult {
+    let Ok(app) = visit.admin() else { return Ok(Reply::redirect("events")) };
+    let overview = overview::show(app).await?;
+    let latest = visit.caller().events(EventQuery::default(), PageRequest::first(EVENTS_SHOWN)).await?.items;
+    let (screen, problems) = (Screen::new("Overview"), problems(&overview));
+    if overview.endpoints.is_empty() || (latest.is_empty() && overview.endpoints.iter().all(is_unused)) {
+        let has_repository =
+            !repositories::list(app, RepositoryQuery::default(), PageRequest::first(1)).await?.items.is_empty();
+        return Ok(screen.show_live(html! {
+            @if !problems.is_empty() { (attention(&problems)) }
+            (first_steps([has_repository, !overview.endpoints.is_empty(), !latest.is_empty()]))
+            (notices(&overview))
+        }));
+    }
+    let Overview { pending, oldest_pending_at, dead_letters, .. } = overview;
+    let charts = statistics::section(&visit, None, Backlog { pending, oldest_pending_at, dead_letters }).await?;
+    Ok(screen.actions(statistics::range_tabs(&visit)).show_live(html! {
+        (attention(&problems))
+        (charts)
+        (ui::card("Endpoints by health", endpoint_table(&overview.endpoints)))
+        @if overview.endpoints.len() > ENDPOINTS_SHOWN {
+            p { a href="endpoints" { "All " (overview.endpoints.len()) " endpoints" } }
+        }
+        @if !latest.is_empty() { (ui::card("Latest events", events::table(&latest))) }
+        (notices(&overview))
+    }))
+}
+
+fn is_unused(endpoint: &EndpointSummary) -> bool {
+    endpoint.last_success_at.is_none() && endpoint.pending + endpoint.dead_letters == 0
+}
+
+/// One item per affected endpoint, which also stands for the alerts about its backlog, and one per other problem.
+fn problems(overview: &Overview) -> Vec<Markup> {
+    let affected: Vec<_> = overview.endpoints.iter().filter(|endpoint| endpoint.needs_attention).collect();
+    let alerts_of = |endpoint: &EndpointSummary| {
+        let subject = endpoint.endpoint_id.to_string();
+        Vec::from_iter(overview.alerts.items.iter().filter(|alert| alert.subject == subject && is_about_backlog(alert)))
+    };
+    let is_covered = |alert: &&AlertView| {
+        is_about_backlog(alert) && affected.iter().any(|endpoint| alert.subject.parse() == Ok(endpoint.endpoint_id))
+    };
+    let unsaved = overview.problems.iter().filter(|problem| problem.severity != NOTICE).map(problem_item);
+    let others = unsaved.chain(overview.alerts.items.iter().filter(|alert| !is_covered(alert)).map(alerts::item));
+    let no_worker = (overview.workers == 0).then(|| {
+        let advice = ui::prose("Deliveries wait until you start one: surehook worker");
+        ui::issue("workers", Tone::Bad, html! { strong { "No worker is running" } (advice) }, html! {})
+    });
+    let endpoints = affected.iter().map(|endpoint| endpoint_problem(endpoint, &alerts_of(endpoint)));
+    no_worker.into_iter().chain(others).chain(endpoints).collect()
+}
+
+fn is_about_backlog(alert: &AlertView) -> bool {
+    use Kind::{CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, OldestPending};
+    matches!(Kind::parse(&alert.kind), Some(DeadLetters | EndpointGone | EndpointFailing | CircuitOpen | OldestPending))
+}
+
+fn notices(overview: &Overview) -> Markup {
+    let notices = Vec::from_iter(overview.problems.iter().filter(|problem| problem.severity == NOTICE));
+    html! {
+        @if !notices.is_empty() {
+            (ui::card("Notices", html! { ul.issues { @for notice in notices { (problem_item(notice)) } } }))
+        }
+    }
+}
+
+fn problem_item(problem: &ProblemView) -> Markup {
+    let description = html! {
+        strong data-problem=(problem.kind) title=(problem.cause) {
+            (ui::label(&problem.kind)) @if problem.count > 1 { " (" (problem.count) ")" }
+        }
+        (ui::prose(&problem.details))
+        details.muted { summary { "Next steps" } @for step in &problem.what_to_do { (ui::prose(step)) } }
+    };
+    ui::issue(&problem.kind, if problem.severity == NOTICE { Tone::Warning } else { Tone::Bad }, description, html! {})
+}
+
+fn endpoint_problem(endpoint: &EndpointSummary, alerts: &[&AlertView]) -> Markup {
+    let EndpointSummary { name, health, pending, dead_letters, .. } = endpoint;
+    let details = [
+        (*pending > 0).then(|| count(*pending, "pending delivery", "pending deliveries")),
+        (*dead_letters > 0).then(|| count(*dead_letters, "dead letter", "dead letters")),
+        endpoint.last_error.clone(),
+    ];
+    let description = html! {
+        strong { (name) " is " (health) }
+        small { (details.into_iter().flatten().collect::<Vec<_>>().join(" · ")) }
+    };
+    let actions = html! {
+        @for alert in alerts { span data-problem=(alert.kind) { (ui::badge(Tone::Bad, ui::label(&alert.kind))) } }
+        @if *dead_letters > 0 { (endpoints::dead_letters_link(name)) }
+        a.button href=(links::endpoint(endpoint.endpoint_id)) { "Inspect" }
+    };
+    ui::issue(name, status::health_tone(*health), description, actions)
+}
+
+fn attention(problems: &[Markup]) -> Markup {
+    if problems.is_empty() {
+        return ui::notice(Tone::Good, html! { strong { "Nothing needs attention." } });
+    }
+    let list = html! {
+        ul.issues {
+            @for problem in problems.iter().take(PROBLEMS_SHOWN) { (problem) }
+            @if problems.len() > PROBLEMS_SHOWN {
+                li {
+                    p {
+                        (problems.len() - PROBLEMS_SHOWN) " more: see "
+                        a href="alerts" { "alerts" } " and " a href="endpoints" { "endpoints" } "."
+                    }
+                }
+            }
+        }
+    };
+    ui::card("Needs attention", list)
+}
+
+fn endpoint_table(endpoints: &[EndpointSummary]) -> Markup {
+    let rows = html! {
+        @for endpoint in endpoints.iter().take(ENDPOINTS_SHOWN) {
+            tr data-key=(endpoint.endpoint_id) {
+                td { a.row-link href=(links::endpoint(endpoint.endpoint_id)) { (endpoint.name) } }
+                td { (status::health_badge(endpoint.health)) }
+                td { (ui::number(endpoint.pending)) }
+                td { (ui::number(endpoint.dead_letters)) }
+                td { (ui::time_or(endpoint.last_success_at, "Never")) }
+            }
+        }
+    };
+    ui::table("Endpoints", &["Endpoint", "Health", "Pending", "Dead letters", "Last success"], rows)
+}
+
+fn first_steps(done: [bool; 3]) -> Markup {
+    let steps = [
+        ("Add a repository", "Host a new one, or connect one that you already have.", "repositories", "Add repository"),
+        (
+            "Connect your CI",
+            "An endpoint is a URL that receives a webhook for every push.",
+            "add-endpoint",
+            "Add endpoint",
+        ),
+        (
+            "Push a commit",
+            "Git asks for a token as the password. The push then appears here.",
+            "tokens/new",
+            "Create token",
+        ),
+    ];
+    let list = html! {
+        ol.issues {
+            @for ((title, text, path, label), is_done) in steps.into_iter().zip(done) {
+                @let description = html! { strong { (title) } small { (text) } };
+                @if is_done {
+                    (ui::issue(title, Tone::Good, description, ui::badge(Tone::Good, "Done")))
+                } @else {
+                    (ui::issue(title, Tone::Busy, description, html! { a.button href=(path) { (label) } }))
+                }
+            }
+        }
+    };
+    html! { div.narrow { (ui::card("Send your first webhook", list)) } }
+}

@@ -1,0 +1,169 @@
+//! Lists, creates and shows repositories.
+
+use maud::{Markup, Render as _, html};
+use surehook_app::events::EventQuery;
+use surehook_app::repositories::{self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary};
+use surehook_app::wording::shell_quote;
+use surehook_app::{self as app, AppError};
+
+use super::ui::{self, Field, Tone};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, events, links, page, remotes};
+
+const ENDPOINTS_SHOWN_MAX: usize = 20;
+const STATES: &[(&str, &str)] = &[("", "Any"), ("active", "Active"), ("held", "Held"), ("unavailable", "Unavailable")];
+const ORIGINS: &[(&str, &str)] =
+    &[("", "Any"), ("hosted", "Hosted"), ("followed", "Followed"), ("imported", "Imported")];
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/-/repositories", page(list).merge(action(create)))
+        .route("/-/repositories/{*name}", page(show))
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let watches = super::watches::section(&visit).await?;
+    let params = visit.params();
+    let (search, forge) = (params.optional("search"), params.optional("forge"));
+    let query = RepositoryQuery { search, forge, state: params.typed("state")?, origin: params.typed("origin")? };
+    let repositories = repositories::list(visit.admin()?, query, visit.page()).await?;
+    let filters = visit.filters(html! {
+        (Field::new("search", "Name contains").input(params.text("search")))
+        (Field::new("state", "State").select(params.text("state"), STATES))
+        (Field::new("origin", "Origin").select(params.text("origin"), ORIGINS))
+        @if params.has("forge") { (Field::new("forge", "Forge").input(params.text("forge"))) }
+    });
+    let found = match (repositories.items.is_empty(), visit.is_filtered()) {
+        (false, _) => html! { (filters) (table(&repositories.items)) },
+        (true, true) => {
+            html! { (filters) (ui::empty("No matching repositories", html! { p { "Change or clear the filters." } })) }
+        }
+        (true, false) => {
+            ui::empty("No repositories yet", html! { p { "Host a new repository, or connect an existing one." } })
+        }
+    };
+    let failures = remotes::failures(&visit).await?;
+    let fields = html! {
+        (Field::new("name", "Name").example("team/app").hint("Slashes separate groups.").required().input(""))
+        div.row { button.primary { "Create repository" } }
+    };
+    Ok(Screen::new("Repositories").subtitle("Every push to these repositories becomes an event.").show_live(html! {
+        div.split {
+            div.stack {
+                (watches)
+                (failures)
+                div.card { div.stack { (found) } }
+                (visit.pager(&repositories))
+            }
+            div.stack {
+                (ui::card("Host a new repository", visit.form("repositories", fields)))
+                (ui::card("Follow a remote", html! {
+                    p.muted { "For a repository on GitHub, GitLab or any other Git server." }
+                    div.row { a.button href="remotes/new" { "Follow a remote" } }
+                }))
+                (ui::card("Connect an existing one", html! {
+                    p.muted { "Run this on the server. The repository stays where it is." }
+                    (ui::code("surehook repo watch DIR"))
+                    (ui::code("surehook repo import PATH"))
+                }))
+            }
+        }
+    }))
+}
+
+async fn create(visit: Visit) -> PageResult {
+    let request = CreateRepository { name: visit.params().text("name").into(), object_format: None };
+    let created = repositories::create(visit.admin()?, request).await?;
+    let name = created.value.summary.name;
+    Ok(Reply::done(links::repository(&name), format!("Created repository {name}."), created.warnings))
+}
+
+async fn show(visit: Visit) -> PageResult {
+    let repository = repositories::show(visit.admin()?, visit.params().text("name")).await?;
+    let (summary, name) = (&repository.summary, repository.summary.name.as_str());
+    let query = EventQuery { repository: Some(name.into()), ..EventQuery::default() };
+    let events = visit.caller().events(query, visit.page()).await?;
+    let screen =
+        Screen::new(name).parent("repositories", "Repositories").subtitle(state_badge(summary)).actions(html! {
+            a.button href=(links::with_query("tokens/new", [("push", name)])) { "Create token" }
+            a.button.primary href=(links::with_query("add-endpoint", [("repository", name)])) { "Add endpoint" }
+        });
+    let upstream = if summary.origin == "followed" {
+        remotes::upstream(&visit, name).await?
+    } else {
+        html! {}
+    };
+    let history = if events.items.is_empty() { push_instructions(&repository) } else { events::table(&events.items) };
+    let endpoints = subscribers(&visit, summary).await?;
+    Ok(screen.show_live(html! {
+        (ui::warnings(summary.state_reason.as_slice()))
+        div.split {
+            div.stack { (ui::card("Events", history)) (visit.pager(&events)) }
+            div.stack { (upstream) (ui::card("Details", details(&repository))) }
+        }
+        (ui::card("Endpoints", endpoints))
+    }))
+}
+
+async fn subscribers(visit: &Visit, repository: &RepositorySummary) -> Result<Markup, AppError> {
+    let (shown, total) = app::endpoints::list_of(visit.admin()?, repository.repository_id, ENDPOINTS_SHOWN_MAX).await?;
+    Ok(html! {
+        @if shown.is_empty() {
+            (ui::warnings(&["No endpoint receives this repository's pushes.".to_owned()]))
+        } @else {
+            (endpoints::table(&shown))
+        }
+        @if total > shown.len() { small { "Showing " (shown.len()) " of " (total) " endpoints." } }
+    })
+}
+
+fn table(repositories: &[RepositorySummary]) -> Markup {
+    let rows = html! {
+        @for repository in repositories {
+            tr data-key=(repository.repository_id) {
+                td { a.row-link href=(links::repository(&repository.name)) { (repository.name) } }
+                td { (state_badge(repository)) }
+                td { (ui::label(&repository.origin)) }
+                td { (ui::time_or(repository.last_pushed_at, "Never")) }
+            }
+        }
+    };
+    ui::table("Repositories", &["Repository", "State", "Origin", "Last push"], rows)
+}
+
+fn state_badge(repository: &RepositorySummary) -> Markup {
+    let tone = match repository.state.as_str() {
+        "active" => Tone::Good,
+        "held" | "unavailable" => Tone::Bad,
+        _ => Tone::Neutral,
+    };
+    ui::badge(tone, ui::label(&repository.state))
+}
+
+fn push_instructions(repository: &RepositoryDetails) -> Markup {
+    let steps = html! {
+        @if repository.summary.origin == "hosted" {
+            p { "Add an endpoint and create a token. Then push, with the token as the password:" }
+            (ui::code(&format!("git push {} HEAD", shell_quote(&repository.clone_url))))
+        } @else {
+            p { "Add an endpoint, then push to the repository as you usually do." }
+        }
+    };
+    ui::empty("Waiting for a push", steps)
+}
+
+fn details(repository: &RepositoryDetails) -> Markup {
+    let RepositoryDetails { summary, clone_url, default_branch, public_read, protected_branches, .. } = repository;
+    let protected = html! {
+        @for pattern in protected_branches { code.chip { (pattern) } " " }
+        @if protected_branches.is_empty() && summary.origin == "hosted" { span.muted { "None" } }
+    };
+    let facts = ui::facts([
+        ("Origin", ui::label(&summary.origin).render()),
+        ("Default branch", default_branch.as_deref().unwrap_or_default().render()),
+        ("Public read", if *public_read { "Yes, without a token" } else { "No" }.render()),
+        ("Protected branches", protected),
+        ("Object format", summary.object_format.render()),
+        ("Added", ui::time(summary.created_at)),
+    ]);
+    html! { (ui::code(clone_url)) (facts) }
+}

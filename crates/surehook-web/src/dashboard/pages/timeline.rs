@@ -1,0 +1,75 @@
+//! The history of a delivery, from its event through each attempt to the next step.
+
+use maud::{Markup, html};
+use surehook_app::deliveries::progress::EndpointProgress;
+use surehook_app::deliveries::{AttemptView, DeliveryStatus, DeliveryView};
+use surehook_app::mask::Mask;
+use surehook_app::wording::status_line;
+
+use super::ui::{self, Icon, Tone};
+use super::{links, status};
+
+/// A long outage causes hundreds of attempts.
+const ATTEMPTS_SHOWN: usize = 50;
+
+pub(super) fn of_delivery(delivery: &DeliveryView, attempts: &[AttemptView], progress: &EndpointProgress) -> Markup {
+    let (omitted, shown) = attempts.split_at(attempts.len().saturating_sub(ATTEMPTS_SHOWN));
+    html! {
+        ol.timeline {
+            (start(delivery))
+            @if !omitted.is_empty() {
+                (entry("omitted", Tone::Neutral, Icon::List, html! { h3 { "Earlier attempts" } },
+                    ui::prose(&format!("List them with: surehook delivery show {}", delivery.delivery_id))))
+            }
+            @for (index, made) in shown.iter().enumerate() {
+                (attempt(made, made.seq != attempts[0].seq, index + 1 == shown.len()))
+            }
+            @if delivery.status == DeliveryStatus::Pending { (next_step(progress)) }
+        }
+    }
+}
+
+fn start(delivery: &DeliveryView) -> Markup {
+    let heading = html! {
+        h3 { @if let Some(name) = delivery.push.short_ref() { "Pushed to " (name) } @else { "Event recorded" } }
+        // A replay has its own, later time.
+        @if !delivery.replay { small { "Queued " (ui::local_time(delivery.created_at, "exact")) } }
+    };
+    let title = status::title(&delivery.push, &delivery.webhook_name);
+    entry("event", Tone::Busy, Icon::Commit, heading, html! { a href=(links::event(delivery.event_id)) { (title) } })
+}
+
+fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
+    let tone = match attempt.ends.as_deref() {
+        Some("published") => Tone::Good,
+        Some("failed") => Tone::Bad,
+        Some(_) => Tone::Neutral,
+        None => Tone::Warning,
+    };
+    let status = attempt.status_code.map(status_line);
+    let heading = html! {
+        h3 { @if is_replay { "Replay attempt " } @else { "Attempt " } (attempt.attempt) ": " (attempt.outcome_label()) }
+        @if let Some(status) = &status { (ui::badge(tone, status)) }
+        small { (ui::duration(attempt.duration_ms.into())) " · " (ui::local_time(attempt.started_at, "exact")) }
+    };
+    let content = html! {
+        @if let Some(error) = attempt.error.as_ref().filter(|_| attempt.error != status) { p.muted { (ui::masked(error)) } }
+        @let body = Mask::Hide.text(attempt.response_body.as_deref().unwrap_or_default());
+        @if let Some(status) = status.as_ref().filter(|_| !body.is_empty() || !attempt.response_headers.is_empty()) {
+            details open[is_latest] {
+                summary { "Response" }
+                div.stack { (ui::http_message(status, &attempt.response_headers, &body)) }
+            }
+        }
+    };
+    entry(&attempt.started_at.to_string(), tone, tone.icon(), heading, content)
+}
+
+fn next_step(waiting: &EndpointProgress) -> Markup {
+    let heading = html! { h3 { (ui::label(&waiting.state.to_string())) } };
+    entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.detail) } })
+}
+
+fn entry(key: &str, tone: Tone, icon: Icon, heading: Markup, content: Markup) -> Markup {
+    html! { li data-key=(key) { (ui::symbol(tone, icon)) div.stack { div.row { (heading) } (content) } } }
+}

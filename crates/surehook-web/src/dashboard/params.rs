@@ -1,0 +1,68 @@
+//! The named values of a request: its query, form fields and path parameters.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use serde::de::DeserializeOwned;
+use surehook_app::AppError;
+use surehook_app::time::TimeSpec;
+use url::form_urlencoded;
+
+/// A missing value and an empty one are the same, because browsers submit fields that were left blank.
+#[derive(Clone, Default)]
+pub(super) struct Params(BTreeMap<String, String>);
+
+impl Params {
+    pub(super) fn decode(encoded: &[u8]) -> Self {
+        // Browsers submit the line breaks of a text area as CRLF.
+        Self(form_urlencoded::parse(encoded).map(|(name, value)| (name.into(), value.replace("\r\n", "\n"))).collect())
+    }
+
+    pub(super) fn encode(&self) -> String {
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(self.pairs()).finish()
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: impl Into<String>) {
+        self.0.insert(name.into(), value.into());
+    }
+
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", |value| value.trim())
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        !self.text(name).is_empty()
+    }
+
+    pub(super) fn optional(&self, name: &str) -> Option<String> {
+        self.has(name).then(|| self.text(name).to_owned())
+    }
+
+    /// The lines of a text area that are not blank.
+    pub(super) fn lines(&self, name: &str) -> Vec<String> {
+        self.text(name).lines().map(str::trim).filter(|line| !line.is_empty()).map(String::from).collect()
+    }
+
+    pub(super) fn parse<T: FromStr>(&self, name: &str) -> Result<T, AppError> {
+        self.text(name).parse().map_err(|_| self.invalid(name))
+    }
+
+    /// An optional value that is a string in JSON, such as a state or a time.
+    pub(super) fn typed<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, AppError> {
+        serde_json::from_value(self.optional(name).into()).map_err(|_| self.invalid(name))
+    }
+
+    /// An optional date, timestamp or age.
+    pub(super) fn time(&self, name: &str) -> Result<Option<TimeSpec>, AppError> {
+        let hint = "Give an age such as 2h or 3d, or a time in UTC such as 2026-01-31 08:00.";
+        self.optional(name).map(|text| TimeSpec::parse(&text).map_err(|_| self.invalid(name).hint(hint))).transpose()
+    }
+
+    fn invalid(&self, name: &str) -> AppError {
+        AppError::invalid(format!("{:?} is not a valid value for {name}.", self.text(name)))
+    }
+}

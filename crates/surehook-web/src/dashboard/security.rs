@@ -1,0 +1,66 @@
+//! The session cookie, the origin check, and the headers that restrict what a page can do.
+
+use axum::response::Response;
+use cookie::{Cookie, SameSite};
+use http::{HeaderMap, HeaderValue, header};
+use surehook_app::AppError;
+use surehook_app::sessions::SESSION_LIFETIME_H;
+
+/// Browsers send a host's cookies to all of its ports, so each installation adds a suffix. Release 0.2.0 added none.
+const COOKIE_PREFIX: &str = "surehook_session";
+/// Each costs a query.
+const COOKIES_TRIED_MAX: usize = 16;
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+                      form-action 'self'; base-uri 'self'; frame-ancestors 'none'";
+
+pub(super) async fn add_headers(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("same-origin"));
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response
+}
+
+/// Rejects a form that another site submitted. Unlike the CSRF token, this also protects the sign-in form.
+pub(super) fn check_origin(headers: &HeaderMap, public_url: &str) -> Result<(), AppError> {
+    let is_own = match (text(headers, "sec-fetch-site"), text(headers, "origin")) {
+        (Some(site), _) => matches!(site, "same-origin" | "none"),
+        // Browsers omit Sec-Fetch-Site over plain HTTP.
+        (None, Some(origin)) => {
+            origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(headers, "host"))
+                || url::Url::parse(public_url).is_ok_and(|url| url.origin().ascii_serialization() == origin)
+        }
+        // Not a browser.
+        (None, None) => true,
+    };
+    if is_own {
+        return Ok(());
+    }
+    Err(AppError::forbidden("The form was sent from another site.")
+        .hint("Behind a reverse proxy, forward the Host header or set public_url."))
+}
+
+/// The cookie has no `Path`, so the browser limits it to the directory of the sign-in page, under any proxy prefix. It
+/// is `Lax` so that links from chat and CI pages work; no GET request performs an action.
+pub(super) fn session_cookie(suffix: &str, secret: String, headers: &HeaderMap, public_url: &str) -> String {
+    Cookie::build((format!("{COOKIE_PREFIX}_{suffix}"), secret))
+        .http_only(true)
+        .same_site(SameSite::Lax)
+        .secure(text(headers, "origin").unwrap_or(public_url).starts_with("https://"))
+        .max_age(cookie::time::Duration::hours(SESSION_LIFETIME_H.into()))
+        .to_string()
+}
+
+/// The secrets of all installations on this host, newest first. The suffix is ignored, because a failover changes it.
+pub(super) fn session_secrets(headers: &HeaderMap) -> Vec<String> {
+    // Other applications on this host may have set cookies that are not ASCII.
+    let lines = headers.get_all(header::COOKIE).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
+    let cookies: Vec<_> = lines.flat_map(Cookie::split_parse).flatten().collect();
+    let sessions = cookies.iter().rev().filter(|cookie| cookie.name().starts_with(COOKIE_PREFIX));
+    sessions.take(COOKIES_TRIED_MAX).map(|cookie| cookie.value().to_owned()).collect()
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or_default())
+}

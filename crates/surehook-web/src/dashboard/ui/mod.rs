@@ -1,0 +1,118 @@
+//! The components from which pages are built. Pure.
+
+pub(super) mod chart;
+mod field;
+mod icon;
+mod text;
+
+use maud::{Markup, Render, html};
+use surehook_app::AppError;
+
+pub(super) use self::field::Field;
+pub(super) use self::icon::Icon;
+pub(super) use self::text::{
+    body, code, duration, label, local_time, machine_time, masked, number, prose, time, time_or,
+};
+
+/// The meaning of a color.
+#[derive(Clone, Copy, strum::Display)]
+#[strum(serialize_all = "lowercase")]
+pub(super) enum Tone {
+    Good,
+    Warning,
+    Bad,
+    Busy,
+    Neutral,
+}
+
+impl Tone {
+    pub(super) fn icon(self) -> Icon {
+        match self {
+            Self::Good => Icon::Check,
+            Self::Warning | Self::Bad => Icon::Alert,
+            Self::Busy => Icon::Clock,
+            Self::Neutral => Icon::Info,
+        }
+    }
+}
+
+pub(super) fn card(title: &str, content: Markup) -> Markup {
+    html! { section.card data-key=(title) { h2 { (title) } div.stack { (content) } } }
+}
+
+/// A card that is closed at first.
+pub(super) fn collapsed(title: &str, content: Markup) -> Markup {
+    html! { details.card data-key=(title) { summary { (title) } div.stack { (content) } } }
+}
+
+pub(super) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
+    html! {
+        div.table tabindex="0" {
+            table aria-label=(label) {
+                thead { tr { @for column in columns { th scope="col" { (column) } } } }
+                tbody { (rows) }
+            }
+        }
+    }
+}
+
+pub(super) fn badge(tone: Tone, text: impl Render) -> Markup {
+    html! { span class={ "badge " (tone) } { (text) } }
+}
+
+pub(super) fn symbol(tone: Tone, icon: Icon) -> Markup {
+    html! { span class={ "symbol " (tone) } { (icon) } }
+}
+
+pub(super) fn notice(tone: Tone, content: Markup) -> Markup {
+    html! { div class={ "notice " (tone) } { (tone.icon()) div.stack { (content) } } }
+}
+
+pub(super) fn warnings(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { (notice(Tone::Warning, prose(warning))) } }
+}
+
+pub(super) fn problem(error: &AppError) -> Markup {
+    let content = html! {
+        strong { (masked(&error.message)) }
+        @if let Some(hint) = &error.hint { (prose(hint)) }
+    };
+    html! { div id="problem" role="alert" { (notice(Tone::Bad, content)) } }
+}
+
+/// Replaces a list that has no items.
+pub(super) fn empty(title: &str, next_step: Markup) -> Markup {
+    html! { div.empty { (symbol(Tone::Busy, Icon::Tray)) strong { (title) } (next_step) } }
+}
+
+/// Names and values. Empty values are omitted.
+pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
+    html! {
+        dl.facts {
+            @for (name, value) in facts {
+                @if !value.0.is_empty() { dt { (name) } dd data-key=(name) { (value) } }
+            }
+        }
+    }
+}
+
+/// A new secret, with instructions and a link onward.
+pub(super) fn secret(title: &str, value: &str, instructions: &str, next: &str) -> Markup {
+    let content = html! {
+        p { strong { "Copy it now: it is shown only once. " } (instructions) }
+        (code(value))
+        div.row { a.button.primary href=(next) { "Done" } }
+    };
+    html! { div.narrow { (card(title, content)) } }
+}
+
+/// An item of a list with the class `issues`.
+pub(super) fn issue(key: &str, tone: Tone, description: Markup, actions: Markup) -> Markup {
+    html! { li data-key=(key) { (symbol(tone, tone.icon())) div.stack { (description) } div.row { (actions) } } }
+}
+
+/// A request or response.
+pub(super) fn http_message(first_line: &str, headers: &[(String, String)], content: &str) -> Markup {
+    let head = headers.iter().fold(first_line.to_owned(), |head, (name, value)| format!("{head}\n{name}: {value}"));
+    html! { (code(&head)) @if !content.is_empty() { (body(content)) } }
+}

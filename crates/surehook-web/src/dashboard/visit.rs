@@ -1,0 +1,152 @@
+//! A signed-in request, and the controls that depend on it: forms, tabs, filters and paging.
+
+use maud::{Markup, html};
+use surehook_app::sessions::Session;
+use surehook_app::{App, AppError, Caller, ErrorKind, Page, PageRequest};
+use uuid::Uuid;
+
+use super::dispatch::{Incoming, PageResult, Reply};
+use super::layout::Screen;
+use super::links;
+use super::params::Params;
+use super::ui::{self, Field};
+
+const PAGE_SIZE: u32 = 30;
+
+/// The argument of every handler.
+#[derive(Clone)]
+pub(super) struct Visit {
+    pub(super) request: Incoming,
+    pub(super) session: Session,
+}
+
+impl Visit {
+    /// Fails unless the visitor is an administrator.
+    pub(super) fn admin(&self) -> Result<&App, AppError> {
+        self.caller().admin()
+    }
+
+    pub(super) fn is_admin(&self) -> bool {
+        self.caller().actor().is_admin
+    }
+
+    pub(super) fn caller(&self) -> &Caller {
+        &self.session.caller
+    }
+
+    pub(super) fn params(&self) -> &Params {
+        &self.request.params
+    }
+
+    /// The `{id}` of the route.
+    pub(super) fn id(&self) -> Result<Uuid, AppError> {
+        self.params().parse("id")
+    }
+
+    pub(super) fn page(&self) -> PageRequest {
+        PageRequest { limit: PAGE_SIZE, cursor: self.params().optional("cursor") }
+    }
+
+    /// The page to return to after an action.
+    pub(super) fn back(&self) -> &str {
+        links::local(self.params().text("back")).unwrap_or(links::HOME)
+    }
+
+    /// Confirms an action on the page from which it was started.
+    pub(super) fn done(&self, message: impl Into<String>) -> Reply {
+        Reply::done(self.back(), message, Vec::new())
+    }
+
+    /// A form that posts to `path`. An error appears above its last element.
+    pub(super) fn form(&self, path: &str, content: Markup) -> Markup {
+        let back = self.params().optional("back").unwrap_or_else(|| self.request.own_url());
+        html! {
+            form.stack method="post" action=(path) {
+                input type="hidden" name="csrf" value=(self.session.csrf_token());
+                input type="hidden" name="back" value=(back);
+                (content)
+            }
+        }
+    }
+
+    pub(super) fn button(&self, path: &str, label: &str) -> Markup {
+        self.form(path, html! { button { (label) } })
+    }
+
+    /// A button for an action that cannot be undone. It asks `question` first.
+    pub(super) fn danger_button(&self, path: &str, label: &str, question: &str) -> Markup {
+        self.form(path, html! { button.bad data-confirm=(question) { (label) } })
+    }
+
+    /// Links that set the query parameter `name`. `options` are values and labels.
+    pub(super) fn tabs(&self, name: &str, options: &[(&str, &str)]) -> Markup {
+        html! {
+            nav.tabs aria-label=(name) {
+                @for (value, label) in options {
+                    @let current = (self.params().text(name) == *value).then_some("true");
+                    a href=(self.url_with(name, value)) aria-current=[current] { (label) }
+                }
+            }
+        }
+    }
+
+    /// A form that reloads this page with `fields` as its query.
+    pub(super) fn filters(&self, fields: Markup) -> Markup {
+        html! {
+            form.row.filters action=(self.request.own_path()) {
+                (fields)
+                button { "Filter" }
+                @if self.is_filtered() { a.button.quiet href=(self.request.own_path()) { "Clear" } }
+            }
+        }
+    }
+
+    /// A page of a list below its filter form, which has `fields` and a time range. A mistake in a filter is shown in
+    /// place of the items, so that it can be corrected there.
+    pub(super) fn list<T>(
+        &self,
+        screen: Screen,
+        fields: Markup,
+        found: Result<Page<T>, AppError>,
+        render: impl FnOnce(&[T]) -> Markup,
+    ) -> PageResult {
+        let form = self.filters(html! {
+            (fields)
+            (Field::new("since", "Since").example("2h").input(self.params().text("since")))
+            (Field::new("until", "Until (UTC)").example("2026-01-31 08:00").input(self.params().text("until")))
+        });
+        match found {
+            Ok(page) => Ok(screen.show_live(html! { (form) (render(&page.items)) (self.pager(&page)) })),
+            Err(error) => match error.kind {
+                ErrorKind::NotFound => Ok(screen.show_live(html! { (form) (ui::problem(&error)) })),
+                ErrorKind::Invalid => Ok(Reply::Invalid(screen.body(html! { (form) (ui::problem(&error)) }))),
+                _ => Err(error),
+            },
+        }
+    }
+
+    pub(super) fn is_filtered(&self) -> bool {
+        self.params().pairs().any(|(_, value)| !value.is_empty())
+    }
+
+    pub(super) fn pager<T>(&self, page: &Page<T>) -> Markup {
+        let is_first = !self.params().has("cursor");
+        html! {
+            @if !is_first || page.next_cursor.is_some() {
+                nav.row aria-label="Pages" {
+                    @if !is_first { a.button href=(self.url_with("cursor", "")) { "First page" } }
+                    @if let Some(cursor) = &page.next_cursor {
+                        a.button id="next-page" href=(self.url_with("cursor", cursor)) { "Next page" }
+                    }
+                }
+            }
+        }
+    }
+
+    fn url_with(&self, name: &str, value: &str) -> String {
+        let mut query = Params::decode(self.request.query.as_bytes());
+        query.set("cursor", "");
+        query.set(name, value);
+        links::with_query(self.request.own_path(), query.pairs())
+    }
+}

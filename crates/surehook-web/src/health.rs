@@ -1,0 +1,172 @@
+//! `/healthz`, `/readyz`, `/readyz/git` and `/metrics`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use surehook_capture::alerting::loops::LoopHealth;
+use surehook_capture::capture::storage::read_id;
+use surehook_core::files::Space;
+use surehook_core::model::problem::{Kind, LocalProblems};
+use surehook_core::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
+use surehook_core::telemetry::{builds, endpoints, problems, storage};
+use surehook_outbox::store::{endpoint_gauges, maintenance, retention};
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::leases::Lease;
+use surehook_store::{alerts, build_times, remotes, watches};
+use uuid::Uuid;
+
+/// Probes and scrapes must not hang when the database does.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Anyone can call these routes, so they must not take the connections that captures need.
+const PROBE_CONNECTIONS_MAX: usize = 1;
+const SCRAPE_CONNECTIONS_MAX: usize = 2;
+
+/// Without these loops, webhooks are not delivered or are late. `worker` covers all loops of a worker.
+const ESSENTIAL_LOOPS: [&str; 2] = ["worker", "scan"];
+/// With one of these problems, pushes fail.
+const DISABLING_KINDS: [Kind; 3] = [Kind::DiskFull, Kind::DatabaseUnwritable, Kind::FilesInaccessible];
+const STANDBY: &str = "standby: another server is active for this storage";
+
+/// The state that the routes report.
+#[derive(Clone)]
+pub struct Health {
+    pub database: Database,
+    pub metrics: Metrics,
+    pub loops: LoopHealth,
+    /// The id and the root of the storage that this process serves.
+    pub storage: Option<(Uuid, PathBuf)>,
+    pub lease: Option<Lease>,
+    pub problems: LocalProblems,
+    /// The most endpoints that get their own metrics.
+    pub endpoints_max: u16,
+    /// False during shutdown.
+    pub ready: Arc<AtomicBool>,
+}
+
+pub fn probe_router(mut state: Health) -> Router {
+    state.database = state.database.with_quota(PROBE_CONNECTIONS_MAX);
+    Router::new()
+        .route("/healthz", get(|| async { "ok\n" }))
+        .route("/readyz", get(ready))
+        .route("/readyz/git", get(ready_for_git))
+        .with_state(state)
+}
+
+pub fn metrics_router(mut state: Health) -> Router {
+    state.database = state.database.with_quota(SCRAPE_CONNECTIONS_MAX);
+    Router::new().route("/metrics", get(metrics)).with_state(state)
+}
+
+/// Succeeds only on the active server of a storage, and only if that is ready.
+async fn ready_for_git(State(health): State<Health>) -> Response {
+    let reason = match &health.lease {
+        None => "a worker does not serve Git",
+        Some(lease) if !lease.is_active() => STANDBY,
+        // A server that was paused has not noticed yet that it lost the lease.
+        Some(lease) => match tokio::time::timeout(QUERY_TIMEOUT, lease.is_held(&health.database)).await {
+            Ok(Ok(true)) => return ready(State(health.clone())).await,
+            Ok(Ok(false)) => STANDBY,
+            Ok(Err(_)) | Err(_) => "the database is unavailable",
+        },
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response()
+}
+
+/// Ready means that this process can do its job. The client is not authenticated, so no reason names a path or a host.
+async fn ready(State(health): State<Health>) -> Response {
+    if !health.ready.load(Ordering::SeqCst) {
+        return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
+    }
+    let ping = with_timeout(async || maintenance::ping(&health.database.session().await?).await);
+    let (ping, storage) = tokio::join!(ping, check_storage(health.storage.clone()));
+    let mut reasons = Vec::new();
+    if let Err(reason) = ping {
+        reasons.push(reason);
+    } else {
+        let stalled = health.loops.stalled().into_iter();
+        reasons.extend(stalled.map(|name| format!("the {name} loop is stalled")));
+        let failures = health.loops.liveness.failures().into_iter();
+        reasons.extend(failures.map(|failure| format!("the {} loop keeps failing: {}", failure.name, failure.cause)));
+    }
+    let kinds: BTreeSet<Kind> = health.problems.all().iter().map(|problem| problem.kind).chain(storage).collect();
+    let disabling = kinds.into_iter().filter(|kind| DISABLING_KINDS.contains(kind) || Some(*kind) == storage);
+    reasons.extend(disabling.map(|kind| format!("{}: {}", kind.name(), kind.cause())));
+    let down = health.loops.loops.down();
+    let is_ready = reasons.is_empty() && !down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name));
+    reasons.extend(down.iter().map(|(name, _)| format!("{name} is down and restarting")));
+    if health.lease.as_ref().is_some_and(|lease| !lease.is_active()) {
+        reasons.push(STANDBY.to_owned());
+    }
+    let text: String = reasons.iter().flat_map(|reason| [reason.as_str(), "\n"]).collect();
+    if is_ready {
+        format!("ready\n{text}").into_response()
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+    }
+}
+
+/// The problem of the storage, if it has one.
+async fn check_storage(storage: Option<(Uuid, PathBuf)>) -> Option<Kind> {
+    let (storage_id, root) = storage?;
+    let check = surehook_core::blocking::run(move || {
+        if read_id(&root).ok().flatten() != Some(storage_id) {
+            return Some(Kind::StorageUnavailable);
+        }
+        Space::of(&root).is_ok_and(Space::is_full).then_some(Kind::DiskFull)
+    });
+    match tokio::time::timeout(QUERY_TIMEOUT, check).await {
+        Ok(Ok(problem)) => problem,
+        Ok(Err(_)) | Err(_) => Some(Kind::StorageUnavailable),
+    }
+}
+
+async fn metrics(State(health): State<Health>) -> Response {
+    let read = async || {
+        let session = health.database.session().await?;
+        let held = retention::count_pinned(&session).await?;
+        let lag_s = retention::read_status(&session).await?.lag_s;
+        let (gauges, bloat) = (maintenance::gauges(&session).await?, maintenance::bloat(&session, &BUSY_TABLES).await?);
+        let starts = build_times::read(&session, builds::PERIOD_S, None).await?;
+        let sources = (watches::gauges(&session).await?, remotes::polls::gauges(&session).await?, starts);
+        let per_endpoint = endpoint_gauges::read(&session, health.endpoints_max).await?;
+        Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, sources, per_endpoint))
+    };
+    let text = match with_timeout(read).await {
+        Ok((gauges, bloat, alerts, retention, (watches, remotes, starts), per_endpoint)) => {
+            let page = health.metrics.render(&gauges, &bloat, &alerts, &retention);
+            let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
+            let page = page.and_then(|page| builds::append_to(page, starts.p50_ms, starts.p95_ms));
+            let page = page.and_then(|page| problems::append_to(page, &alerts, &health.problems.all()));
+            let is_active = health.lease.as_ref().is_some_and(Lease::is_active);
+            let page = page.and_then(|page| storage::append_to(page, is_active));
+            page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
+        }
+        Err(reason) => Err(reason),
+    };
+    match text {
+        Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    }
+}
+
+/// Runs a query with a timeout. The error is safe to show to unauthenticated clients.
+async fn with_timeout<T>(query: impl AsyncFnOnce() -> Result<T, DatabaseError>) -> Result<T, String> {
+    match tokio::time::timeout(QUERY_TIMEOUT, query()).await {
+        Ok(Ok(value)) => Ok(value),
+        Ok(Err(error)) => Err(unavailable(&error)),
+        Err(_) => Err(format!("the database did not respond within {QUERY_TIMEOUT:?}")),
+    }
+}
+
+fn unavailable(error: &DatabaseError) -> String {
+    tracing::debug!(error = error as &dyn std::error::Error, "a health query failed");
+    "the database is unavailable".into()
+}

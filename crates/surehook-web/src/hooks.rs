@@ -1,0 +1,132 @@
+//! Receives the webhooks of forges, for a followed repository or a whole connection.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::post;
+use surehook_app::forges::relay::ConnectionHook;
+use surehook_app::remotes::hook::{self, HOOK_PATH, InboundHook, Proof};
+use surehook_app::{AppError, ErrorKind};
+use surehook_core::listener::BodyLimit;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::WebState;
+use super::api::Problem;
+use super::state::too_many_anonymous;
+
+const MIB: usize = 1024 * 1024;
+/// The memory for the parts of all bodies that exceed 1 MiB. Large uploads thus cannot keep ordinary webhooks out.
+static SHARED_MIB: Semaphore = Semaphore::const_new(100);
+/// GitHub's limit on a payload.
+const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 25 * MIB, timeout: Duration::from_secs(10) };
+/// GitHub, Gitea, Forgejo, Gogs and another surehook.
+const SIGNATURE_HEADERS: [&str; 5] =
+    ["x-hub-signature-256", "x-gitea-signature", "x-forgejo-signature", "x-gogs-signature", "x-signature"];
+/// Bitbucket's. Other forges put a SHA-1 signature in it.
+const HUB_SIGNATURE_HEADER: &str = "x-hub-signature";
+const TOKEN_HEADER: &str = "x-gitlab-token";
+/// These distinguish a forge that has no secret from a stray request.
+const EVENT_HEADERS: [&str; 5] = ["x-github-event", "x-gitea-event", "x-gogs-event", "x-gitlab-event", "x-event-key"];
+
+pub(super) fn router() -> Router<WebState> {
+    Router::new().route(&format!("{HOOK_PATH}/{{id}}"), post(receive))
+}
+
+async fn receive(
+    State(state): State<WebState>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let proof = proof(&headers).ok_or_else(hook::unsigned)?;
+    let (app, slot) = (state.system(), state.admit_hook()?);
+    let id = id.parse().map_err(|_| hook::unknown())?;
+    if let Some(hook) = ConnectionHook::open(app, id).await.map_err(for_sender)? {
+        let mut buffer = Buffer::default();
+        let reading = BODY_LIMIT.stream(body, |chunk| buffer.push(chunk));
+        if let Err(error) = slot.wait_for_client(reading).await.ok_or_else(too_many_anonymous)? {
+            hook.reject(app, "the body is too large or incomplete").await.map_err(for_sender)?;
+            return Err(error.into());
+        }
+        if buffer.is_dropped {
+            hook.reject(app, "too many large bodies arrived at once").await.map_err(for_sender)?;
+            return Err(too_many_anonymous().into());
+        }
+        let outcome = hook.accept(app, proof, &headers, &buffer.bytes).await.map_err(for_sender)?;
+        return Ok((StatusCode::ACCEPTED, format!("{outcome}\n")).into_response());
+    }
+    let mut hook = InboundHook::open(app, id).await.map_err(for_sender)?;
+    let reading = BODY_LIMIT.stream(body, |chunk| hook.verifier.update(chunk));
+    slot.wait_for_client(reading).await.ok_or_else(too_many_anonymous)??;
+    hook.accept(app, proof).await.map_err(for_sender)?;
+    Ok(StatusCode::ACCEPTED.into_response())
+}
+
+/// A body that is kept before it is verified.
+#[derive(Default)]
+struct Buffer {
+    bytes: Vec<u8>,
+    /// One for each MiB after the first.
+    permits: Vec<SemaphorePermit<'static>>,
+    /// [`SHARED_MIB`] ran out.
+    is_dropped: bool,
+}
+
+impl Buffer {
+    fn push(&mut self, chunk: &[u8]) {
+        while !self.is_dropped && self.bytes.len() + chunk.len() > (1 + self.permits.len()) * MIB {
+            match SHARED_MIB.try_acquire() {
+                Ok(permit) => self.permits.push(permit),
+                Err(_) => *self = Self { is_dropped: true, ..Self::default() },
+            }
+        }
+        if !self.is_dropped {
+            self.bytes.extend_from_slice(chunk);
+        }
+    }
+}
+
+/// Returns `None` for a request that does not look like a webhook.
+fn proof(headers: &HeaderMap) -> Option<Proof<'_>> {
+    let value = |name: &str| Some(headers.get(name)?.as_bytes());
+    let signature = SIGNATURE_HEADERS.into_iter().find_map(value);
+    let digits = signature.map(|signature| signature.strip_prefix(b"sha256=").unwrap_or(signature));
+    let digits = digits.or_else(|| value(HUB_SIGNATURE_HEADER)?.strip_prefix(b"sha256="));
+    let is_from_forge = EVENT_HEADERS.into_iter().any(|name| headers.contains_key(name));
+    let token = value(TOKEN_HEADER).map(Proof::Token);
+    digits.map(Proof::Signature).or(token).or(is_from_forge.then_some(Proof::Missing))
+}
+
+/// Hides the details of a database failure from a sender that may not be authenticated.
+fn for_sender(error: AppError) -> AppError {
+    if error.kind != ErrorKind::Unavailable {
+        return error;
+    }
+    tracing::warn!(%error, "cannot record an inbound webhook");
+    AppError::unavailable("The database is unavailable. Send the webhook again; a poll finds ref updates without it.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_bodies_share_a_limit_that_spares_small_ones() {
+        let filled = |mib: usize| {
+            let (mut buffer, chunk) = (Buffer::default(), vec![0; MIB]);
+            (0..mib).for_each(|_| buffer.push(&chunk));
+            buffer
+        };
+        let mut large = Vec::from_iter((0..5).map(|_| filled(21)));
+        assert!(large.iter().all(|buffer| buffer.bytes.len() == 21 * MIB));
+        let refused = filled(2);
+        assert!(refused.is_dropped && refused.bytes.is_empty());
+        assert_eq!(filled(1).bytes.len(), MIB);
+        large.pop();
+        assert_eq!(filled(2).bytes.len(), 2 * MIB);
+    }
+}
