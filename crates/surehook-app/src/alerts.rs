@@ -50,7 +50,8 @@ pub struct AlertView {
 
 /// Lists open alerts, oldest first, or all alerts, newest first.
 pub async fn list(app: &App, query: AlertQuery, page: PageRequest) -> Result<Page<AlertView>, AppError> {
-    let (after, now) = (page.after()?, time::now(app).await?);
+    let after = page.after()?;
+    let now = time::now(app).await?;
     let range = time::range(app, query.since, query.until).await?;
     let found = alerts::page(&app.database.session().await?, query.all, range, after, page.rows_to_read()).await?;
     let page = page.page(found, |alert| (alert.opened_at, alert.kind.clone(), alert.subject.clone()));
@@ -80,7 +81,8 @@ pub async fn show(app: &App, id_or_kind: &str) -> Result<AlertView, AppError> {
 
 /// The open alerts about one subject.
 pub(super) async fn open_for(app: &App, subject: &str) -> Result<Vec<AlertView>, AppError> {
-    let (open, now) = (alerts::list_open(&app.database).await?, time::now(app).await?);
+    let open = alerts::list_open(&app.database).await?;
+    let now = time::now(app).await?;
     Ok(open.into_iter().filter(|alert| alert.subject == subject).map(|alert| view(alert, now)).collect())
 }
 

@@ -73,7 +73,9 @@ impl App {
     async fn start_entry(&self, action: &str, target: &str, details: Value) -> Result<Uuid, AppError> {
         // The target may be unvalidated input, such as a URL that was typed in place of a name.
         let target: String = Mask::Hide.text(target).chars().take(TARGET_CHARS_MAX).collect();
-        let (actor, token_id, channel) = (&self.actor.name, self.actor.token_id, self.actor.channel.into());
+        let actor = &self.actor.name;
+        let token_id = self.actor.token_id;
+        let channel = self.actor.channel.into();
         Ok(audit::start(&self.database, NewEntry { actor, token_id, channel, action, target: &target, details })
             .await?)
     }

@@ -189,7 +189,8 @@ pub async fn dismiss(app: &App, id: Uuid) -> Result<Dismissal, AppError> {
 }
 
 pub async fn dismiss_many(app: &App, query: DeadLetterQuery) -> Result<Dismissal, AppError> {
-    let (details, filter) = (json!(query), query.resolve_bulk(app).await?);
+    let details = json!(query);
+    let filter = query.resolve_bulk(app).await?;
     let selection = DeadLetterSelection::new(&filter, query.cause.as_deref());
     let change = operate::dismiss_selected(&app.database, &selection);
     let (dismissed, stop_their_lanes) = app.audited("dead_letter.dismiss_many", "", details, change).await?;

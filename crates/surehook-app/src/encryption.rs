@@ -117,7 +117,8 @@ impl EncryptionStatus {
     }
 
     fn key_after(&self, change: KeyChange) -> Result<Option<&str>, AppError> {
-        let (current, newest) = (self.key_id.as_deref(), self.available_key_ids.last().map(String::as_str));
+        let current = self.key_id.as_deref();
+        let newest = self.available_key_ids.last().map(String::as_str);
         match change {
             KeyChange::Encrypt | KeyChange::Rotate if newest.is_none() => {
                 Err(AppError::invalid("No key file is configured.")

@@ -125,7 +125,8 @@ row_view! {
 
 /// Lists events, newest first.
 pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
-    let (first, last) = (query.from_sequence, query.to_sequence);
+    let first = query.from_sequence;
+    let last = query.to_sequence;
     let filter = PushFilter {
         commit: query.commit.as_deref().map(parse_commit).transpose()?,
         ref_name: query.ref_name,
@@ -136,7 +137,8 @@ pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Pag
     }
     let mut selection = selection(filters::aggregate_ids(app, query.repository, query.aggregate_id).await?, &page)?;
     let (since, until) = time::range(app, query.since, query.until).await?;
-    (selection.since, selection.after) = (since, selection.after.or(until.map(|until| (until, Uuid::max()))));
+    selection.since = since;
+    selection.after = selection.after.or(until.map(|until| (until, Uuid::max())));
     let keys = if filter == PushFilter::default() {
         history::event_keys(&app.database, &selection).await?
     } else {

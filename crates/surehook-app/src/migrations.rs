@@ -73,7 +73,8 @@ async fn refuse_forgotten_schema(database: &Database, role: Role) -> Result<(), 
     };
     let schemas = migrate::named_schemas(database, table).await?;
     let Some(first) = schemas.first() else { return Ok(()) };
-    let (settings, all) = (database.settings(), schemas.join(", "));
+    let settings = database.settings();
+    let all = schemas.join(", ");
     let message = format!("In {settings}, surehook is installed outside the search path: in {all}.");
     Err(AppError::conflict(message).hint(format!(
         "Pass --schema {first} or set SUREHOOK_SCHEMA. To add an installation, name its schema, such as --schema public."

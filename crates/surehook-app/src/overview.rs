@@ -74,7 +74,8 @@ row_view! {
 pub async fn show(app: &App) -> Result<Overview, AppError> {
     let all = endpoints::list(&app.database, true).await?;
     let ids: Vec<Uuid> = all.iter().map(|endpoint| endpoint.endpoint_id).collect();
-    let (backlogs, as_of) = (monitor::backlogs(&app.database, &ids).await?, time::now(app).await?);
+    let backlogs = monitor::backlogs(&app.database, &ids).await?;
+    let as_of = time::now(app).await?;
     let mut endpoints: Vec<_> =
         all.into_iter().zip(&backlogs).map(|(endpoint, backlog)| summary(endpoint, backlog, as_of)).collect();
     endpoints.retain(|endpoint| endpoint.health != EndpointHealth::Removed);

@@ -61,7 +61,8 @@ pub struct SequenceRange {
 }
 
 pub(crate) async fn events(app: &App, repository: &str, query: PullQuery) -> Result<PulledEvents, AppError> {
-    let (after, limit) = (query.after, query.limit.unwrap_or(LIMIT_DEFAULT));
+    let after = query.after;
+    let limit = query.limit.unwrap_or(LIMIT_DEFAULT);
     if after < 0 {
         return Err(AppError::invalid("The sequence number must not be negative."));
     }

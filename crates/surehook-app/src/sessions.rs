@@ -117,7 +117,8 @@ impl Session {
 }
 
 async fn start(system: &App, caller: Caller) -> Result<String, AppError> {
-    let (caller, secret) = (caller.via(Channel::Dashboard), new_secret()?);
+    let caller = caller.via(Channel::Dashboard);
+    let secret = new_secret()?;
     let create = sessions::create(&system.database, &secret, caller.actor().token_id, SESSION_LIFETIME_H);
     match caller.admin() {
         Ok(app) => app.audited("session.start", "dashboard", json!({}), create).await?,

@@ -110,7 +110,8 @@ pub async fn show(app: &App, query: StatisticsQuery) -> Result<Statistics, AppEr
 
 /// The smallest value that at least `percent` of the counted values do not exceed.
 fn percentile(counts: &BTreeMap<i64, i64>, percent: i64) -> Option<i64> {
-    let (total, mut seen) = (counts.values().sum::<i64>(), 0);
+    let total = counts.values().sum::<i64>();
+    let mut seen = 0;
     counts.iter().find_map(|(value, count)| {
         seen += count;
         (seen * 100 >= total * percent).then_some(*value)

@@ -51,7 +51,8 @@ impl Reporter {
     /// Two repositories can have the same names in payloads. The one to which `commit` was pushed then comes first.
     pub async fn repository(&self, path: &str, commit: &str) -> Result<Option<StatusRepository>, AppError> {
         let path = path.strip_suffix(".git").unwrap_or(path).replace('~', "/");
-        let (token_id, name) = (self.actor.token_id.unwrap_or_default(), path.rsplit('/').next().unwrap_or_default());
+        let token_id = self.actor.token_id.unwrap_or_default();
+        let name = path.rsplit('/').next().unwrap_or_default();
         let mut found = statuses::repositories_named(&self.app.database, token_id, name).await?;
         found.retain(|StatusRepository { identity, .. }| {
             let (owner, name) = identity.owner_and_name();
@@ -94,7 +95,8 @@ impl Reporter {
         if target_url.is_some_and(|url| url.len() > URL_BYTES_MAX || url.contains(char::is_control)) {
             return Err(AppError::invalid(format!("target_url must be one line of at most {URL_BYTES_MAX} bytes.")));
         }
-        let (description, creator) = (report.description.as_deref().map(plain), self.name());
+        let description = report.description.as_deref().map(plain);
+        let creator = self.name();
         let description = description.as_deref();
         let status = NewStatus { sha: &sha, state: report.state, context, description, target_url, creator: &creator };
         statuses::insert(&self.app.database, repository.repository_id, &status).await?.ok_or_else(|| {

@@ -129,7 +129,8 @@ pub fn parse_expiry(text: &str, now: Timestamp) -> Result<Timestamp, AppError> {
 
 /// Lists tokens, newest first.
 pub async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenView>, AppError> {
-    let (tokens, now) = (tokens::list_with_extras(&app.database, include_revoked).await?, time::now(app).await?);
+    let tokens = tokens::list_with_extras(&app.database, include_revoked).await?;
+    let now = time::now(app).await?;
     Ok(tokens.into_iter().map(|(token, extras)| TokenView::new(token, extras, now)).collect())
 }
 

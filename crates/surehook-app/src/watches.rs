@@ -98,7 +98,8 @@ pub struct UnwatchedDirectory {
 
 /// Starts watching a directory, or changes the settings of a watched one and repairs its hooks.
 pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<WatchView>, AppError> {
-    let (storage, database) = (&app.open_storage().await?, &app.database);
+    let storage = &app.open_storage().await?;
+    let database = &app.database;
     let path = check_directory(&request.path, storage)?;
     let _lock = lock(&path).await?;
     let existing = watches::of_storage(database, storage.storage_id).await?;
@@ -153,7 +154,8 @@ async fn require_watchable(storage: &Storage, watch: &Watch) -> Result<(), AppEr
 async fn apply(app: &App, storage: &Storage, watch: &Watch, pass: Pass) -> Result<WithWarnings<WatchView>, AppError> {
     let database = &app.database;
     watches::save(database, watch).await?;
-    let (tree, mut warnings) = (Tree::new(watch, &storage.root), Vec::new());
+    let tree = Tree::new(watch, &storage.root);
+    let mut warnings = Vec::new();
     for member in watches::members(database, storage.storage_id, Some(watch.watch_id)).await? {
         if tree.excludes(&member.path) {
             release_member(app, storage, member.repository_id, false, &mut warnings).await?;
@@ -169,7 +171,8 @@ async fn apply(app: &App, storage: &Storage, watch: &Watch, pass: Pass) -> Resul
 /// Lists the watches of all servers, by path.
 pub async fn list(app: &App) -> Result<Vec<WatchView>, AppError> {
     let session = app.database.session().await?;
-    let (all, sizes) = (watches::list(&session).await?, watches::sizes(&session).await?);
+    let all = watches::list(&session).await?;
+    let sizes = watches::sizes(&session).await?;
     let view = |watch: Watch| {
         let size = sizes.get(&watch.watch_id).copied();
         WatchView::new(watch, size)
@@ -196,7 +199,8 @@ async fn remove(
     watch: &Watch,
     force: bool,
 ) -> Result<WithWarnings<UnwatchedDirectory>, AppError> {
-    let (database, mut warnings) = (&app.database, Vec::new());
+    let database = &app.database;
+    let mut warnings = Vec::new();
     // Repositories may have been created or moved since the server's last pass.
     let discovered = Discovery { storage, database, watch, pass: Pass::Command }.run().await?;
     if let Some(reason) = discovered.status.unavailable_reason {

@@ -79,7 +79,8 @@ impl Client {
     /// hooks.
     pub async fn find_hook(&self, marker: &str) -> Result<Option<Hook>, ForgeError> {
         let parse = |fields: &Value| {
-            let (id, url) = (fields["id"].as_i64()?, text(&fields["config"]["url"]).unwrap_or_default());
+            let id = fields["id"].as_i64()?;
+            let url = text(&fields["config"]["url"]).unwrap_or_default();
             Some(Some(Hook { id, url, is_active: fields["active"] != false, created_at: time(&fields["created_at"]) }))
         };
         let hooks = self.api.list(&format!("/orgs/{}/hooks", self.settings.org), PAGING, None, parse).await?;

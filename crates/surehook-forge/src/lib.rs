@@ -90,7 +90,8 @@ impl Client {
     /// A deletion during the listing shifts the pages, and can hide another repository. Confirm an absence with
     /// [`Self::repository`].
     pub async fn repositories(&self) -> Result<Vec<ForgeRepository>, ForgeError> {
-        let (dialect, org) = (self.dialect(), &self.settings.org);
+        let dialect = self.dialect();
+        let org = &self.settings.org;
         let listed = match self.list(&[dialect.organization_route(org)]).await {
             Err(ForgeError::NotFound(_)) if !org.contains('/') => match self.list(&dialect.user_routes(org)).await {
                 // A token for an organization need not read users, so the name is the likelier cause.

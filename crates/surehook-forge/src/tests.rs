@@ -105,7 +105,8 @@ async fn an_unchanged_listing_is_free_and_still_notices_a_new_page() {
         for number in 0..100 {
             forge.create(&format!("acme/{number}"));
         }
-        let (first, charged) = (names(&client).await, forge.counts().charged);
+        let first = names(&client).await;
+        let charged = forge.counts().charged;
         assert_eq!(names(&client).await, first);
         assert_eq!(forge.counts().charged == charged, dialect != Dialect::Gitea, "only Gitea sends no ETags");
         forge.create("acme/new");
@@ -227,7 +228,8 @@ async fn statuses_and_check_runs_have_the_four_states() {
 
 #[tokio::test]
 async fn github_lists_and_repeats_the_deliveries_of_a_hook() {
-    let ((forge, client), receiver) = (start(Dialect::Github, &[]).await, Receiver::accepting().await);
+    let (forge, client) = start(Dialect::Github, &[]).await;
+    let receiver = Receiver::accepting().await;
     forge.set_hook(&receiver.url("/-/hooks/ours"), "secret");
     forge.set_page_size_max(2);
     for body in ["1", "2", "3"] {

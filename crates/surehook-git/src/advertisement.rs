@@ -60,13 +60,16 @@ impl Advertiser {
 }
 
 async fn read(git: &Git, repository: &RepositoryOnDisk) -> Option<(Vec<u8>, Refs)> {
-    let (git, path, digits) = (git.clone(), repository.path.clone(), digits(repository.object_format));
+    let git = git.clone();
+    let path = repository.path.clone();
+    let digits = digits(repository.object_format);
     blocking::run(move || Some((configuration(&git, &path)?, read_refs(&path, digits)?))).await.ok()?
 }
 
 fn render(refs: &Refs, capabilities: &[u8], format: ObjectFormat) -> Vec<u8> {
     let placeholder = Refs::from([(b"capabilities^{}".to_vec(), vec![b'0'; digits(format)])]);
-    let (mut output, mut suffix) = (Vec::new(), [&b"\0"[..], capabilities].concat());
+    let mut output = Vec::new();
+    let mut suffix = [&b"\0"[..], capabilities].concat();
     for (name, id) in if refs.is_empty() { &placeholder } else { refs } {
         output.extend_from_slice(&packet(&[&id[..], b" ", name, &std::mem::take(&mut suffix), b"\n"].concat()));
     }
@@ -83,7 +86,8 @@ fn digits(format: ObjectFormat) -> usize {
 
 /// Everything that determines the capabilities. It is the same for repositories that differ only in their id.
 fn configuration(git: &Git, repository: &Path) -> Option<Vec<u8>> {
-    let (mut executable, mut magic) = (File::open(git.executable()).ok()?, [0; 4]);
+    let mut executable = File::open(git.executable()).ok()?;
+    let mut magic = [0; 4];
     // A wrapper script can run any Git with any settings.
     executable.read_exact(&mut magic).ok().filter(|()| magic == *b"\x7fELF")?;
     let file = executable.metadata().ok()?;
@@ -108,11 +112,13 @@ fn read_refs(repository: &Path, digits: usize) -> Option<Refs> {
     {
         return None;
     }
-    let (mut refs, mut directories) = (Refs::new(), vec![repository.join("refs")]);
+    let mut refs = Refs::new();
+    let mut directories = vec![repository.join("refs")];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).ok()? {
             let entry = entry.ok().filter(|_| refs.len() < REFS_MAX)?;
-            let (path, kind) = (entry.path(), entry.file_type().ok()?);
+            let path = entry.path();
+            let kind = entry.file_type().ok()?;
             let name = path.strip_prefix(repository).ok()?.as_os_str().as_bytes().to_vec();
             if kind.is_dir() {
                 directories.push(path);
@@ -122,7 +128,8 @@ fn read_refs(repository: &Path, digits: usize) -> Option<Refs> {
             }
         }
     }
-    let (packed, mut previous) = (read_optional(&repository.join("packed-refs"))?, &b""[..]);
+    let packed = read_optional(&repository.join("packed-refs"))?;
+    let mut previous = &b""[..];
     for (index, line) in packed.lines_with_terminator().enumerate() {
         let line = line.strip_suffix(b"\n")?;
         let is_peeled = !previous.is_empty() && line.strip_prefix(b"^").is_some_and(|id| is_id(id, digits));

@@ -303,7 +303,8 @@ impl Git {
 
     /// The files in which Git looks for system and personal settings.
     pub(super) fn shared_config_files(&self) -> Vec<PathBuf> {
-        let (executable, home) = (self.executable().canonicalize().unwrap_or_default(), &self.settings.home);
+        let executable = self.executable().canonicalize().unwrap_or_default();
+        let home = &self.settings.home;
         let prefix = executable.ancestors().nth(2).unwrap_or(Path::new("/"));
         vec![
             "/etc/gitconfig".into(),

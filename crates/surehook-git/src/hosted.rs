@@ -168,7 +168,8 @@ impl HostedRepositories {
         if !new.path.exists() && self.read_id(&target).await.ok().flatten() == Some(new.id) {
             return Ok(target);
         }
-        let (from, to) = (new.path.clone(), target.clone());
+        let from = new.path.clone();
+        let to = target.clone();
         on_storage(move || {
             create_directories(parent(&to))?;
             move_to(&from, &to)
@@ -190,7 +191,8 @@ impl HostedRepositories {
     /// # Errors
     /// `Foreign` if the directory has a different id. Nothing is changed.
     pub async fn withdraw(&self, name: &RepoName, id: Uuid) -> Result<GoneRepository, HostedError> {
-        let (source, directory) = (self.path(name), self.root.join(GONE_DIRECTORY));
+        let source = self.path(name);
+        let directory = self.root.join(GONE_DIRECTORY);
         let path = directory.join(format!("{id}.git"));
         if !source.exists() && path.exists() {
             return Ok(GoneRepository { id, path });
@@ -231,7 +233,8 @@ impl HostedRepositories {
     /// # Errors
     /// The storage root cannot be read.
     pub async fn leftovers(&self) -> Result<Leftovers, HostedError> {
-        let (new, gone) = (self.root.join(NEW_DIRECTORY), self.root.join(GONE_DIRECTORY));
+        let new = self.root.join(NEW_DIRECTORY);
+        let gone = self.root.join(GONE_DIRECTORY);
         on_storage(move || {
             Ok(Leftovers {
                 new: list(&new)?.into_iter().map(|(id, path)| NewRepository { id, path }).collect(),
@@ -352,7 +355,9 @@ mod tests {
     #[tokio::test]
     async fn repositories_are_created_and_deleted_in_two_phases() {
         let directory = tempfile::tempdir().unwrap();
-        let (store, id, name) = (store(directory.path()), Uuid::new_v4(), RepoName::parse("group/sub/x").unwrap());
+        let store = store(directory.path());
+        let id = Uuid::new_v4();
+        let name = RepoName::parse("group/sub/x").unwrap();
         let new = store.create(id, ObjectFormat::Sha1).await.unwrap();
         assert!(!store.path(&name).exists());
         assert_eq!(store.leftovers().await.unwrap().new[0].id(), id);

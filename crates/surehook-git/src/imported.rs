@@ -159,7 +159,8 @@ impl ImportedRepository {
     /// # Errors
     /// Partial changes remain until [`Self::release`] undoes them.
     pub async fn adopt(&self, id: Uuid) -> Result<(), ImportedError> {
-        let (git, path) = (&self.git, &self.path);
+        let git = &self.git;
+        let path = &self.path;
         let logs = git.config_value(path, LOG_KEY).await?;
         if !logs.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS)) {
             // The marker comes first, so that `release` can undo an interrupted import.
@@ -172,7 +173,8 @@ impl ImportedRepository {
     /// Prepares the repository for a watch. Only branches get reflogs: on the refs of pull requests, they would keep
     /// commits that were purged by a force push. Idempotent.
     pub async fn adopt_watched(&self, id: Uuid, storage_id: Uuid, scope: RefScope) -> Result<(), ImportedError> {
-        let (git, path) = (&self.git, &self.path);
+        let git = &self.git;
+        let path = &self.path;
         if self.setting(LOG_ADDED_KEY)?.is_some() {
             self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
             let logs = path.join("logs/refs/pull");
@@ -241,7 +243,8 @@ impl ImportedRepository {
     /// # Errors
     /// Some changes remain. Retry the call.
     pub async fn release(&self, files: &[&str]) -> Result<(), ImportedError> {
-        let (git, path) = (&self.git, &self.path);
+        let git = &self.git;
+        let path = &self.path;
         let remove_directory = git.config_value(path, HOOKS_ADDED_KEY).await?.is_some();
         let removed = self.owner.act(|| {
             hooks::remove(path)?;
@@ -320,7 +323,8 @@ pub async fn has_notify_hook(git: &Git, repository: &Path, id: Uuid) -> bool {
 
 /// A shell command that notifies the server and never fails.
 fn hook_line_for(id: Uuid, notify_command: &NotifyCommand) -> String {
-    let (program, socket) = (quoted(&notify_command.program), quoted(&notify_command.socket));
+    let program = quoted(&notify_command.program);
+    let socket = quoted(&notify_command.socket);
     format!("{program} ring --socket {socket} {id} </dev/null >/dev/null 2>&1 || true")
 }
 

@@ -97,7 +97,8 @@ impl Owner {
 
     /// Groups come first, because changing them requires root.
     fn become_owner(self) -> io::Result<()> {
-        let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
+        let user = Uid::from_raw(self.user);
+        let group = Gid::from_raw(self.group);
         rustix::thread::set_thread_groups(&[])?;
         rustix::thread::set_thread_res_gid(group, group, group)?;
         rustix::thread::set_thread_res_uid(user, user, user)?;
@@ -141,7 +142,8 @@ impl Owner {
         if found.st_uid != 0 {
             return Ok(());
         }
-        let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
+        let user = Uid::from_raw(self.user);
+        let group = Gid::from_raw(self.group);
         Ok(chownat(&it, "", Some(user), Some(group), AtFlags::EMPTY_PATH)?)
     }
 }

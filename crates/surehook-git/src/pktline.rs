@@ -162,7 +162,8 @@ mod tests {
     use super::*;
 
     fn decode(chunks: &[&[u8]]) -> (Vec<Packet>, Result<bool, BadPacket>) {
-        let (mut decoder, mut packets) = (Decoder::default(), Vec::new());
+        let mut decoder = Decoder::default();
+        let mut packets = Vec::new();
         for chunk in chunks {
             decoder.push(chunk);
             loop {

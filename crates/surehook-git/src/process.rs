@@ -59,7 +59,9 @@ impl GitProcess {
 
     /// Starts a process that inherits `locks`, has all three pipes, and outlives its handle. See [`Spawned::start`].
     pub(super) fn start_holding(command: &Command, arg0: &OsStr, locks: Vec<OwnedFd>) -> io::Result<Self> {
-        let ((input, stdin), (stdout, output), (stderr, errors)) = (io::pipe()?, io::pipe()?, io::pipe()?);
+        let (input, stdin) = io::pipe()?;
+        let (stdout, output) = io::pipe()?;
+        let (stderr, errors) = io::pipe()?;
         let stdin = ChildStdin::from_std(process::ChildStdin::from(OwnedFd::from(stdin)))?;
         let stdout = ChildStdout::from_std(process::ChildStdout::from(OwnedFd::from(stdout)))?;
         let stderr = ChildStderr::from_std(process::ChildStderr::from(OwnedFd::from(stderr)))?;

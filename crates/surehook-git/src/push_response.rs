@@ -134,8 +134,10 @@ mod tests {
 
     #[test]
     fn progress_is_forwarded_and_the_report_is_held() {
-        let (work, keepalive) = (progress("unpacking"), packet(b"\x01"));
-        let (report, late) = (packet(b"\x01000eunpack ok\n0000"), progress("post-receive says"));
+        let work = progress("unpacking");
+        let keepalive = packet(b"\x01");
+        let report = packet(b"\x01000eunpack ok\n0000");
+        let late = progress("post-receive says");
         let response = [&work[..], &keepalive, &report, &late, FLUSH].concat();
         for cut in [1, 3, 1000] {
             let (passed, ending) = run(Framing::SideBand, &response, cut, Exit::Failure);

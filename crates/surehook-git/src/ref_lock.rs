@@ -131,7 +131,8 @@ mod tests {
             let lock = RefLock::open(&directory.path().join(FILE)).unwrap();
             lock.acquire(Uuid::from_u128(repository), &updates, Duration::ZERO).await.ok().map(|()| lock)
         };
-        let (update, delete) = (1, 0);
+        let update = 1;
+        let delete = 0;
         let updating = take(1, 0..1, update).await.unwrap();
         assert!(take(1, 0..1000, update).await.is_some());
         assert!(take(1, 0..1, delete).await.is_none());

@@ -84,7 +84,8 @@ pub async fn clean(repository: &Path) -> io::Result<Cleaned> {
 /// One attempt can keep a stale lock because of a passing condition: another cleanup holds the repository lock, or a
 /// process is just exiting. A running Git process soon releases its locks, which also ends the wait.
 pub async fn clean_for_push(repository: &Path, wait_max: Duration) -> io::Result<Cleaned> {
-    let (path, deadline) = (repository.to_path_buf(), Instant::now() + wait_max);
+    let path = repository.to_path_buf();
+    let deadline = Instant::now() + wait_max;
     let mut locks = blocking::run(move || find(&path)).await??;
     if locks.is_empty() {
         return Ok(Cleaned::default());

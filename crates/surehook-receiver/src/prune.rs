@@ -36,7 +36,8 @@ pub struct PrunedBuilds {
 impl Pruner {
     /// Deletes each directory before it marks the row, so an interrupted run leaves no files behind for good.
     pub async fn run(&self) -> Result<PrunedBuilds, DatabaseError> {
-        let (mut result, mut after) = (PrunedBuilds::default(), 0);
+        let mut result = PrunedBuilds::default();
+        let mut after = 0;
         while let Some(build_id) = store::next_prunable(&self.database, self.receiver_id, self.age, after).await? {
             after = build_id;
             // The stored path is stale if the data directory has moved.

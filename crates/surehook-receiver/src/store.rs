@@ -213,7 +213,9 @@ pub async fn finish(database: &Database, build_id: i64, outcome: &BuildOutcome) 
         Exit::Signal(signal) => (None, Some(signal)),
     };
     let duration_ms = i64::try_from(outcome.duration.as_millis()).unwrap_or(i64::MAX);
-    let (timed_out, note, ended_ago_s) = (outcome.timed_out, &outcome.note, outcome.ended_ago.as_secs_f64());
+    let timed_out = outcome.timed_out;
+    let note = &outcome.note;
+    let ended_ago_s = outcome.ended_ago.as_secs_f64();
     let sql = "UPDATE inbox_builds
                   SET state = 'finished', exit_code = $2, exit_signal = $3, timed_out = $4, duration_ms = $5, note = $6,
                       finished_at = greatest(started_at, now() - make_interval(secs => $7))

@@ -35,7 +35,8 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn supervise(shared: Arc<Shared>) {
     let mut monitored = HashSet::new();
     let mut tasks: JoinSet<i64> = JoinSet::new();
-    let (mut adoption_due, mut adopted_at) = (true, Instant::now());
+    let mut adoption_due = true;
+    let mut adopted_at = Instant::now();
     while !shared.shutdown.is_cancelled() {
         // Register before polling, so that a build queued meanwhile is not missed.
         let queued = shared.queued.notified();
@@ -211,7 +212,9 @@ async fn start_runner(
         ("SUREHOOK_BUILD_FOLDER", directory.work().into()),
         ("SUREHOOK_ATTEMPT", build.attempt.to_string().into()),
     ]);
-    let (shared, build, directory) = (Arc::clone(shared), build.clone(), directory.clone());
+    let shared = Arc::clone(shared);
+    let build = build.clone();
+    let directory = directory.clone();
     let started = surehook_core::blocking::run(move || {
         let start = runner::Start {
             directory: &directory,

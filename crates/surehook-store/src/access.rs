@@ -49,11 +49,13 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
     );
     let session = database.session().await?;
     let Some(row) = session.query_opt(&sql, &[&token_hash, &token_id]).await? else { return Ok(None) };
-    let (token_id, is_admin): (Uuid, bool) = (row.try_get("token_id")?, row.try_get("is_admin")?);
+    let token_id: Uuid = row.try_get("token_id")?;
+    let is_admin: bool = row.try_get("is_admin")?;
     if row.try_get("is_use_outdated")? {
         session.execute(RECORD_USE, &[&token_id]).await?;
     }
     let readable = Readable { ids: row.try_get("ids")?, names: row.try_get("names")? };
-    let (note, is_status_only) = (row.try_get("note")?, row.try_get("is_status_only")?);
+    let note = row.try_get("note")?;
+    let is_status_only = row.try_get("is_status_only")?;
     Ok(Some(TokenAccess { token_id, note, is_status_only, readable: (!is_admin).then_some(readable) }))
 }

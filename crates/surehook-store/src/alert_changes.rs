@@ -25,8 +25,10 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     };
     let alerting: Vec<&Problem> = problems.iter().filter(|problem| problem.kind.severity().is_some()).collect();
     let column = |field: fn(&Problem) -> &str| alerting.iter().map(|problem| field(problem)).collect::<Vec<_>>();
-    let (kinds, subjects) = (column(|problem| problem.kind.name()), column(|problem| &problem.subject));
-    let (details, names) = (column(|problem| &problem.details), column(|problem| &problem.name));
+    let kinds = column(|problem| problem.kind.name());
+    let subjects = column(|problem| &problem.subject);
+    let details = column(|problem| &problem.details);
+    let names = column(|problem| &problem.name);
     let tentative: Vec<bool> = alerting.iter().map(|problem| problem.is_tentative).collect();
     let open = "
         INSERT INTO alerts (kind, subject, details, name, source)

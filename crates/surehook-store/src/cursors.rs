@@ -60,7 +60,8 @@ fn from_rows(rows: Vec<Row>) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError>
         let hash = |column: usize| -> Result<Option<[u8; 32]>, tokio_postgres::Error> {
             Ok(row.try_get::<_, Option<&[u8]>>(column)?.and_then(|hash| hash.try_into().ok()))
         };
-        let (line_hash, birth_hash) = (hash(4)?, hash(5)?);
+        let line_hash = hash(4)?;
+        let birth_hash = hash(5)?;
         let position = offset.and_then(|offset| u64::try_from(offset).ok()).map(|offset| Position {
             offset,
             line_hash,

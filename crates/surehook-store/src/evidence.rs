@@ -101,7 +101,8 @@ pub async fn held(client: &impl Sql) -> Result<Vec<HeldRefs>, DatabaseError> {
                 GROUP BY repository_id, r.name ORDER BY r.name";
     let mut all = Vec::new();
     for row in client.query(sql, &[]).await? {
-        let (repository_id, name) = (row.try_get(0)?, row.try_get(1)?);
+        let repository_id = row.try_get(0)?;
+        let name = row.try_get(1)?;
         all.push(HeldRefs { repository_id, name, count: row.try_get(2)?, example: row.try_get(3)? });
     }
     Ok(all)

@@ -232,7 +232,8 @@ pub async fn save(
 ) -> Result<(), DatabaseError> {
     let sql = "UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7
                 WHERE event_id = $1 AND endpoint_id = $2 AND state = $3";
-    let (previous, state): (&str, &str) = (build.expectation.state.into(), next.state.into());
+    let previous: &str = build.expectation.state.into();
+    let state: &str = next.state.into();
     let params: Params<'_> = &[
         &build.push.event_id,
         &build.endpoint_id,
@@ -260,7 +261,9 @@ pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec
     );
     let Filter { endpoint_ids, state, after } = filter;
     let state = state.map(<&str>::from);
-    let (at, event_id, endpoint_id) = (after.map(|key| key.0), after.map(|key| key.1), after.map(|key| key.2));
+    let at = after.map(|key| key.0);
+    let event_id = after.map(|key| key.1);
+    let endpoint_id = after.map(|key| key.2);
     let params: Params<'_> = &[&endpoint_ids, &state, &at, &event_id, &endpoint_id, &limit];
     Plan::Custom.query(database, &sql, params).await?.iter().map(from_row).collect()
 }
@@ -300,7 +303,8 @@ pub async fn dismiss(
 }
 
 pub(super) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
-    let (ref_name, state) = (String::from_utf8_lossy(row.try_get("ref")?).into_owned(), read_state(row)?);
+    let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
+    let state = read_state(row)?;
     let push =
         read_row!(row => BuildTarget { event_id, repository_id, after_sha, commit_sha, sequence, pushed_at; ref_name });
     let expectation = read_row!(row => Expectation { started_at, counted_from; state });

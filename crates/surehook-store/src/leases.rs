@@ -97,8 +97,11 @@ impl Lease {
             SELECT epoch FROM lease"
         );
         let Candidate { host, node, root, public_url, directory, process } = candidate;
-        let (is_restart, takes_expired) = (takeover == Takeover::Restart, takeover != Takeover::None);
-        let (storage, server, session) = (&self.storage_id, &self.server_id, database.session().await?);
+        let is_restart = takeover == Takeover::Restart;
+        let takes_expired = takeover != Takeover::None;
+        let storage = &self.storage_id;
+        let server = &self.server_id;
+        let session = database.session().await?;
         let row = session
             .query_opt(
                 &sql,
@@ -132,14 +135,16 @@ impl Lease {
     pub async fn renew(&self, database: &Database) -> Result<bool, DatabaseError> {
         let sql = "UPDATE storage_leases SET expires_at = now() + $4::integer * interval '1 second'
                     WHERE storage_id = $1 AND server_id = $2 AND epoch = $3";
-        let (epoch, session) = (self.epoch(), database.session().await?);
+        let epoch = self.epoch();
+        let session = database.session().await?;
         Ok(session.execute(sql, &[&self.storage_id, &self.server_id, &epoch, &TERM_S]).await? == 1)
     }
 
     /// Whether the database confirms that this server is active.
     pub async fn is_held(&self, database: &Database) -> Result<bool, DatabaseError> {
         let sql = "SELECT FROM storage_leases WHERE storage_id = $1 AND server_id = $2 AND epoch = $3";
-        let (epoch, session) = (self.epoch(), database.session().await?);
+        let epoch = self.epoch();
+        let session = database.session().await?;
         Ok(session.query_opt(sql, &[&self.storage_id, &self.server_id, &epoch]).await?.is_some())
     }
 

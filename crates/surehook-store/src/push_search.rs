@@ -110,7 +110,8 @@ pub async fn in_sequence(
                   ORDER BY padded_sequence LIMIT $4) AS p
           ORDER BY 1"
     );
-    let (first, last) = (padded(*sequences.start()), padded(*sequences.end()));
+    let first = padded(*sequences.start());
+    let last = padded(*sequences.end());
     let params: Params<'_> = &[&repository_id.to_string(), &first, &last, &limit, &bytes_max];
     let rows = Plan::Indexed.query(database, &sql, params).await?;
     rows.iter().map(|row| Ok(read_row!(row => NumberedPush { sequence, event_id, created_at, payload }))).collect()

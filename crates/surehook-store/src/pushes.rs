@@ -70,7 +70,8 @@ pub async fn noted(client: &impl Sql, repository_id: Uuid, known: &[Uuid]) -> Re
         .await?;
     let mut pushes = Vec::new();
     for row in rows {
-        let (refs, ids): (Vec<Vec<u8>>, Vec<&[u8]>) = (row.try_get("refs")?, row.try_get("ids")?);
+        let refs: Vec<Vec<u8>> = row.try_get("refs")?;
+        let ids: Vec<&[u8]> = row.try_get("ids")?;
         let updates = refs.into_iter().zip(ids).filter_map(|(name, id)| Some((name, ObjectId::try_from(id).ok()?)));
         pushes.push(read_row!(row => NotedPush { push_id, pusher, push_options; updates: updates.collect() }));
     }

@@ -293,9 +293,11 @@ async fn set_state(
         )
         .await?;
     let Some(row) = changed else { return Ok(StateChange::Unchanged) };
-    let (name, subject): (&str, String) = (row.try_get(0)?, repository_id.to_string());
+    let name: &str = row.try_get(0)?;
+    let subject: String = repository_id.to_string();
     let details = format!("{name}: {}", reason.unwrap_or("no reason recorded"));
-    let (unavailable, held) = (AlertKind::RepositoryUnavailable, AlertKind::RepositoryHeld);
+    let unavailable = AlertKind::RepositoryUnavailable;
+    let held = AlertKind::RepositoryHeld;
     let is_suspended = is_suspension(to, reason);
     if !is_suspended {
         alerts::clear(&transaction, Kind::CaptureSuspended, &subject).await?;

@@ -143,10 +143,13 @@ pub async fn former_names<'a>(
                 WHERE renamed.repository_id = ANY ($1) AND renamed.state NOT IN ('deleted', 'detached')
                   AND successor.repository_id <> ALL ($1) AND successor.state NOT IN ('deleted', 'detached')
                   AND successor.last_sequence > 0";
-    let (ids, mut found) = (Vec::from_iter(all.iter().flat_map(repository_ids)), Vec::new());
+    let ids = Vec::from_iter(all.iter().flat_map(repository_ids));
+    let mut found = Vec::new();
     for row in session.query(sql, &[&ids]).await? {
-        let (renamed, current): (Uuid, String) = (row.try_get(0)?, row.try_get(1)?);
-        let (successor, former): (Uuid, String) = (row.try_get(2)?, row.try_get(3)?);
+        let renamed: Uuid = row.try_get(0)?;
+        let current: String = row.try_get(1)?;
+        let successor: Uuid = row.try_get(2)?;
+        let former: String = row.try_get(3)?;
         let endpoint_id: Uuid = row.try_get(4)?;
         let covering = endpoints::in_scope(session, &successor.to_string(), &former).await?;
         for endpoint in all.iter().filter(|endpoint| endpoint.endpoint_id == endpoint_id) {
@@ -296,7 +299,8 @@ pub fn takes_pushes(event_types: Option<&[String]>) -> bool {
 
 /// The distinct scopes of these endpoints as a JSON array, and the position of each in it.
 fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<&'a Selector, i64>, String) {
-    let (mut ids, mut scopes) = (HashMap::new(), Vec::new());
+    let mut ids = HashMap::new();
+    let mut scopes = Vec::new();
     for scope in endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes) {
         ids.entry(scope).or_insert_with(|| {
             scopes.push(scope.to_json().unwrap_or_default());
@@ -307,7 +311,8 @@ fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<&'a Selecto
 }
 
 fn describe(endpoint: &StoredEndpoint, cause: &Cause, has_other_matches: bool) -> UnmatchedEndpoint {
-    let (name, is_list) = (&endpoint.name, endpoint.settings.scopes.len() > 1);
+    let name = &endpoint.name;
+    let is_list = endpoint.settings.scopes.len() > 1;
     let set = |scope: &str| match is_list {
         true => format!("surehook endpoint set {name} --repo {scope}, repeating --repo for each scope to keep"),
         false => format!("surehook endpoint set {name} --repo {scope}"),

@@ -127,7 +127,9 @@ pub async fn create_with(
     if !new.is_admin && new.push.is_empty() && new.read.is_empty() && status.is_empty() {
         return Err(TokenError::NoGrant);
     }
-    let (push, read, status) = (normal_patterns(&new.push)?, normal_patterns(&new.read)?, normal_patterns(&status)?);
+    let push = normal_patterns(&new.push)?;
+    let read = normal_patterns(&new.read)?;
+    let status = normal_patterns(&status)?;
     let text = new_text()?;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -138,7 +140,8 @@ pub async fn create_with(
             &[&hash(&text), &new.note, &new.is_admin, &expires_at],
         )
         .await?;
-    let (token_id, created_at): (Uuid, Timestamp) = (row.try_get(0)?, row.try_get(1)?);
+    let token_id: Uuid = row.try_get(0)?;
+    let created_at: Timestamp = row.try_get(1)?;
     for (access, patterns) in [("push", &push), ("read", &read)] {
         transaction
             .execute(
@@ -150,7 +153,8 @@ pub async fn create_with(
     let grant_status = "INSERT INTO token_status_grants (token_id, repository) SELECT $1, unnest($2::text[])";
     transaction.execute(grant_status, &[&token_id, &status]).await?;
     transaction.commit().await?;
-    let (note, is_admin) = (new.note, new.is_admin);
+    let note = new.note;
+    let is_admin = new.is_admin;
     let token = Token { token_id, note, is_admin, push, read, created_at, last_used_at: None, revoked_at: None };
     Ok((token, TokenExtras { expires_at, status }, text))
 }

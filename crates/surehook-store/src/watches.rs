@@ -74,7 +74,8 @@ pub async fn sizes(client: &impl Sql) -> Result<HashMap<Uuid, i64>, DatabaseErro
 
 /// The totals for the metrics page.
 pub async fn gauges(client: &impl Sql) -> Result<WatchGauges, DatabaseError> {
-    let (all, sizes) = (list(client).await?, sizes(client).await?);
+    let all = list(client).await?;
+    let sizes = sizes(client).await?;
     Ok(WatchGauges {
         repositories: sizes.values().sum(),
         skipped: all.iter().map(|watch| watch.status.skipped.len() as i64).sum(),
@@ -88,7 +89,8 @@ pub async fn save(database: &Database, watch: &Watch) -> Result<(), DatabaseErro
     let sql = "INSERT INTO watches (watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, created_at)
                VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
                ON CONFLICT (watch_id) DO UPDATE SET exclude = $5, url = $7, ssh_url = $8";
-    let (session, path) = (database.session().await?, path.as_os_str().as_bytes());
+    let session = database.session().await?;
+    let path = path.as_os_str().as_bytes();
     session.execute(sql, &[watch_id, storage_id, &path, prefix, exclude, all_refs, url, ssh_url, created_at]).await?;
     Ok(())
 }
@@ -100,7 +102,8 @@ pub async fn save_status(
     status: &Status,
     unreachable: &[Uuid],
 ) -> Result<(), DatabaseError> {
-    let (skipped, reason) = (serde_json::json!(status.skipped).to_string(), &status.unavailable_reason);
+    let skipped = serde_json::json!(status.skipped).to_string();
+    let reason = &status.unavailable_reason;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let sql = "UPDATE repositories SET state = 'unavailable', state_reason = $2, updated_at = now()
@@ -108,7 +111,8 @@ pub async fn save_status(
     transaction.execute(sql, &[&unreachable, reason]).await?;
     let sql = "UPDATE watches SET unavailable_reason = $2, skipped = $3::text::jsonb WHERE watch_id = $1";
     let exists = transaction.execute(sql, &[&watch.watch_id, reason, &skipped]).await? == 1;
-    let (kind, subject) = (AlertKind::StorageUnavailable, watch.watch_id.to_string());
+    let kind = AlertKind::StorageUnavailable;
+    let subject = watch.watch_id.to_string();
     match reason {
         Some(reason) if exists => {
             alerts::open(&transaction, kind, &subject, &watch.path.to_string_lossy(), reason).await?

@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn counts_are_per_network_bounded_and_reset() {
-        let (limiter, now) = (FailureLimiter::new(5, AddressRanges::default()), Instant::now());
+        let limiter = FailureLimiter::new(5, AddressRanges::default());
+        let now = Instant::now();
         assert_eq!(limiter.record(ip("2001:db8::1"), now), (1, WINDOW));
         for number in 0..5_000_u32 {
             limiter.record(number.to_be_bytes().into(), now);

@@ -133,7 +133,8 @@ async fn metrics(State(health): State<Health>) -> Response {
         let session = health.database.session().await?;
         let held = retention::count_pinned(&session).await?;
         let lag_s = retention::read_status(&session).await?.lag_s;
-        let (gauges, bloat) = (maintenance::gauges(&session).await?, maintenance::bloat(&session, &BUSY_TABLES).await?);
+        let gauges = maintenance::gauges(&session).await?;
+        let bloat = maintenance::bloat(&session, &BUSY_TABLES).await?;
         let starts = build_times::read(&session, builds::PERIOD_S, None).await?;
         let sources = (watches::gauges(&session).await?, remotes::polls::gauges(&session).await?, starts);
         let per_endpoint = endpoint_gauges::read(&session, health.endpoints_max).await?;

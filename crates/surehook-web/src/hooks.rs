@@ -43,7 +43,8 @@ async fn receive(
     body: Body,
 ) -> Result<Response, Problem> {
     let proof = proof(&headers).ok_or_else(hook::unsigned)?;
-    let (app, slot) = (state.system(), state.admit_hook()?);
+    let app = state.system();
+    let slot = state.admit_hook()?;
     let id = id.parse().map_err(|_| hook::unknown())?;
     if let Some(hook) = ConnectionHook::open(app, id).await.map_err(for_sender)? {
         let mut buffer = Buffer::default();
@@ -117,7 +118,8 @@ mod tests {
     #[test]
     fn large_bodies_share_a_limit_that_spares_small_ones() {
         let filled = |mib: usize| {
-            let (mut buffer, chunk) = (Buffer::default(), vec![0; MIB]);
+            let mut buffer = Buffer::default();
+            let chunk = vec![0; MIB];
             (0..mib).for_each(|_| buffer.push(&chunk));
             buffer
         };

@@ -190,7 +190,8 @@ mod tests {
 
     #[test]
     fn any_valid_signature_in_a_list_is_accepted() {
-        let (old, new) = (Secret::parse("old").unwrap(), Secret::parse("new").unwrap());
+        let old = Secret::parse("old").unwrap();
+        let new = Secret::parse("new").unwrap();
         let header = format!("v2,x {} v1a,xyz", standard_signatures([&old, &new], "id", 5, b"body"));
         for secret in [&old, &new] {
             assert_eq!(verify_standard_signature(secret, "id", 5, b"body", header.as_bytes()), Ok(()));

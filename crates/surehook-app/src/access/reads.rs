@@ -97,7 +97,9 @@ impl Caller {
 
     fn redact_attempt(&self, attempt: &mut AttemptView) {
         if !self.actor().is_admin {
-            (attempt.error, attempt.response_body, attempt.response_headers) = (None, None, Vec::new());
+            attempt.error = None;
+            attempt.response_body = None;
+            attempt.response_headers = Vec::new();
         }
     }
 

@@ -47,7 +47,8 @@ pub struct BackupRequest {
 /// Writes a backup to a new directory.
 pub async fn create(app: &App, request: BackupRequest) -> Result<WithWarnings<BackupManifest>, AppError> {
     require_direct_connection(app.database.pooler())?;
-    let (from, to) = (app.storage_root()?, &request.directory);
+    let from = app.storage_root()?;
+    let to = &request.directory;
     if !request.partial {
         app.require_registered_storage().await?;
     }

@@ -26,9 +26,10 @@ pub(crate) struct Brief {
 pub(crate) async fn of_deliveries(app: &App, ids: &[Uuid]) -> Result<HashMap<Uuid, Brief>, AppError> {
     let summaries = summaries(&app.database, ids).await?;
     let failed = Vec::from_iter(summaries.iter().filter_map(|summary| failed_id(&summary.facts)));
-    let (failures, workers) =
-        (last_failures(&app.database, &failed).await?, workers::count_alive(&app.database).await?);
-    let (mut briefs, mut blockers) = (HashMap::new(), HashMap::new());
+    let failures = last_failures(&app.database, &failed).await?;
+    let workers = workers::count_alive(&app.database).await?;
+    let mut briefs = HashMap::new();
+    let mut blockers = HashMap::new();
     for Summary { facts, format, locker } in summaries {
         let is_pending = facts.delivery.status == DeliveryStatus::Pending;
         if is_pending && locker.is_some() && !blockers.contains_key(&locker) {

@@ -106,7 +106,8 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
         diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
         diagnosis.actions.push(Action::Explain { delivery_id: head });
     } else if facts.head_strikes > 0 {
-        let (limit, rejected) = (facts.max_attempts, facts.head_strikes);
+        let limit = facts.max_attempts;
+        let rejected = facts.head_strikes;
         diagnosis.notes.push(format!("It becomes a dead letter after {limit} rejected attempts ({rejected} so far)."));
     }
     diagnosis.suggest_fixes(app, facts).await?;

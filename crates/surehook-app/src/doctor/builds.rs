@@ -57,7 +57,8 @@ async fn describe(
     build: &ExpectedBuild,
     total: i64,
 ) -> Result<String, AppError> {
-    let (BuildDeadline { name, context, .. }, push) = (deadline, &build.push);
+    let BuildDeadline { name, context, .. } = deadline;
+    let push = &build.push;
     let has_started = build.expectation.started_at.is_some();
     let (awaited, limit_s) = match deadline.result_within_s {
         Some(limit_s) if has_started || limit_s < deadline.within_s => ("result", limit_s),
@@ -105,7 +106,8 @@ fn excerpt(body: &str) -> String {
     let words = body.split(|character: char| character.is_whitespace() || character.is_control());
     let line = Mask::Hide.text(&words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "));
     let is_separator = |character: char| !character.is_alphanumeric() && !"_-+/".contains(character);
-    let (mut masked, mut follows_label) = (String::new(), false);
+    let mut masked = String::new();
+    let mut follows_label = false;
     for part in line.split_inclusive(is_separator) {
         let word = part.trim_end_matches(is_separator);
         let is_opaque = word.len() >= SECRET_CHARS_MIN && word.bytes().any(|byte| byte.is_ascii_digit());

@@ -40,7 +40,8 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
 }
 
 async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppError> {
-    let (mut revokes, mut found) = (diagnostics::unsafe_public_grants(database).await?, Vec::new());
+    let mut revokes = diagnostics::unsafe_public_grants(database).await?;
+    let mut found = Vec::new();
     if !revokes.is_empty() {
         found.push("PUBLIC can call or influence functions that run as the owner of the outbox".to_owned());
     }

@@ -95,7 +95,8 @@ fn renamed(departure: &Departure, endpoints: &[StoredEndpoint]) -> Option<Findin
 
 fn expiring_certificate(endpoint: &StoredEndpoint, now: Timestamp) -> Option<Problem> {
     let expires_at = CertificateSummary::of(&endpoint.settings.client_identity.as_ref()?.certificate)?.expires_at;
-    let (name, verb) = (endpoint.name.as_str(), if expires_at < now { "expired" } else { "expires" });
+    let name = endpoint.name.as_str();
+    let verb = if expires_at < now { "expired" } else { "expires" };
     let details = format!("the client certificate of endpoint {name} {verb} at {expires_at}");
     (expires_at < now + CERTIFICATE_NOTICE)
         .then(|| Problem::new(Kind::ClientCertificateExpiring, endpoint.endpoint_id, name, details))
@@ -106,7 +107,10 @@ async fn filters(database: &Database, endpoints: &[StoredEndpoint]) -> Result<Ve
     let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
     let session = database.session().await?;
     let routings = Routing::load_many(&session, &ids).await?;
-    let (mut problems, mut void, mut doubtful, mut named) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut void = Vec::new();
+    let mut doubtful = Vec::new();
+    let mut named = Vec::new();
     for (endpoint, routing) in endpoints.iter().zip(&routings) {
         if let Some(error) = &routing.error {
             let details = format!("endpoint {} receives no pushes: {error}", endpoint.name);
@@ -126,7 +130,8 @@ async fn filters(database: &Database, endpoints: &[StoredEndpoint]) -> Result<Ve
     let was_push = scopes::last_event_was_push(&session, &[&void[..], &doubtful[..], &branchless[..]].concat()).await?;
     drop(session);
     for (endpoint, routing) in endpoints.iter().zip(&routings) {
-        let (id, name) = (endpoint.endpoint_id, endpoint.name.as_str());
+        let id = endpoint.endpoint_id;
+        let name = endpoint.name.as_str();
         let cause = if was_push.get(&id) != Some(&true) {
             continue;
         } else if void.contains(&id) {
@@ -196,7 +201,8 @@ fn failing(endpoint: &FailingEndpoint) -> Problem {
 
 /// The endpoints that lost the same repository or group share one alert.
 fn unmatched(endpoints: Vec<UnmatchedEndpoint>) -> Vec<Finding> {
-    let (mut findings, mut by_scope) = (Vec::new(), BTreeMap::new());
+    let mut findings = Vec::new();
+    let mut by_scope = BTreeMap::new();
     for endpoint in endpoints {
         if endpoint.expects_pushes {
             by_scope.entry(endpoint.scope.clone()).or_insert((endpoint, -1)).1 += 1_i64;

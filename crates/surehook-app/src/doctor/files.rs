@@ -27,7 +27,8 @@ const MODIFY_DIRECTORY: Access = READ_WRITE.union(Access::EXEC_OK);
 struct Denied(PathBuf, Errno);
 
 pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
-    let (storages, is_server) = (local_storages(app).await?, app.served_storage_id().is_some());
+    let storages = local_storages(app).await?;
+    let is_server = app.served_storage_id().is_some();
     on_disk(move || storages.iter().filter_map(|(id, root)| check_storage(*id, root, is_server)).collect()).await
 }
 

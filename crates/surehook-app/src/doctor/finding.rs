@@ -48,7 +48,8 @@ pub struct DoctorReport {
 impl DoctorReport {
     pub fn of(all: Vec<Finding>) -> Self {
         let result = all.iter().map(|finding| finding.result).max().unwrap_or(Level::Ok);
-        let (mut seen, mut findings) = (std::collections::HashMap::new(), Vec::new());
+        let mut seen = std::collections::HashMap::new();
+        let mut findings = Vec::new();
         for finding in &all {
             let position = seen.entry(&finding.kind).and_modify(|position| *position += 1).or_insert(0);
             match &finding.kind {

@@ -12,10 +12,11 @@ use crate::wording::{count, when};
 const NAMED_MAX: usize = 3;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let (session, mut findings) = (database.session().await?, Vec::new());
+    let session = database.session().await?;
+    let mut findings = Vec::new();
     for forge in forges::list(&session).await? {
-        let (members, failure_persists) =
-            (members::of(&session, &[forge.connection_id]).await?, forge.failure_persists);
+        let members = members::of(&session, &[forge.connection_id]).await?;
+        let failure_persists = forge.failure_persists;
         let forge = ForgeView::new(forge, &members);
         let followed = count(forge.repositories, "repository", "repositories");
         let summary = format!("{}: {followed} followed, {} gone", forge.name, forge.gone.len());

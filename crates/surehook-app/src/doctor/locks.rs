@@ -14,7 +14,8 @@ const AGE: Duration = Duration::from_secs(60);
 const NAMED_MAX: usize = 10;
 
 pub(super) fn check(repository: &Repository, git_dir: &Path) -> Option<Finding> {
-    let (locks, name) = (stale_locks(git_dir), &repository.name);
+    let locks = stale_locks(git_dir);
+    let name = &repository.name;
     let paths = Vec::from_iter(locks.iter().take(NAMED_MAX).map(|lock| lock.display().to_string())).join(", ");
     let details = format!("pushes to {name} are blocked by a lock that is older than a minute: {paths}");
     let problem = Problem::new(Kind::RefLocked, repository.repository_id, name, details);

@@ -87,7 +87,8 @@ pub async fn check(app: &App) -> DoctorReport {
         Ok(health) => health,
         Err(error) => return without_database(AppError::of_database(error, app.database.settings())).await,
     };
-    let (mut findings, mut repeated) = (vec![check_git().await], Vec::new());
+    let mut findings = vec![check_git().await];
+    let mut repeated = Vec::new();
     for check in Check::iter() {
         match check.run(app, &health).await {
             Ok(found) => {

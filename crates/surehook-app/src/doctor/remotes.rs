@@ -41,7 +41,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 
 /// The problems that do not fail a poll.
 fn problems(remote: &Remote) -> impl Iterator<Item = Problem> {
-    let (id, name) = (remote.repository.repository_id, &remote.repository.name);
+    let id = remote.repository.repository_id;
+    let name = &remote.repository.name;
     let hooks = remote.hook_error.as_ref().map(|error| {
         let details = format!("{name}: inbound webhooks are rejected, so pushes wait for a poll: {error}");
         Problem::new(Kind::HooksRejected, id, name, details)

@@ -34,7 +34,8 @@ fn standby(Standby { node, active_node }: Standby) -> Finding {
 }
 
 fn held(HeldRefs { repository_id, name, count: refs, example }: HeldRefs) -> Problem {
-    let (refs, example) = (count(refs, "ref", "refs"), text(&example));
+    let refs = count(refs, "ref", "refs");
+    let example = text(&example);
     let details =
         format!("{refs} appeared in {name} without evidence of a push and sent no webhooks, including {example}");
     Problem::new(Kind::RefsHeld, repository_id, &name, details)

@@ -23,7 +23,8 @@ enum Defect {
 
 pub(super) fn check(watch: &Watch, members: &[Member]) -> Vec<Finding> {
     let command = format!("surehook repo watch {}", shell_quote(&watch.path));
-    let (size, skipped) = (count(members.len(), "repository", "repositories"), &watch.status.skipped);
+    let size = count(members.len(), "repository", "repositories");
+    let skipped = &watch.status.skipped;
     let found = format!("{}: {size} watched, {} skipped", watch.path.display(), skipped.len());
     // The stored status is stale if no server is running.
     let unreadable = || watch.path.read_dir().err().map(|error| error.to_string());

@@ -42,7 +42,8 @@ impl EndpointPatch {
 
     /// The names of the settings that are given, and the host that will receive the webhooks.
     pub(super) fn audit_details(&self) -> Value {
-        let (given, omitted) = (json!(Self { replace_url: false, ..self.clone() }), json!(Self::default()));
+        let given = json!(Self { replace_url: false, ..self.clone() });
+        let omitted = json!(Self::default());
         let given = given.as_object().into_iter().flatten().filter(|(name, value)| omitted[name] != **value);
         let url = self.url.as_deref().and_then(|url| Url::parse(url).ok());
         json!({

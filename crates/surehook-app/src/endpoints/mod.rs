@@ -53,7 +53,8 @@ pub struct RetriedEndpoint {
 
 impl RetriedEndpoint {
     pub fn message(&self) -> String {
-        let (name, pending) = (&self.name, count(self.pending, "pending delivery", "pending deliveries"));
+        let name = &self.name;
+        let pending = count(self.pending, "pending delivery", "pending deliveries");
         match self.pending {
             0 => format!("Endpoint {name} has no pending deliveries. Dead letters are sent only by a replay."),
             _ => format!("Retrying {pending} of endpoint {name} now."),

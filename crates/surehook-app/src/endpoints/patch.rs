@@ -143,7 +143,8 @@ impl EndpointPatch {
         replace_patterns(&mut filter.paths, self.paths.as_deref(), Pattern::path)?;
         filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
         if self.clear_templates {
-            (template.body, template.content_type) = (None, None);
+            template.body = None;
+            template.content_type = None;
         }
         template.path = self.split_url()?.map_or(template.path, |(_, path)| path);
         template.body = self.body_template.clone().or(template.body);

@@ -103,7 +103,8 @@ pub async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>,
 /// The first `limit` endpoints whose scopes include a repository, and the number of all of them.
 pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
     let session = app.database.session().await?;
-    let (ids, mut found) = (surehook_store::routes::endpoints_of(&session, repository_id).await?, Vec::new());
+    let ids = surehook_store::routes::endpoints_of(&session, repository_id).await?;
+    let mut found = Vec::new();
     for id in ids.iter().take(limit) {
         found.push(endpoints::find(&session, &id.to_string()).await?);
     }

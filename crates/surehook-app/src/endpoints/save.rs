@@ -167,7 +167,8 @@ pub async fn rotate_secret(app: &App, name: &str) -> Result<SavedEndpoint, AppEr
 }
 
 async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint, AppError> {
-    let (id, name) = (stored.endpoint_id.to_string(), &stored.name);
+    let id = stored.endpoint_id.to_string();
+    let name = &stored.name;
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.

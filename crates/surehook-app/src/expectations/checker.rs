@@ -152,7 +152,8 @@ impl Checker {
                 let decided_by = coverage.status.map(|status| status.sha.as_str());
                 expected_builds::save(&self.database, build, next, decided_by).await?;
                 if next.state == ExpectationState::Missing {
-                    let (endpoint, commit) = (deadline.name.as_str(), build.push.commit_sha.as_str());
+                    let endpoint = deadline.name.as_str();
+                    let commit = build.push.commit_sha.as_str();
                     tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
                 }
             }

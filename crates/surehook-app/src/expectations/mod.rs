@@ -78,7 +78,8 @@ pub struct DismissedBuilds {
 
 /// Lists expected builds, most recently delivered first.
 pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Page<ExpectedBuildView>, AppError> {
-    let (only, deadlines) = (filters::endpoint_id(app, query.endpoint).await?, build_deadlines(&app.database).await?);
+    let only = filters::endpoint_id(app, query.endpoint).await?;
+    let deadlines = build_deadlines(&app.database).await?;
     let endpoint_ids = deadlines.iter().map(|deadline| deadline.endpoint_id);
     let endpoint_ids = endpoint_ids.filter(|id| only.is_none_or(|only| only == *id)).collect();
     let (since, until) = time::range(app, query.since, query.until).await?;

@@ -57,7 +57,8 @@ pub(crate) async fn builds_of(
     event_id: Uuid,
     published_at: &[(Uuid, Option<Timestamp>)],
 ) -> Result<HashMap<Uuid, BuildView>, AppError> {
-    let (database, mut views) = (&app.database, HashMap::new());
+    let database = &app.database;
+    let mut views = HashMap::new();
     let Some(push) = expected_builds::targets(database, &[event_id]).await?.pop() else { return Ok(views) };
     let deadlines = endpoints::build_deadlines(database).await?;
     let checked_at = build_checks::checked_at(database).await?;

@@ -67,7 +67,8 @@ pub(super) async fn run_now(app: &App, id: Uuid, prune: bool) -> Result<(), AppE
 
 /// Lists a claimed connection and ends the claim. A failure gets an alert once it has lasted for `alert_after`.
 pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -> Result<(), AppError> {
-    let (forge, database) = (&claim.forge, &app.database);
+    let forge = &claim.forge;
+    let database = &app.database;
     let renew = async {
         loop {
             sleep(CLAIM_DURATION / 5).await;

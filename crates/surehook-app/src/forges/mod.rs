@@ -40,10 +40,12 @@ const WARNINGS_MAX: usize = 10;
 
 /// Adds a connection and registers its repositories, but does not clone them. Adds nothing unless they can be listed.
 pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge>, AppError> {
-    let ((settings, token), name) = (request.resolve(app)?, request.name.as_str());
+    let (settings, token) = request.resolve(app)?;
+    let name = request.name.as_str();
     require_unique(app, name, &settings, None).await?;
     app.open_storage().await?;
-    let (id, hook_secret) = (Uuid::new_v4(), generate_secret()?);
+    let id = Uuid::new_v4();
+    let hook_secret = generate_secret()?;
     let insert = async {
         let now = super::time::now(app).await?;
         let listing =
@@ -150,7 +152,8 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
         transaction.commit().await.map(|()| released)
     };
     let released = app.audited("forge.remove", name, json!(request), remove).await?;
-    let (mut mirrors_deleted, mut warnings) = (0, Vec::new());
+    let mut mirrors_deleted = 0;
+    let mut warnings = Vec::new();
     for id in released.iter().filter(|_| request.delete_mirrors) {
         let Some(mirror) = repositories::find_by_id(&app.database, *id).await? else { continue };
         match lifecycle::delete(app, &mirror.name, DeleteRepository { expected_id: Some(*id), ..Default::default() })
@@ -170,7 +173,8 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
     let served = storages::list(&app.database).await?.into_iter().filter(StorageStatus::is_served);
     let served = Vec::from_iter(served.map(|storage| storage.storage_id));
     let session = app.database.session().await?;
-    let (all, mut unserved) = (members::of(&session, &[id]).await?, Vec::new());
+    let all = members::of(&session, &[id]).await?;
+    let mut unserved = Vec::new();
     let rounds = 1 + all.len() / PROGRESS_SCALE;
     for member in all.iter().filter(|member| member.is_pending).take(rounds * FETCHES_MAX) {
         let remote = remotes::find(&session, member.repository_id).await?;
@@ -213,7 +217,8 @@ pub(crate) async fn token(app: &App, connection_id: Uuid) -> Result<SecretString
 
 /// The names of the repositories that a connection with these settings would follow. Changes nothing.
 pub(crate) async fn preview(settings: &ForgeSettings, token: &SecretString) -> Result<Vec<String>, AppError> {
-    let (listed, coverage) = (Client::new(settings, token).repositories().await, Coverage::of(settings));
+    let listed = Client::new(settings, token).repositories().await;
+    let coverage = Coverage::of(settings);
     let names = listed.map_err(|error| listing_error(&error))?.into_iter().map(|found| found.full_name);
     Ok(names.filter(|name| coverage.includes(name)).collect())
 }

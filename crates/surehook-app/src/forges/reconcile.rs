@@ -102,7 +102,8 @@ impl<'a> Reconciler<'a> {
     pub(super) async fn run(mut self, listing: Listing, prune: bool) -> Result<Listed, ReconcileError> {
         let Listing { mut repositories, listed_at } = listing;
         let missing = self.confirm_absences(&mut repositories, prune).await?;
-        let (coverage, listed) = (Coverage::of(&self.forge.settings), repositories.len() as i32);
+        let coverage = Coverage::of(&self.forge.settings);
+        let listed = repositories.len() as i32;
         let mut unfollowed = BTreeMap::new();
         for found in repositories {
             let known = self.members.get(&found.id);
@@ -142,7 +143,8 @@ impl<'a> Reconciler<'a> {
                 }
             };
             if let Err(AppError { message, .. }) = outcome {
-                let (name, reason) = (found.full_name.clone(), message.trim_end_matches('.').to_owned());
+                let name = found.full_name.clone();
+                let reason = message.trim_end_matches('.').to_owned();
                 if !matches!(self.forge.unfollowed.get(&found.id), Some(Unfollowed::Failed { .. })) {
                     tracing::warn!(forge = self.forge.name, repository = name, reason, "cannot follow a repository");
                 }
@@ -313,7 +315,8 @@ impl<'a> Reconciler<'a> {
     }
 
     async fn rename(&self, id: Uuid, name: &str) -> Result<(), AppError> {
-        let (name, repository) = (parse_name(name)?, repositories::find_by_id(&self.app.database, id).await?);
+        let name = parse_name(name)?;
+        let repository = repositories::find_by_id(&self.app.database, id).await?;
         let repository = repository.ok_or_else(|| AppError::conflict("its mirror was deleted"))?;
         let details = json!({ "new_name": name.as_str(), "forge": self.forge.name });
         self.app.audited("repository.rename", &repository.name, details, self.storage.rename(&repository, &name)).await

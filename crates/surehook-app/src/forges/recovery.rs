@@ -121,7 +121,8 @@ impl Recovery<'_> {
     /// Returns whether it reached the position. Successful deliveries count too: a proxy may have answered, or the
     /// database may have been restored.
     async fn list(&self, hook_id: i64, mut position: Position, now: Timestamp) -> Result<bool, Failure> {
-        let (oldest, until) = (position.listed_until - OVERLAP, position.page_until.unwrap_or(now));
+        let oldest = position.listed_until - OVERLAP;
+        let until = position.page_until.unwrap_or(now);
         let repointed_at = position.repointed_at;
         let is_ours = |delivery: &&HookDelivery| {
             let has_arrived_elsewhere = (200..300).contains(&delivery.status_code)

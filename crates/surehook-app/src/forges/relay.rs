@@ -135,7 +135,8 @@ impl ConnectionHook {
 
 /// Finds the repository of a webhook, and triggers the poll or listing that it calls for.
 async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Result<Option<Target>, DatabaseError> {
-    let (id, subject) = (forge.connection_id, request.subject.as_ref());
+    let id = forge.connection_id;
+    let subject = request.subject.as_ref();
     let name = subject.and_then(|subject| subject.full_name.as_deref());
     let is_storable = |name: &&str| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
     let name = name.filter(is_storable);

@@ -106,7 +106,9 @@ impl AddForge {
             paused: self.paused,
         };
         let Self { org, token, interval_s, excludes, allow_private, ca_certificates, .. } = self.clone();
-        let (org, token, excludes) = (Some(org), Some(token), Some(excludes));
+        let org = Some(org);
+        let token = Some(token);
+        let excludes = Some(excludes);
         let given =
             UpdateForge { org, token, interval_s, excludes, allow_private, ca_certificates, ..UpdateForge::default() };
         Ok((given.resolve(defaults)?.0, self.token.trim().to_owned().into()))
@@ -116,7 +118,8 @@ impl AddForge {
 impl UpdateForge {
     /// Validates the request, and returns the new settings and the new token, if there is one.
     pub(crate) fn resolve(&self, current: ForgeSettings) -> Result<(ForgeSettings, Option<SecretString>), AppError> {
-        let (token, ca_certificates) = (self.token.clone(), self.ca_certificates.clone());
+        let token = self.token.clone();
+        let ca_certificates = self.ca_certificates.clone();
         if token.as_ref().is_some_and(|token| token.trim().is_empty()) {
             return Err(AppError::invalid("The token is empty.").hint("Create an access token in the forge."));
         }

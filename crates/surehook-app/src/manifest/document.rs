@@ -142,7 +142,9 @@ impl Parser<'_> {
         let mut entry = Entry { kind, name: name.into(), line: self.line_at(offset), values, references, lines };
         let known = kind.defaults();
         for (key, value) in table {
-            let (line, key, value) = (self.line_at(key.span().start), key.get_ref().to_string(), value.get_ref());
+            let line = self.line_at(key.span().start);
+            let key = key.get_ref().to_string();
+            let value = value.get_ref();
             let settings = match value.as_table() {
                 _ if !known.contains_key(&key) => vec![(line, Err(unknown_key(&key, value, &known)))],
                 Some(headers) if key == "headers" => Vec::from_iter(headers.iter().map(|(name, value)| {
@@ -221,7 +223,8 @@ impl Entry {
 }
 
 fn reference(table: &DeTable<'_>, line: usize) -> Option<Reference> {
-    let (mut sources, mut keep) = (Vec::new(), false);
+    let mut sources = Vec::new();
+    let mut keep = false;
     for (key, value) in table {
         match (&**key.get_ref(), value.get_ref()) {
             ("file", DeValue::String(path)) => sources.push(Source::File(path.to_string())),

@@ -203,7 +203,8 @@ pub(super) async fn save(
     missing: &BTreeSet<String>,
     change: &mut ResourceChange,
 ) -> Result<Vec<String>, AppError> {
-    let (name, optional_repositories) = (&step.entry.name, missing.clone());
+    let name = &step.entry.name;
+    let optional_repositories = missing.clone();
     let saved = match step.stored {
         None => {
             let mut request = create_request(name, step.wanted.clone())?;

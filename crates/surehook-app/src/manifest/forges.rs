@@ -34,7 +34,8 @@ fn describe(settings: &ForgeSettings, token: Option<&SecretString>) -> Values {
 }
 
 pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
-    let (session, mut all) = (app.database.session().await?, Vec::new());
+    let session = app.database.session().await?;
+    let mut all = Vec::new();
     for forge in rows::list(&session).await? {
         let token = rows::secret(&session, forge.connection_id, SecretKind::Credential).await?;
         all.push((forge.name, describe(&forge.settings, token.as_ref())));
@@ -80,7 +81,8 @@ pub(super) fn match_renamed(
 ) {
     let declared = Vec::from_iter(entries.iter().filter(|entry| entry.kind == Kind::Forge));
     for entry in &declared {
-        let (key, wanted) = ((Kind::Forge, entry.name.clone()), declared_owner(app, entry, resolved));
+        let key = (Kind::Forge, entry.name.clone());
+        let wanted = declared_owner(app, entry, resolved);
         if installation.contains_key(&key) {
             continue;
         }
@@ -150,7 +152,8 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
         return Ok(warnings.into_iter().filter(|warning| !warning.contains("--exclude replaces")).collect());
     }
     let added = forges::add(app, add_request(name, step.wanted.clone())?).await?;
-    (change.hook_url, change.hook_secret) = (Some(added.value.forge.hook_url), added.value.hook_secret);
+    change.hook_url = Some(added.value.forge.hook_url);
+    change.hook_secret = added.value.hook_secret;
     Ok(added.warnings)
 }
 

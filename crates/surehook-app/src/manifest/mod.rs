@@ -131,7 +131,8 @@ pub async fn apply(app: &App, request: ApplyManifest) -> Result<Applied, AppErro
     }
     let undeclared = undeclared(&installation, entries.iter().map(|entry| (entry.kind, entry.name.clone())).collect());
     let plan = Plan::new(app, entries, &references, &installation).await?;
-    let (mut warnings, kept) = (plan.omissions.clone(), plan.kept.clone());
+    let mut warnings = plan.omissions.clone();
+    let kept = plan.kept.clone();
     if dry_run {
         warnings.extend_from_slice(&plan.warnings);
         warnings.extend(endpoints::scope_warnings(app, &plan).await?);

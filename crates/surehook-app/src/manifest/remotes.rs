@@ -32,7 +32,8 @@ fn describe(settings: RemoteSettings, credential: Option<SecretString>) -> Value
 }
 
 pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
-    let (session, mut all) = (app.database.session().await?, Vec::new());
+    let session = app.database.session().await?;
+    let mut all = Vec::new();
     let of_forges = manifest::mirrors_of_forges(&session).await?;
     for Remote { repository, settings, .. } in rows::page(&session, false, "", i64::MAX).await? {
         if !of_forges.contains(&repository.repository_id) {
@@ -45,7 +46,8 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
 
 /// Unlike a command, a manifest means the same locally and through the API, so `allow_private` is always explicit.
 fn follow_request(name: &str, mut values: Values) -> Result<FollowRemote, AppError> {
-    let (url, interval_s) = (take_required(&mut values, "url")?, take(&mut values, "interval_s")?);
+    let url = take_required(&mut values, "url")?;
+    let interval_s = take(&mut values, "interval_s")?;
     values.entry("allow_private".into()).or_insert(false.into());
     Ok(FollowRemote { url, name: Some(name.into()), interval_s, send_existing: false, access: request(&values)? })
 }
@@ -66,7 +68,8 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
     let name = &step.entry.name;
     if step.stored.is_none() {
         let followed = remotes::follow(app, follow_request(name, step.wanted.clone())?).await?;
-        (change.hook_url, change.hook_secret) = (Some(followed.value.remote.hook_url), followed.value.hook_secret);
+        change.hook_url = Some(followed.value.remote.hook_url);
+        change.hook_secret = followed.value.hook_secret;
         return Ok(followed.warnings);
     }
     let mut changes = step.changes();
@@ -77,7 +80,8 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
         let mut values = defaults();
         values.extend(step.wanted.clone());
         let FollowRemote { url, access, .. } = follow_request(name, values)?;
-        (update.url, update.access) = (Some(url), access);
+        update.url = Some(url);
+        update.access = access;
     }
     Ok(remotes::update(app, name, update).await?.warnings)
 }

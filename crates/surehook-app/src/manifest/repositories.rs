@@ -62,7 +62,8 @@ pub(super) async fn export_warnings(app: &App, installation: &Installation) -> R
             let others = names.split_off(NAMES_LISTED_MAX).len();
             names.push(format!("and {others} more"));
         }
-        let (location, names) = (storages::location(app, storage_id).await?, names.join(", "));
+        let location = storages::location(app, storage_id).await?;
+        let names = names.join(", ");
         warnings.push(format!(
             "The export lacks the default_branch of {names}: it cannot be read from {location}. \
              Export on the server that has this storage, or with its --server URL."
@@ -128,7 +129,9 @@ pub(super) async fn require_unused(app: &App, name: &str) -> Result<(), AppError
 }
 
 pub(super) async fn save(app: &App, step: &Step) -> Result<Vec<String>, AppError> {
-    let (name, mut changes, mut warnings) = (&step.entry.name, step.changes(), Vec::new());
+    let name = &step.entry.name;
+    let mut changes = step.changes();
+    let mut warnings = Vec::new();
     if step.stored.is_none() {
         let object_format = take(&mut changes, "object_format")?;
         warnings = repositories::create(app, CreateRepository { name: name.clone(), object_format }).await?.warnings;

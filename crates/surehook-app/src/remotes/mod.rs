@@ -39,7 +39,8 @@ pub async fn follow(app: &App, request: FollowRemote) -> Result<WithWarnings<Sav
     let mut warnings = requests::warnings(&settings, credential.as_ref());
     warnings.extend(repositories::orphaned_endpoints(app, name.as_str()).await?);
     warnings.extend(repositories::earlier_grants(app, name.as_str(), None).await?);
-    let (storage, hook_secret) = (app.open_storage().await?, hook::generate_secret()?);
+    let storage = app.open_storage().await?;
+    let hook_secret = hook::generate_secret()?;
     let new = NewMirror { name, settings, credential, hook_secret, send_existing: request.send_existing };
     let create = async {
         storage.create_mirror(&new).await.map_err(|error| match error {
@@ -127,7 +128,8 @@ pub(super) async fn probe(
 /// Polls a remote in this process, even if it is paused, and returns once the events are recorded. The mirror moves
 /// here if another server has it.
 pub async fn fetch(app: &App, name: &str, request: FetchRemote) -> Result<FetchedRemote, AppError> {
-    let (remote, poller) = (find(app, name).await?, poller(app).await?);
+    let remote = find(app, name).await?;
+    let poller = poller(app).await?;
     let name = remote.repository.name.clone();
     let poll = async {
         let outcome = poller.poll(&remote, if request.prune { PollMode::Prune } else { PollMode::Fetch }).await?;
@@ -151,7 +153,8 @@ pub async fn unfollow(app: &App, name: &str) -> Result<WithWarnings<RepositoryDe
     super::forges::require_unmanaged(app, find(app, name).await?.repository.repository_id).await?;
     // From now on, scans would take missing or outdated files for pushes.
     obtain_mirror(app, name).await??;
-    let (repository, storage) = (find(app, name).await?.repository, app.open_storage().await?);
+    let repository = find(app, name).await?.repository;
+    let storage = app.open_storage().await?;
     let mut warnings = Vec::new();
     let remove = async {
         // A running fetch must not overwrite the first pushes.
@@ -169,7 +172,8 @@ pub async fn unfollow(app: &App, name: &str) -> Result<WithWarnings<RepositoryDe
 
 /// Fetches a remote unless this server has a usable mirror of it. The inner error: the fetch failed.
 pub(super) async fn obtain_mirror(app: &App, name: &str) -> Result<Result<(), AppError>, AppError> {
-    let (repository, storage) = (find(app, name).await?.repository, app.open_storage().await?);
+    let repository = find(app, name).await?.repository;
+    let storage = app.open_storage().await?;
     if storage.has_usable_mirror(&repository).await? {
         return Ok(Ok(()));
     }
@@ -178,7 +182,8 @@ pub(super) async fn obtain_mirror(app: &App, name: &str) -> Result<Result<(), Ap
     if error.kind == ErrorKind::Conflict {
         return Ok(Err(error));
     }
-    let (name, location) = (&repository.name, super::storages::location(app, repository.storage_id).await?);
+    let name = &repository.name;
+    let location = super::storages::location(app, repository.storage_id).await?;
     let (state, first_choice) = if repository.storage_id == storage.storage_id {
         ("is missing or damaged", "Try again when the upstream is available.")
     } else {

@@ -159,7 +159,8 @@ impl RemoteAccess {
                 Ok(())
             }
         };
-        let (is_https, is_ssh) = (transport == Transport::Https, transport == Transport::Ssh);
+        let is_https = transport == Transport::Https;
+        let is_ssh = transport == Transport::Ssh;
         let is_http = is_https || transport == Transport::Http;
         check("token", &self.token, is_http, is_one_line, &format!("one line of up to {TOKEN_BYTES_MAX} bytes"))?;
         check("user name", &self.username, is_http, |name| is_one_line(name) && !name.contains(':'), "no colon")?;

@@ -76,9 +76,11 @@ pub struct ConfirmedRepository {
 
 /// Renames a repository. It keeps its id, endpoints and token grants.
 pub async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
-    let (repository, new_name) = (find(app, name).await?, parse_name(new_name)?);
+    let repository = find(app, name).await?;
+    let new_name = parse_name(new_name)?;
     forges::require_unmanaged(app, repository.repository_id).await?;
-    let (storage, details) = (app.open_storage().await?, json!({ "new_name": new_name.as_str() }));
+    let storage = app.open_storage().await?;
+    let details = json!({ "new_name": new_name.as_str() });
     let gained = gained_by_rename(app, &repository.name, new_name.as_str()).await?;
     app.audited("repository.rename", &repository.name, details, storage.rename(&repository, &new_name)).await?;
     let mut warnings = lost_by_rename(app, &repository.name, new_name.as_str()).await?;
@@ -140,7 +142,8 @@ async fn move_to_trash(
     request: &DeleteRepository,
     warnings: &mut Vec<String>,
 ) -> Result<(), AppError> {
-    let (name, drained) = (&repository.name, drain(storage, repository, request.force, warnings).await?);
+    let name = &repository.name;
+    let drained = drain(storage, repository, request.force, warnings).await?;
     // The trash keeps uncaptured updates for an undelete. A purge would erase the only record of them.
     if let Some(reason) = drained.uncaptured.as_ref().filter(|_| request.purge && !request.force) {
         return Err(AppError::conflict(format!(
@@ -188,7 +191,9 @@ pub async fn undelete(
 /// connection's token is only marked as gone.
 pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Result<ConfirmedRepository, AppError> {
     let repository = find(app, name).await?;
-    let (id, name, state) = (repository.repository_id, &repository.name, repository.state);
+    let id = repository.repository_id;
+    let name = &repository.name;
+    let state = repository.state;
     let is_held = state == RepositoryState::Held;
     let has_held_refs =
         evidence::held(&app.database.session().await?).await?.iter().any(|refs| refs.repository_id == id);

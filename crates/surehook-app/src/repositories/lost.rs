@@ -43,7 +43,8 @@ pub(super) async fn delete_row(
     repository: &Repository,
     warnings: &mut Vec<String>,
 ) -> Result<bool, AppError> {
-    let (database, id) = (&app.database, repository.repository_id);
+    let database = &app.database;
+    let id = repository.repository_id;
     let is_mirror = remotes::is_mirror(&database.session().await?, id).await?;
     match locate(app, repository.storage_id).await? {
         Whereabouts::Here => return Ok(false),
@@ -108,7 +109,8 @@ pub async fn restore(
         Some(backup) => Some(copy_in(backup, &lost).await?),
         None => None,
     };
-    let (storage, details) = (app.open_storage().await?, json!({ "backup": backup.map(Path::to_string_lossy) }));
+    let storage = app.open_storage().await?;
+    let details = json!({ "backup": backup.map(Path::to_string_lossy) });
     app.audited("repository.restore", name, details, storage.restore(&lost, copy.as_deref())).await?;
     app.wake_workers().await;
     let missing = if backup.is_some() { "lacks what was pushed after the backup" } else { "is empty" };
@@ -117,7 +119,8 @@ pub async fn restore(
 }
 
 async fn copy_in(backup: &Path, lost: &Repository) -> Result<PathBuf, AppError> {
-    let (root, repository) = (backup::repositories_in(backup)?, lost.clone());
+    let root = backup::repositories_in(backup)?;
+    let repository = lost.clone();
     let found = surehook_core::blocking::run(move || find_copy(&root, &repository)).await.flatten();
     let found = found.map_err(|error| AppError::unavailable(format!("Cannot read {}: {error}.", backup.display())))?;
     found.ok_or_else(|| {

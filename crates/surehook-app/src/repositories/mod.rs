@@ -161,7 +161,8 @@ pub async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> 
 /// Applies to later events. Only a change of the default branch needs the storage.
 pub async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<RepositoryDetails, AppError> {
     let (overrides, protected) = request.parse()?;
-    let (details, repository) = (json!(request), find(app, name).await?);
+    let details = json!(request);
+    let repository = find(app, name).await?;
     if protected.as_ref().is_some_and(|list| !list.is_empty()) && show(app, name).await?.summary.origin != "hosted" {
         return Err(AppError::conflict(format!("Cannot protect branches of {name}: it is not a hosted repository."))
             .hint("Protect them on the server that receives its pushes."));

@@ -25,7 +25,8 @@ pub async fn run(config: AlertsConfig, loops: LoopHealth, metrics: Metrics, stop
     let Ok(secret) = generate_secret() else { return };
     let url = config.heartbeat_url.0;
     let to = Direct { url, secret, format: NATIVE.into(), allow_private: true, timeout: SEND_TIMEOUT };
-    let (sender, every) = (Sender::new(), Duration::from_secs(config.heartbeat_every_s));
+    let sender = Sender::new();
+    let every = Duration::from_secs(config.heartbeat_every_s);
     let repeat = async {
         crash::interval("heartbeat_url", every.min(FIRST_DELAY)).await;
         loop {

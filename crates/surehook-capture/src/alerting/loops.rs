@@ -59,7 +59,8 @@ impl LoopHealth {
 
     /// [`Self::record`] for one loop.
     pub fn recorder(&self, name: &'static str) -> impl Fn(bool) + Send + Sync + use<> {
-        let (health, recorded_at) = (self.clone(), Arc::new(Mutex::new(Instant::now())));
+        let health = self.clone();
+        let recorded_at = Arc::new(Mutex::new(Instant::now()));
         self.recorded_at.lock().insert(name, Arc::downgrade(&recorded_at));
         move |is_ok| {
             *recorded_at.lock() = Instant::now();

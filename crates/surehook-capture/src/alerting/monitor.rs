@@ -101,11 +101,13 @@ async fn enqueue(
 ) -> Result<(), DatabaseError> {
     let aggregates: Vec<String> = alerts.iter().map(Alert::aggregate_id).collect();
     let bodies: Vec<RenderedAlert> = alerts.iter().map(render).collect();
-    let (mut events, mut renderings) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut renderings = Vec::new();
     for (event, (aggregate_id, bodies)) in aggregates.iter().zip(&bodies).enumerate() {
         let payload = &bodies.native;
         events.push(NewEvent { event_type: ALERT_EVENT, aggregate_id, payload, ..NewEvent::default() });
-        let (webhook_name, body) = (ALERT_EVENT, &bodies.pagerduty);
+        let webhook_name = ALERT_EVENT;
+        let body = &bodies.pagerduty;
         renderings.push(Rendering { event, format: PAGERDUTY, webhook_name, headers: "{}", body });
     }
     // A single call locks all lanes in a consistent order.

@@ -87,7 +87,9 @@ impl<'a> Batch<'a> {
     ) -> Result<Self, DatabaseError> {
         point("accept_push.locked");
         let epoch = if numbering == Numbering::Continue { repository.committed.epoch } else { Uuid::new_v4() };
-        let (identity, mut events, mut bytes) = (&repository.identity, Vec::new(), 0);
+        let identity = &repository.identity;
+        let mut events = Vec::new();
+        let mut bytes = 0;
         for ((update, detail), sequence) in updates.iter().zip(repository.committed.sequence + 1..) {
             let event_id = update.event_id(repository.id);
             let numbers = Numbers { event_id, sequence, sequence_epoch: epoch, repository_name: &identity.name };
@@ -98,7 +100,8 @@ impl<'a> Batch<'a> {
                 break;
             }
         }
-        let (mut routed, aggregate_id) = (RoutedBatch::default(), repository.id.to_string());
+        let mut routed = RoutedBatch::default();
+        let aggregate_id = repository.id.to_string();
         routed.route(transaction, &EventRouter, &new_events(&events, &aggregate_id, &identity.name), bytes_max).await?;
         events.truncate(routed.sizes().len());
         let updates = updates.iter().take(events.len()).map(|(update, _)| *update).collect();
@@ -124,7 +127,8 @@ impl<'a> Batch<'a> {
         if let Some(state) = repository.state.filter(|state| !state.is_followed()) {
             return Ok(Accepted::Refused(state));
         }
-        let (updates, aggregate_id) = (&self.updates, repository.id.to_string());
+        let updates = &self.updates;
+        let aggregate_id = repository.id.to_string();
         let advances: Vec<Advance<'_>> = updates.iter().map(RefUpdate::advance).collect();
         if advance_refs(transaction, repository.id, &advances).await? == Advanced::Raced {
             return Ok(Accepted::Raced);

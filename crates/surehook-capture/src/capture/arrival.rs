@@ -69,7 +69,8 @@ impl<'a> Arrival<'a> {
         start: Timestamp,
         has_origin: bool,
     ) -> Result<Self, String> {
-        let (watched_ns, packed_ns) = (nanoseconds(start), modified_ns(&git_dir.join("packed-refs")));
+        let watched_ns = nanoseconds(start);
+        let packed_ns = modified_ns(&git_dir.join("packed-refs"));
         let born = fs::metadata(git_dir).and_then(|directory| directory.created()).ok();
         let born_ns = born.and_then(|born| i64::try_from(born.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok());
         let moved_ns = modified_ns(&records::directory(git_dir).join(ARRIVAL_FILE));

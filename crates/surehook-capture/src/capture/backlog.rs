@@ -52,7 +52,9 @@ impl Backlog {
         known.add(cursors.values().map(|cursor| cursor.value));
         let seqs: HashMap<Vec<u8>, i64> =
             steps.iter().filter_map(|(name, _)| Some((name.clone(), cursors.get(name)?.seq))).collect();
-        let (mut numbers, mut record_times_ns, mut updates) = (seqs.clone(), HashMap::new(), Vec::new());
+        let mut numbers = seqs.clone();
+        let mut record_times_ns = HashMap::new();
+        let mut updates = Vec::new();
         for (name, Step { transition, attempt, .. }) in steps {
             let seq = numbers.entry(name.clone()).or_default();
             *seq += 1;

@@ -200,7 +200,8 @@ impl Capturer {
             return Ok(None);
         }
         let repository = self.repository(repository_id).await?;
-        let (git_dir, kind) = (repository.git_dir(&self.storage_root), repository.hash_kind());
+        let git_dir = repository.git_dir(&self.storage_root);
+        let kind = repository.hash_kind();
         let rows = store::read_refs(&self.database.session().await?, repository_id).await?;
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
         blocking::run(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await.map_err(interrupted)
@@ -261,7 +262,8 @@ impl Capturer {
 
     /// Captures a repository unless its fingerprint matches that of a capture that found nothing.
     async fn capture_if_changed(&self, repository: &Repository) -> Result<Captured, CaptureError> {
-        let (id, row) = (repository.repository_id, (repository.last_sequence, repository.sequence_epoch));
+        let id = repository.repository_id;
+        let row = (repository.last_sequence, repository.sequence_epoch);
         let git_dir = repository.git_dir(&self.storage_root);
         // Taken first, so that a change during the capture invalidates it.
         let fingerprint = blocking::run(move || unchanged::fingerprint(&git_dir)).await.map_err(interrupted)?.ok();

@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn a_checkpoint_is_used_once_and_only_if_nothing_else_happened() {
         let files = || RefFiles { loose: HashMap::new(), packed: Version::Missing, config: Version::Missing };
-        let (id, at) = (Uuid::nil(), |sequence| HighWater { sequence, epoch: Uuid::nil() });
+        let id = Uuid::nil();
+        let at = |sequence| HighWater { sequence, epoch: Uuid::nil() };
         let mut checkpoints = Checkpoints::default();
         checkpoints.save(id, files(), at(1));
         assert!(checkpoints.take(id, at(1)).is_some());

@@ -36,7 +36,8 @@ impl Run<'_> {
         backlog: &Backlog,
         locked_first: bool,
     ) -> Result<Option<(usize, HighWater)>, CaptureError> {
-        let (id, prepared) = (repository.id, &backlog.batch);
+        let id = repository.id;
+        let prepared = &backlog.batch;
         // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
         let push_records = self.read_push_records(&transaction).await?;
         let provenance =
@@ -99,7 +100,8 @@ impl Run<'_> {
         mark: Option<HighWater>,
         locked_first: bool,
     ) -> Result<Option<Batch<'s>>, CaptureError> {
-        let (committed, limits) = (repository.committed, &self.capturer.limits);
+        let committed = repository.committed;
+        let limits = &self.capturer.limits;
         let reservation = self.read_reservation().await?;
         loop {
             let mut updates = planned.to_vec();

@@ -43,7 +43,8 @@ pub(super) fn derive_marked(cursor: &Cursor, disk: ObjectId, log: &Log) -> Deriv
     let mut transitions = match log.lines.iter().find_map(|line| line.update.as_ref()) {
         Some(first) => derive(&Cursor { value: first.old, ..*cursor }, disk, log).transitions,
         None if disk.is_null() && cursor.place == Some(OUTDATED) => {
-            let (evidence, place) = (Evidence::Unexplained, Position::START);
+            let evidence = Evidence::Unexplained;
+            let place = Position::START;
             vec![Transition { before: cursor.value, after: disk, evidence, place, seconds: None, identity: None }]
         }
         None => Vec::new(),

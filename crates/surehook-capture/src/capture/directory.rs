@@ -140,7 +140,8 @@ pub(super) fn write_durably(git_dir: &Path, name: &str, content: &[u8]) -> io::R
 /// Syncs these refs, their reflogs and their directories, so that a power failure cannot leave them behind the
 /// database. Skips the files and directories that have not changed since this process synced them.
 pub fn sync_refs<'a>(git_dir: &Path, names: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
-    let (mut paths, mut lacks_ref) = (BTreeSet::from([git_dir.join("packed-refs")]), false);
+    let mut paths = BTreeSet::from([git_dir.join("packed-refs")]);
+    let mut lacks_ref = false;
     for name in names {
         lacks_ref = lacks_ref || !ref_path(git_dir, name).is_file();
         for path in [ref_path(git_dir, name), log_path(git_dir, name)] {

@@ -35,7 +35,9 @@ pub(super) fn apply_records(
     [first, second]: [&Records; 2],
     progress: &Progress,
 ) -> Chains {
-    let (git_dir, kind, scope) = (request.git_dir, repository.object_hash(), RefScope::of(repository));
+    let git_dir = request.git_dir;
+    let kind = repository.object_hash();
+    let scope = RefScope::of(repository);
     let cursor = |name: &[u8]| request.cursors.get(name).copied().unwrap_or_else(|| Cursor::new(kind));
     let pending = |name: &[u8]| {
         let captured_ns = progress.record_times_ns.get(name).copied().unwrap_or(i64::MIN);
@@ -80,7 +82,8 @@ pub(super) fn take_unproven(
     records: &Records,
     progress: &Progress,
 ) -> Held {
-    let (mut names, mut packed) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut packed = Vec::new();
     for (name, steps) in chains.iter().filter(|(name, _)| !progress.released.contains(*name)) {
         match steps.first().filter(|first| first.transition.before.is_null()) {
             Some(Step { attempt: Some(attempt), .. }) if records.is_bulk(attempt, UNPROVEN_REFS_MAX) => {

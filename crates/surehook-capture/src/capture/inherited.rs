@@ -37,10 +37,13 @@ impl Inherited {
     /// Returns the cursors of the refs that are not held, and the others.
     pub(crate) fn cursors(&self, git_dir: &Path) -> Result<(Cursors, Held), String> {
         let repository = surehook_git::open_options().open(git_dir).map_err(|error| error.to_string())?;
-        let (kind, scope) = (repository.object_hash(), RefScope::of(&repository));
+        let kind = repository.object_hash();
+        let scope = RefScope::of(&repository);
         let mut unknown = snapshot::baseline(git_dir, kind)?;
         unknown.retain(|name, _| scope.includes(name));
-        let (records, mut cursors, mut held) = (Records::read(git_dir), Cursors::new(), Held::default());
+        let records = Records::read(git_dir);
+        let mut cursors = Cursors::new();
+        let mut held = Held::default();
         let arrival = match self {
             Self::Everything => {
                 cursors = std::mem::take(&mut unknown);
@@ -76,7 +79,8 @@ impl Inherited {
 /// The cursors of those refs of a copy that have something in common with the original's.
 fn shared_with(original: &Path, captured: &BTreeMap<Vec<u8>, ObjectId>, git_dir: &Path, refs: &Cursors) -> Cursors {
     let records = Records::read(original);
-    let (mut previous, mut shared) = (records.previous_values(), Cursors::new());
+    let mut previous = records.previous_values();
+    let mut shared = Cursors::new();
     for (name, current) in refs {
         let cursor = if captured.get(name) == Some(&current.0) {
             Some(*current)

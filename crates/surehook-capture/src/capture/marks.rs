@@ -79,7 +79,9 @@ impl Run<'_> {
         &self,
         write: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), CaptureError> {
-        let (git_dir, origin, id) = (self.git_dir.clone(), self.repository.origin, self.repository.repository_id);
+        let git_dir = self.git_dir.clone();
+        let origin = self.repository.origin;
+        let id = self.repository.repository_id;
         let written = surehook_core::blocking::run(move || match origin {
             // A command run by root must leave marks that the server can read.
             Origin::Hosted => Owner::read(&git_dir, || write(&git_dir))?,

@@ -60,7 +60,8 @@ pub(super) fn add_file_times(git_dir: &Path, chains: &mut Chains) {
         }
     }
     timed.sort_by_key(|(time_ns, _)| *time_ns);
-    let (mut started_ns, mut previous_ns) = (0, i64::MIN);
+    let mut started_ns = 0;
+    let mut previous_ns = i64::MIN;
     for (time_ns, step) in timed {
         if time_ns.saturating_sub(previous_ns) > SAME_PUSH_NS_MAX {
             started_ns = time_ns;
@@ -82,18 +83,21 @@ pub(super) fn to_nanoseconds(seconds: i64, nanoseconds: i64) -> i64 {
 
 /// Returns a function that gives the age of a ref's value. Blocking.
 pub(super) fn ages(repository: &gix::Repository) -> impl FnMut(ObjectId) -> Age {
-    let (mut objects, mut known) = (Objects::new(repository), HashMap::new());
+    let mut objects = Objects::new(repository);
+    let mut known = HashMap::new();
     move |value| {
         let tagged = objects.tag_seconds(value).unwrap_or(0);
         let Ok(Some(commit)) = objects.peel(value) else { return (tagged, (0, 0)) };
         let (seconds, depth) = *known.entry(commit).or_insert_with(|| {
             let Ok(mut link) = objects.link(commit) else { return (0, 0) };
-            let (seconds, mut depth) = (link.seconds, 0);
+            let seconds = link.seconds;
+            let mut depth = 0;
             while depth < DEPTH_MAX
                 && let Some(parent) = link.parents.first().and_then(|parent| objects.link(*parent).ok())
                 && parent.seconds >= seconds
             {
-                (link, depth) = (parent, depth + 1);
+                link = parent;
+                depth += 1;
             }
             (seconds, depth)
         });

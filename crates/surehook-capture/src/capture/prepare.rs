@@ -84,7 +84,8 @@ pub enum PrepareError {
 
 /// Reads the next ref updates. The repository's identity is verified before and after, to detect an unmounted volume.
 pub fn prepare(request: &PrepareRequest<'_>, limits: &Limits, cache: &FactsCache) -> Result<Prepared, PrepareError> {
-    let (mut differences, none) = (Differences::read(request, None)?, Records::default());
+    let mut differences = Differences::read(request, None)?;
+    let none = Records::default();
     differences.apply_records(request, [&none, &none], &Progress::default());
     Ok(differences.into_backlog(request, limits, cache)?.batch)
 }
@@ -102,7 +103,8 @@ impl Differences {
     pub(super) fn read(request: &PrepareRequest<'_>, names: Option<&[Vec<u8>]>) -> Result<Self, PrepareError> {
         let PrepareRequest { git_dir, cursors, deletions, .. } = *request;
         let repository = open(request)?;
-        let (kind, scope) = (repository.object_hash(), RefScope::of(&repository));
+        let kind = repository.object_hash();
+        let scope = RefScope::of(&repository);
         let found = match names {
             Some(names) => snapshot::scan_refs(git_dir, kind, scope, names, cursors, deletions),
             None => snapshot::scan_within(git_dir, kind, scope, cursors, deletions),

@@ -109,7 +109,8 @@ impl Run<'_> {
         }
         self.hold(&held).await?;
         let found = &backlog.batch.found;
-        let (unknown, aside) = (found.unknown.clone(), recorded.aside.clone());
+        let unknown = found.unknown.clone();
+        let aside = recorded.aside.clone();
         *findings = Findings { unsettled: found.unsettled, unknown, aside, names: BTreeSet::new() };
         let moved: Vec<_> = found
             .moved
@@ -135,7 +136,8 @@ impl Run<'_> {
         if held.cursors.is_empty() {
             return Ok(());
         }
-        let (id, zero) = (self.repository.repository_id, self.repository.hash_kind().null());
+        let id = self.repository.repository_id;
+        let zero = self.repository.hash_kind().null();
         let mut session = self.capturer.database.session().await?;
         let transaction = session.transaction().await?;
         evidence::hold(&transaction, id, &held.cursors).await?;
@@ -147,7 +149,9 @@ impl Run<'_> {
 
     /// Reads the commits of the next batch. The refs are not read again: the commit detects a cursor that has moved.
     pub(super) async fn next_batch(&self, mut backlog: Backlog) -> Result<Backlog, CaptureError> {
-        let (id, limits, cache) = (self.repository.repository_id, self.capturer.limits, Arc::clone(&self.cache));
+        let id = self.repository.repository_id;
+        let limits = self.capturer.limits;
+        let cache = Arc::clone(&self.cache);
         self.read_as_owner(move |git_dir| {
             backlog.fill(&directory::open(git_dir, id).map_err(CaptureError::Unavailable)?, &limits, &cache);
             Ok(backlog)
@@ -160,7 +164,8 @@ impl Run<'_> {
         &self,
         read: impl FnOnce(&Path) -> Result<T, CaptureError> + Send + 'static,
     ) -> Result<T, CaptureError> {
-        let (git_dir, origin) = (self.git_dir.clone(), self.repository.origin);
+        let git_dir = self.git_dir.clone();
+        let origin = self.repository.origin;
         surehook_core::blocking::run(move || match origin {
             Origin::Hosted => read(&git_dir),
             Origin::Imported => Owner::read(&git_dir, || read(&git_dir)).map_err(owner_error)?,
@@ -191,8 +196,8 @@ impl Run<'_> {
         };
         let aside = rows.iter().filter(|(_, row)| row.set_aside.is_some()).map(|(name, _)| name.clone()).collect();
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
-        let (is_partial, PushRecords { pushes, hook_records, .. }) =
-            (names.is_some(), self.push_records.lock().clone());
+        let is_partial = names.is_some();
+        let PushRecords { pushes, hook_records, .. } = self.push_records.lock().clone();
         let (progress, is_written_by_others) = match self.repository.origin {
             Origin::Hosted => {
                 (Progress::default(), !is_partial && pushes.is_empty() && !remotes::is_mirror(client, id).await?)
@@ -212,8 +217,11 @@ impl Run<'_> {
             Scope::Changed(names) => (Some(names.to_vec()), None),
             Scope::Only(name) => (None, Some(name.to_vec())),
         };
-        let (repository_id, object_format) = (self.repository.repository_id, self.repository.object_format.clone());
-        let (confirmed, limits, cache) = (self.confirmed, self.capturer.limits, Arc::clone(&self.cache));
+        let repository_id = self.repository.repository_id;
+        let object_format = self.repository.object_format.clone();
+        let confirmed = self.confirmed;
+        let limits = self.capturer.limits;
+        let cache = Arc::clone(&self.cache);
         let is_hosted = self.repository.origin == Origin::Hosted;
         self.read_as_owner(move |git_dir| {
             let request = PrepareRequest {

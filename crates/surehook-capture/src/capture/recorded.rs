@@ -84,7 +84,8 @@ impl Pending {
             let at = logged.iter().position(|attempt| attempt.after == transition.after);
             steps.push(Step::new(transition, at.map(|at| logged[at])));
             if let Some(at) = at {
-                (logged, recorded) = (&logged[at + 1..], steps.len());
+                logged = &logged[at + 1..];
+                recorded = steps.len();
             }
         }
         let is_deferred = self.is_changing && recorded < steps.len();
@@ -118,7 +119,8 @@ impl Pending {
 fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let value_after = |steps: &[Step]| steps.last().map_or(cursor.value, |step| step.transition.after);
-    let (mut was_packed, mut unused) = (false, attempts);
+    let mut was_packed = false;
+    let mut unused = attempts;
     for (at, attempt) in attempts.iter().enumerate().filter(|(_, attempt)| attempt.is_committed) {
         let value = value_after(&steps);
         // Git reports packing a ref as setting it to its own value, and then deleting it.
@@ -127,7 +129,8 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
         if attempt.after == value || is_pruning {
             continue;
         }
-        let (before, seconds) = (attempt.before.unwrap_or(value), Some(attempt.time_ns / NANOS_PER_SECOND));
+        let before = attempt.before.unwrap_or(value);
+        let seconds = Some(attempt.time_ns / NANOS_PER_SECOND);
         // A transaction that only verifies a ref is reported like its deletion.
         let was_verified =
             value.is_null() && steps.pop_if(|step| step.transition.before == before && !before.is_null()).is_some();

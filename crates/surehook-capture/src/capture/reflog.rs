@@ -310,7 +310,8 @@ mod tests {
         for text in ["", "x", A, &format!("{A} {B}"), &format!("{A}  {B} x"), &format!("{}g {B} x", &A[1..])] {
             assert_eq!(parse(text.as_bytes(), KIND), None, "{text:?}");
         }
-        let (a, b) = ("a".repeat(64), "b".repeat(64));
+        let a = "a".repeat(64);
+        let b = "b".repeat(64);
         assert!(parse(format!("{a} {b} n <e> 1 +0000\t").as_bytes(), gix::hash::Kind::Sha256).is_some());
         assert_eq!(parse(format!("{a} {b} n <e> 1 +0000\t").as_bytes(), KIND), None);
     }
@@ -327,7 +328,9 @@ mod tests {
 
     #[test]
     fn position_is_found_in_unchanged_and_trimmed_logs() {
-        let (one, two, three) = (line(A, B, 1), line(B, A, 2), line(A, B, 3));
+        let one = line(A, B, 1);
+        let two = line(B, A, 2);
+        let three = line(A, B, 3);
         let bytes = [one.clone(), two.clone(), three.clone()].concat();
         let all = Log::read(bytes.as_slice(), None, KIND).unwrap();
         assert_eq!((all.begins, all.lines.len()), (Begins::AtFirstLine, 3));

@@ -321,7 +321,8 @@ mod tests {
         let dir = directory.path();
         put(dir, b"packed-refs", &format!("{} refs/heads/good\n{} refs/heads/null\n", id('a'), id('0')));
         fs::create_dir(dir.join("refs")).unwrap();
-        let (refs, name) = (Refs::read(dir, KIND), b"refs/heads/null".as_slice());
+        let refs = Refs::read(dir, KIND);
+        let name = b"refs/heads/null".as_slice();
         assert!(matches!(refs.state(name), RefState::Unknown(_)));
         assert_eq!(read_some(dir, KIND, [name])[name], refs.state(name));
         assert_eq!(refs.state(b"refs/heads/good"), value('a'));

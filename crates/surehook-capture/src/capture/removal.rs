@@ -79,7 +79,8 @@ fn unrecorded_changes(backlog: &Backlog, records: [&Records; 2]) -> Vec<Vec<u8>>
 }
 
 fn count_entries(root: &Path) -> usize {
-    let (mut count, mut directories) = (0, vec![root.to_owned()]);
+    let mut count = 0;
+    let mut directories = vec![root.to_owned()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             count += 1;

@@ -145,7 +145,8 @@ impl Run<'_> {
 
     /// Runs rounds until no update is left.
     async fn scope(&self, mut scope: Scope<'_>, result: &mut Captured) -> Result<Findings, (CaptureError, Findings)> {
-        let (mut races, mut unsettled_rounds) = (0, 0);
+        let mut races = 0;
+        let mut unsettled_rounds = 0;
         let mut findings = Findings::default();
         let mut backlog = None;
         for _ in 0..ROUNDS_MAX {
@@ -257,7 +258,8 @@ impl Run<'_> {
         if self.repository.state == state && self.repository.state_reason.as_deref() == reason {
             return Ok(());
         }
-        let (database, repository) = (&self.capturer.database, &self.repository);
+        let database = &self.capturer.database;
+        let repository = &self.repository;
         let change = repositories::set_observed_state(database, repository, state, reason).await?;
         match (change, state) {
             (StateChange::Unchanged, _) => {}

@@ -372,7 +372,8 @@ mod tests {
 
     #[test]
     fn refs_outside_the_scope_do_not_hide_a_mass_disappearance() {
-        let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
+        let git_dir = tempfile::tempdir().unwrap();
+        let kind = gix::hash::Kind::Sha1;
         std::fs::create_dir_all(git_dir.path().join("refs/heads")).unwrap();
         let cursor = Cursor { value: gix::ObjectId::from_bytes_or_panic(&[1; 20]), ..Cursor::new(kind) };
         let names = (0..20).flat_map(|number| [format!("refs/heads/{number}"), format!("refs/pull/{number}/head")]);
@@ -395,7 +396,8 @@ mod tests {
 
     #[test]
     fn a_disappearance_includes_refs_that_were_read_just_before_it() {
-        let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
+        let git_dir = tempfile::tempdir().unwrap();
+        let kind = gix::hash::Kind::Sha1;
         let cursors = captured_branches(git_dir.path(), 24);
         std::fs::remove_dir_all(git_dir.path().join("refs/heads")).unwrap();
         let classify = |already_read, pushed_deletions| {
@@ -413,9 +415,11 @@ mod tests {
 
     #[test]
     fn moving_all_refs_out_or_back_during_a_read_deletes_none() {
-        let (git_dir, kind) = (tempfile::tempdir().unwrap(), gix::hash::Kind::Sha1);
+        let git_dir = tempfile::tempdir().unwrap();
+        let kind = gix::hash::Kind::Sha1;
         let cursors = captured_branches(git_dir.path(), 200);
-        let (heads, moved) = (git_dir.path().join("refs/heads"), git_dir.path().join("moved"));
+        let heads = git_dir.path().join("refs/heads");
+        let moved = git_dir.path().join("moved");
         let read = || scan(git_dir.path(), kind, &cursors, &BTreeSet::new());
         let mut escaped = Vec::new();
         for percent in 0..100 {
@@ -442,7 +446,8 @@ mod tests {
     #[test]
     fn a_recreated_reflog_of_the_same_length_is_detected() {
         let git_dir = tempfile::tempdir().unwrap();
-        let (git_dir, name) = (git_dir.path(), b"refs/heads/main");
+        let git_dir = git_dir.path();
+        let name = b"refs/heads/main";
         let path = log_path(git_dir, name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         let create = |id: u8| std::fs::write(&path, format!("{:040} {id:040} A <a@x> 1 +0000\n", 0)).unwrap();

@@ -175,7 +175,9 @@ mod tests {
 
     #[test]
     fn only_settled_repositories_are_skipped_and_not_forever() {
-        let (unchanged, id, row) = (Unchanged::default(), Uuid::from_u128(1), (7, Uuid::from_u128(2)));
+        let unchanged = Unchanged::default();
+        let id = Uuid::from_u128(1);
+        let row = (7, Uuid::from_u128(2));
         let fingerprint = Fingerprint { digest: [1; 32], settled: true };
         assert!(!unchanged.spares(id, &fingerprint, row));
         unchanged.remember(id, Fingerprint { settled: false, ..fingerprint }, row);

@@ -82,10 +82,12 @@ impl Comparison<'_, '_> {
             self.changes.truncated = true;
             return Ok(());
         }
-        let (old, new) = (self.entries(old)?, self.entries(new)?);
+        let old = self.entries(old)?;
+        let new = self.entries(new)?;
         let bytes: usize = old.iter().chain(&new).map(|entry| size_of::<TreeEntry>() + entry.name.len()).sum();
         self.open_bytes += bytes;
-        let (mut left, mut right) = (old.iter().peekable(), new.iter().peekable());
+        let mut left = old.iter().peekable();
+        let mut right = new.iter().peekable();
         while !self.changes.truncated {
             let order = match (left.peek(), right.peek()) {
                 (None, None) => break,

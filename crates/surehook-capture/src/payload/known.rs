@@ -56,9 +56,11 @@ impl KnownCommits {
 
     /// Extends the known commits past the oldest new ancestor of `tip`. Returns false if that exceeds `visits_max`.
     fn explore(&mut self, objects: &mut Objects<'_>, tip: ObjectId, visits_max: usize) -> bool {
-        let (known, mut candidates) = (&mut self.ancestors, Ancestors::default());
+        let known = &mut self.ancestors;
+        let mut candidates = Ancestors::default();
         candidates.add(objects, tip);
-        let (mut oldest_new, mut slack) = (i64::MAX, SLACK_COMMITS);
+        let mut oldest_new = i64::MAX;
+        let mut slack = SLACK_COMMITS;
         for _ in 0..visits_max {
             let Some(&(known_seconds, _)) = known.frontier.peek().filter(|_| !known.reached.contains(&tip)) else {
                 return true;

@@ -215,7 +215,9 @@ fn body(commit: &Commit, level: &Level) -> event::Commit {
         cut_now |= count < paths.len();
         paths[..count].to_vec()
     };
-    let (added, removed, modified) = (take(&commit.added), take(&commit.removed), take(&commit.modified));
+    let added = take(&commit.added);
+    let removed = take(&commit.removed);
+    let modified = take(&commit.modified);
     event::Commit {
         id: commit.id.to_string(),
         tree_id: commit.tree.to_string(),
@@ -306,7 +308,8 @@ mod tests {
 
     #[test]
     fn event_ids_are_deterministic_and_depend_on_every_input() {
-        let (a, b) = (ObjectId::from_bytes_or_panic(&[1; 20]), ObjectId::from_bytes_or_panic(&[2; 20]));
+        let a = ObjectId::from_bytes_or_panic(&[1; 20]);
+        let b = ObjectId::from_bytes_or_panic(&[2; 20]);
         let id = |name: &[u8], seq, before, after| event_id(Uuid::nil(), name, seq, before, after);
         let first = id(b"refs/heads/x", 1, a, b);
         assert_eq!(first, id(b"refs/heads/x", 1, a, b));

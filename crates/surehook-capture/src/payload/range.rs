@@ -117,7 +117,8 @@ impl<'walk, 'repo> Walk<'walk, 'repo> {
             }
             let Some(node) = self.nodes.get_mut(&id) else { continue };
             node.queued = false;
-            let (hidden, link) = (node.hidden, Rc::clone(&node.link));
+            let hidden = node.hidden;
+            let link = Rc::clone(&node.link);
             if !hidden {
                 oldest_new = oldest_new.min(seconds);
                 self.open -= 1;

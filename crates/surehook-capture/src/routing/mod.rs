@@ -55,11 +55,14 @@ impl Router for EventRouter {
     ) -> Decisions<'a> {
         Box::pin(async move {
             let rules: Vec<Rule> = subscriptions.iter().map(Rule::new).collect();
-            let (mut identities, started) = (Identities::new(), Instant::now());
-            let (mut routed, mut bytes) = (Vec::<Vec<Decision>>::new(), 0);
+            let mut identities = Identities::new();
+            let started = Instant::now();
+            let mut routed = Vec::<Vec<Decision>>::new();
+            let mut bytes = 0;
             for event in events {
                 let mut source = Source::load(transaction, *event, &mut identities).await?;
-                let (mut decisions, mut size) = (Vec::new(), DecisionsSize::beside(&source.payload));
+                let mut decisions = Vec::new();
+                let mut size = DecisionsSize::beside(&source.payload);
                 for (rule, subscription) in rules.iter().zip(subscriptions) {
                     if size.bytes >= EVENT_BYTES_MAX && subscription.routing.is_some() {
                         break;

@@ -38,7 +38,8 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
         Some(Format::Forge(Forge::GitHub)) => github::ping(endpoint, &push),
         Some(Format::Forge(forge)) => {
             // Some receivers start a build for every listed commit.
-            (push.event.commits, push.event.total_commits) = (Vec::new(), 0);
+            push.event.commits = Vec::new();
+            push.event.total_commits = 0;
             forge.render(ForgeEvent::Push, &push)
         }
         Some(Format::Slack) => slack::message(&format!("This is a test of the surehook endpoint {}.", endpoint.name)),
@@ -56,7 +57,8 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
 
 /// An alert in the endpoint's format. Needs no database.
 pub(crate) fn alert(subscription: &Subscription, bodies: alert::RenderedAlert) -> Webhook {
-    let (rule, fields) = (Rule::new(subscription), serde_json::from_slice(&bodies.native).unwrap_or_default());
+    let rule = Rule::new(subscription);
+    let fields = serde_json::from_slice(&bodies.native).unwrap_or_default();
     match Format::parse(&subscription.format) {
         Some(Format::Native) => Webhook::new(ALERT_EVENT, bodies.native),
         Some(Format::PagerDuty) => Webhook::new(ALERT_EVENT, bodies.pagerduty),

@@ -42,7 +42,8 @@ pub async fn event_type_warning(client: &impl Sql, endpoint: &StoredEndpoint) ->
         if let Some((_, events)) = relayed_events(endpoint)
             && !relay::has_connection(client, forge.as_str()).await?
         {
-            let (events, kind) = (events.join(", "), forge.as_str());
+            let events = events.join(", ");
+            let kind = forge.as_str();
             return Ok(Some(format!(
                 "Endpoint {name} receives no {events} events until there is a {kind} connection: surehook forge add NAME --kind {kind}"
             )));
@@ -75,7 +76,9 @@ pub(super) async fn relay_warnings(
     has_filter: bool,
 ) -> Result<Vec<String>, DatabaseError> {
     let Some((forge, names)) = relayed_events(endpoint) else { return Ok(Vec::new()) };
-    let (name, kind, events) = (&endpoint.name, forge.as_str(), names.join(", "));
+    let name = &endpoint.name;
+    let kind = forge.as_str();
+    let events = names.join(", ");
     let mut warnings = Vec::new();
     // Outsiders cannot publish a release or change a setting. A pull request also causes the events of its checks.
     let is_open = |name: &&str| {

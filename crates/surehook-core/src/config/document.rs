@@ -88,7 +88,8 @@ impl Document {
 
     fn describe(&self, error: &toml::de::Error) -> String {
         let offset = error.span().map_or(0, |span| span.start);
-        let (line, message) = (self.line_at(offset), error.message());
+        let line = self.line_at(offset);
+        let message = error.message();
         let key = self.keys.iter().rfind(|key| key.offset <= offset);
         let reason = if DeTable::parse(&self.text).is_err() {
             // A line that is not TOML may be a pasted secret, so only a known key is named.
@@ -118,7 +119,8 @@ fn keys(text: &str) -> Vec<Key> {
     let (table, _) = DeTable::parse_recoverable(text);
     let mut keys = Vec::new();
     for (outer, value) in table.get_ref() {
-        let (name, section) = (current_name(outer.get_ref()), value.get_ref().as_table());
+        let name = current_name(outer.get_ref());
+        let section = value.get_ref().as_table();
         keys.push(Key { name: name.into(), offset: outer.span().start, is_section: section.is_some() });
         keys.extend(section.into_iter().flatten().map(|(inner, _)| Key {
             name: format!("{name}.{}", current_name(inner.get_ref())),

@@ -86,7 +86,8 @@ impl WatchdogConfig {
             return Err(format!("{key}: a PagerDuty routing key has {ROUTING_KEY_CHARS} characters"));
         }
         let secret = Secret::parse(&text).map_err(|error| format!("{key}: invalid secret: {error}"))?;
-        let (format, allow_private) = (self.format.clone(), self.allow_private);
+        let format = self.format.clone();
+        let allow_private = self.allow_private;
         Ok(Some(Direct { url: url.to_owned(), secret, format, allow_private, timeout: SEND_TIMEOUT }))
     }
 }

@@ -36,7 +36,8 @@ impl BodyLimit {
             return Err(BodyError::TooLarge(self.bytes_max));
         }
         let reading = async {
-            let (mut chunks, mut bytes_left) = (body.into_data_stream(), self.bytes_max);
+            let mut chunks = body.into_data_stream();
+            let mut bytes_left = self.bytes_max;
             while let Some(chunk) = chunks.next().await {
                 let chunk = chunk.map_err(|_| BodyError::Incomplete)?;
                 bytes_left = bytes_left.checked_sub(chunk.len()).ok_or(BodyError::TooLarge(self.bytes_max))?;

@@ -77,11 +77,13 @@ impl Connection {
     }
 
     async fn serve_requests(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin) -> io::Result<()> {
-        let (peer, activity) = (self.peer, Arc::clone(&self.activity));
+        let peer = self.peer;
+        let activity = Arc::clone(&self.activity);
         let router = TowerToHyperService::new(self.router.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
-            let (in_flight, response) = (activity.begin_request(), router.call(request));
+            let in_flight = activity.begin_request();
+            let response = router.call(request);
             async move { Ok::<_, Infallible>(hold_until_sent(response.await?, in_flight)) }
         });
         let connection = http1::Builder::new()

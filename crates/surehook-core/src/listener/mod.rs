@@ -93,7 +93,8 @@ async fn accept(
             () = sleep(RETRY_DELAY), if is_full => {}
             accepted = listener.accept(), if !is_full => match accepted {
                 Ok((stream, address)) => {
-                    let (activity, peer) = (Activity::new(), Peer(address.ip().to_canonical()));
+                    let activity = Activity::new();
+                    let peer = Peer(address.ip().to_canonical());
                     activities.push(Arc::downgrade(&activity));
                     let connection = Connection { peer, activity, router: router.clone(), closing: closing.clone() };
                     connections.spawn(connection.serve(stream, options.tls.as_deref().map(Tls::acceptor)));

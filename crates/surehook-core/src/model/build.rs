@@ -45,7 +45,9 @@ impl BuildTarget {
     pub fn of(event_id: Uuid, pushed_at: Timestamp, push: PushEvent) -> Option<Self> {
         let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());
         let commit_sha = push.head_commit.map(|commit| commit.id).or(unread).filter(|_| !push.deleted)?;
-        let (repository_id, ref_name, after_sha) = (push.repository.id, push.name, push.after);
+        let repository_id = push.repository.id;
+        let ref_name = push.name;
+        let after_sha = push.after;
         Some(Self { event_id, repository_id, ref_name, after_sha, commit_sha, sequence: push.sequence, pushed_at })
     }
 }
@@ -74,7 +76,8 @@ impl History {
 
     /// The commits that are known to contain the pushed one.
     pub fn containing(mut self, push: &BuildTarget) -> HashSet<String> {
-        let (mut found, mut next) = (HashSet::new(), vec![push.commit_sha.clone(), push.after_sha.clone()]);
+        let mut found = HashSet::new();
+        let mut next = vec![push.commit_sha.clone(), push.after_sha.clone()];
         while let Some(sha) = next.pop() {
             next.extend(self.0.remove(&sha).unwrap_or_default());
             found.insert(sha);

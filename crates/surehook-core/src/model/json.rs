@@ -18,7 +18,8 @@ impl Document {
     /// `None` if the bytes are not JSON that other parsers can be expected to read.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let raw: &RawValue = serde_json::from_slice(bytes).ok()?;
-        let (mut compact, mut depth) = (String::with_capacity(bytes.len()), 0);
+        let mut compact = String::with_capacity(bytes.len());
+        let mut depth = 0;
         for token in tokens(raw.get()).filter(|token| !token.trim_ascii().is_empty()) {
             depth = depth_after(depth, token);
             let has_lone_surrogate = token.contains("\\u") && serde_json::from_str::<String>(token).is_err();
@@ -51,26 +52,33 @@ impl fmt::Display for Document {
 
 /// Lays out compact JSON as `serde_json::to_string_pretty` does.
 pub fn indent(json: &str) -> String {
-    let (mut text, mut depth, mut previous) = (String::new(), 0, "");
+    let mut text = String::new();
+    let mut depth = 0;
+    let mut previous = "";
     for token in tokens(json) {
-        let (is_first, is_end) = (matches!(previous, "[" | "{"), matches!(token, "]" | "}"));
+        let is_first = matches!(previous, "[" | "{");
+        let is_end = matches!(token, "]" | "}");
         if is_first != is_end || previous == "," {
             text.push('\n');
             text.push_str(&"  ".repeat(if is_end { depth_after(depth, token) } else { depth }));
         }
         text.push_str(if token == ":" { ": " } else { token });
-        (depth, previous) = (depth_after(depth, token), token);
+        depth = depth_after(depth, token);
+        previous = token;
     }
     text
 }
 
 /// Replaces the value of each field of compact JSON that has one of these names, at any depth.
 pub fn replace_fields(json: &str, names: &[&str], mut replace: impl FnMut(&str) -> String) -> String {
-    let (mut text, mut previous, mut rest) = (String::with_capacity(json.len()), "", tokens(json));
+    let mut text = String::with_capacity(json.len());
+    let mut previous = "";
+    let mut rest = tokens(json);
     while let Some(token) = rest.next() {
         text.push_str(token);
         if token == ":" && names.contains(&previous.trim_matches('"')) {
-            let (mut value, mut depth) = (String::new(), 0);
+            let mut value = String::new();
+            let mut depth = 0;
             for token in rest.by_ref() {
                 value.push_str(token);
                 depth = depth_after(depth, token);

@@ -74,7 +74,8 @@ impl Relay {
     /// Reads a request and checks its user. Its destination is ignored.
     async fn authenticate(&self, client: &mut TcpStream) -> io::Result<bool> {
         let mut request = BufReader::new(client.take(REQUEST_BYTES_MAX));
-        let (mut header, mut user) = ([0; 8], Vec::new());
+        let mut header = [0; 8];
+        let mut user = Vec::new();
         request.read_exact(&mut header).await?;
         request.read_until(0, &mut user).await?;
         // The address 0.0.0.x means that a host name follows.

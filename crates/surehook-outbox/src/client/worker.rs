@@ -194,7 +194,9 @@ impl WorkerHandle {
         database: &Database,
         run: impl Fn(Database, LoopProgress, CancellationToken) -> Run + Send + Sync + 'static,
     ) {
-        let (loops, database, stop) = (self.loops.clone(), database.clone(), self.stop.clone());
+        let loops = self.loops.clone();
+        let database = database.clone();
+        let stop = self.stop.clone();
         self.tasks.spawn(async move {
             let begin = |progress| run(database.clone(), progress, stop.clone());
             let overdue = async {

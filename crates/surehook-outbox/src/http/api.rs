@@ -48,7 +48,8 @@ impl ApiClient {
     pub async fn send(&self, request: Request<()>) -> Result<Response<Bytes>, ApiError> {
         let started = Instant::now();
         let (origin, request) = self.prepare(request).ok_or_else(|| ApiError::Failed("invalid URL".into()))?;
-        let (deadline, mut was_resent) = (started + self.timeout, false);
+        let deadline = started + self.timeout;
+        let mut was_resent = false;
         self.pool.close_idle();
         let exchanged = self.pool.exchange(&origin, || Ok(request.clone()), deadline, &mut was_resent).await;
         let (response, mut connection) = exchanged.map_err(|error| self.explain(error, &origin, started))?;
@@ -62,7 +63,8 @@ impl ApiClient {
 
     fn prepare(&self, request: Request<()>) -> Option<(Origin, Request<Full<Bytes>>)> {
         let (mut head, ()) = request.into_parts();
-        let (scheme, authority) = (head.uri.scheme()?.clone(), head.uri.authority()?.clone());
+        let scheme = head.uri.scheme()?.clone();
+        let authority = head.uri.authority()?.clone();
         head.headers.insert(header::HOST, authority.as_str().parse().ok()?);
         head.headers
             .insert(header::USER_AGENT, HeaderValue::from_static(concat!("surehook/", env!("CARGO_PKG_VERSION"))));

@@ -213,7 +213,8 @@ mod tests {
     #[test]
     fn one_address_outside_the_ranges_rejects_the_host() {
         let ranges = AddressRanges::parse(&["10.1.0.0/16"]).unwrap();
-        let (inside, outside) = (SocketAddr::from(([10, 1, 0, 1], 80)), SocketAddr::from(([10, 2, 0, 1], 80)));
+        let inside = SocketAddr::from(([10, 1, 0, 1], 80));
+        let outside = SocketAddr::from(([10, 2, 0, 1], 80));
         assert!(permitted("ci", Ok(vec![inside]), Some(&ranges)).is_ok());
         assert!(permitted("ci", Ok(vec![inside, outside]), Some(&ranges)).is_err());
     }

@@ -84,7 +84,8 @@ impl Sent {
     }
 
     fn from_response(status: StatusCode, retry_after: Option<Duration>, body: Vec<u8>, started: Instant) -> Self {
-        let (code, reason) = (status.as_u16(), status.canonical_reason().unwrap_or_default());
+        let code = status.as_u16();
+        let reason = status.canonical_reason().unwrap_or_default();
         Self {
             answer: AttemptResponse::Status(code, retry_after),
             status_code: Some(code),
@@ -141,7 +142,8 @@ impl Sender {
         body: Bytes,
         now_s: i64,
     ) -> (Sent, Details) {
-        let (started, mut details) = (Instant::now(), Details::default());
+        let started = Instant::now();
+        let mut details = Details::default();
         let route = match target.route() {
             Ok(route) => route,
             Err(reason) => {
@@ -268,7 +270,8 @@ mod tests {
 
     #[test]
     fn the_cause_follows_the_type_of_the_error_and_not_its_text() {
-        let (host, address) = ("certificate.test".to_owned(), std::net::Ipv4Addr::LOCALHOST.into());
+        let host = "certificate.test".to_owned();
+        let address = std::net::Ipv4Addr::LOCALHOST.into();
         let expired = rustls::Error::InvalidCertificate(rustls::CertificateError::Expired);
         for (error, expected) in [
             (Error::other(Error::other(expired)), FailureCause::Certificate),

@@ -42,7 +42,8 @@ mod tests {
             rate in 1..1000_i32,
             steps in prop::collection::vec((0..2_000_000_i64, 0..5_i64), 1..200),
         ) {
-            let (mut due, mut now) = (at_us(0), 0_i64);
+            let mut due = at_us(0);
+            let mut now = 0_i64;
             let mut done: Vec<(i64, i64)> = Vec::new();
             for (idle_us, items) in steps {
                 // A step runs when it is due, or later.

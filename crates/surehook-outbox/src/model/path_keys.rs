@@ -81,7 +81,8 @@ mod tests {
             keys
         };
         let first = extended(&PathKeys::default(), 2);
-        let (after_clock_step, after_reset) = (extended(&first, 1), extended(&PathKeys::default(), 3));
+        let after_clock_step = extended(&first, 1);
+        let after_reset = extended(&PathKeys::default(), 3);
         let [old, new] = [&first, &after_clock_step].map(|keys| keys.encrypt("/?token=t").unwrap());
         assert_eq!(after_clock_step.decrypt(&old).unwrap(), "/?token=t");
         assert!(first.decrypt(&new).is_err() && first.are_older_than(&new));

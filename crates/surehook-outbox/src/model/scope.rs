@@ -114,7 +114,8 @@ fn single(scopes: &[Selector]) -> Option<Scope> {
 
 /// Splits a glob into the text that every match starts with, and the remaining glob.
 fn split_literal(glob: &str, chars_max: usize) -> (String, &str) {
-    let (mut literal, mut rest) = (String::new(), glob.chars());
+    let mut literal = String::new();
+    let mut rest = glob.chars();
     for _ in 0..chars_max {
         let mut after = rest.clone();
         let next = match after.next() {
@@ -130,7 +131,9 @@ fn split_literal(glob: &str, chars_max: usize) -> (String, &str) {
 
 /// Translates a glob into a PostgreSQL regular expression.
 fn regex(glob: &str, mut starts_segment: bool) -> Result<String, String> {
-    let (mut regex, mut chars, mut is_in_braces) = (String::from("^"), glob.chars(), false);
+    let mut regex = String::from("^");
+    let mut chars = glob.chars();
+    let mut is_in_braces = false;
     while let Some(c) = chars.next() {
         match c {
             '*' if starts_segment && chars.as_str().starts_with("*/") => {
@@ -166,7 +169,8 @@ fn character_class(class: &str) -> Result<String, String> {
         return Err("brackets must contain ASCII characters, such as [a-z]".into());
     }
     let members = Vec::from_iter(members.chars());
-    let (mut regex, mut rest) = (start.to_owned(), members.as_slice());
+    let mut regex = start.to_owned();
+    let mut rest = members.as_slice();
     loop {
         rest = match rest {
             [first, '-', last, ..] if first > last => return Err(format!("the range {first}-{last} is empty")),

@@ -233,14 +233,17 @@ impl SettingsChange {
     pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), InvalidSetting> {
         settings.timeout_fixed |= self.timeout_ms.is_some();
         if self.expect_status.clone().map(context_glob) == Some(Ok(None)) {
-            (settings.expect_within_s, settings.expect_result_within_s) = (None, None);
+            settings.expect_within_s = None;
+            settings.expect_result_within_s = None;
         }
         self.apply_options(settings)?;
         if self.reset_timeout {
-            (settings.timeout_ms, settings.timeout_fixed) = (DEFAULT_TIMEOUT_MS, false);
+            settings.timeout_ms = DEFAULT_TIMEOUT_MS;
+            settings.timeout_fixed = false;
         }
         if let Some(url) = self.url {
-            (settings.url, settings.url_credentials) = (url, None);
+            settings.url = url;
+            settings.url_credentials = None;
         }
         // A caller that knows only the released fields may write back the marker of a list.
         let is_list = settings.aggregate_group.as_deref() == Some(MULTIPLE);

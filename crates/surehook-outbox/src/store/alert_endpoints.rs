@@ -26,7 +26,8 @@ pub async fn alert_endpoints(session: &Session) -> Result<Vec<AlertEndpoint>, Da
          ORDER BY e.created_at LIMIT 100";
     let mut endpoints = Vec::new();
     for row in session.query(sql, &[]).await? {
-        let (endpoint_id, has_pending) = (row.try_get(0)?, row.try_get(1)?);
+        let endpoint_id = row.try_get(0)?;
+        let has_pending = row.try_get(1)?;
         match (target_of(session, endpoint_id).await, subscription(session, endpoint_id).await) {
             (Ok(Some(target)), Ok(subscription)) if target.url.starts_with("http") => {
                 endpoints.push(AlertEndpoint { target, subscription, has_pending });

@@ -37,7 +37,8 @@ impl RoutedBatch {
             decisions.resize(events.len(), Vec::new());
         }
         for (event, decisions) in events.iter().zip(decisions) {
-            let (mut routes, mut size) = (Map::new(), event.payload.len());
+            let mut routes = Map::new();
+            let mut size = event.payload.len();
             for (subscription, decision) in subscriptions.iter().zip(decisions) {
                 routes.insert(subscription.endpoint_id.to_string(), summary(&decision));
                 size += self.add_bodies(subscription, decision)?;

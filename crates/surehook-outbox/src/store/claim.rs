@@ -91,7 +91,8 @@ pub(crate) async fn poll_readable_endpoints(
     known: &[Uuid],
 ) -> Result<(DueEndpoints, Result<(), DatabaseError>), DatabaseError> {
     let rows = session.query(statement, &[&known]).await?;
-    let (mut endpoints, mut decrypted) = (Vec::with_capacity(rows.len()), Ok(()));
+    let mut endpoints = Vec::with_capacity(rows.len());
+    let mut decrypted = Ok(());
     for row in &rows {
         match target(session, row) {
             Ok(target) => endpoints.push(ActiveEndpoint {

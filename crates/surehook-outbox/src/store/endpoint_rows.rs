@@ -182,7 +182,8 @@ async fn save(
     settings.check(name, format)?;
     let cipher = Cipher::current(client).await?;
     let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
-    let (key_id, ranges) = (cipher.key_id(), settings.allowed_ranges.to_strings());
+    let key_id = cipher.key_id();
+    let ranges = settings.allowed_ranges.to_strings();
     let scopes = scope::to_column(&settings.scopes).map_err(|problem| invalid("scopes", problem))?;
     let certificate = settings.client_identity.as_ref().map(|identity| identity.certificate.as_str());
     let client_key_id = certificate.map(|_| key_id);
@@ -208,13 +209,15 @@ async fn save(
     columns.extend(option_columns(&settings));
 
     let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &reset_timeout];
-    let (mut names, mut values) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut values = Vec::new();
     for (column, cast, value) in columns {
         parameters.push(value);
         names.push(column);
         values.push(format!("${}{cast}", parameters.len()));
     }
-    let (names, values) = (names.join(", "), values.join(", "));
+    let names = names.join(", ");
+    let values = values.join(", ");
     let sql = format!(
         "INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
          ON CONFLICT (endpoint_id) DO UPDATE

@@ -183,7 +183,8 @@ pub(crate) async fn enqueue_and_claim(
             claimed.more_is_due = true;
             continue;
         };
-        let (seq, created_at): (i64, Timestamp) = (row.get(3), row.get(5));
+        let seq: i64 = row.get(3);
+        let created_at: Timestamp = row.get(5);
         let delivery = Delivery {
             seq,
             delivery_id: row.get(4),

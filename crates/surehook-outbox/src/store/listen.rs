@@ -47,7 +47,8 @@ pub enum ListenEvent {
 pub async fn listen(database: &Database) -> Result<(NotificationSender, NotificationReceiver), DatabaseError> {
     let notifications = Arc::new(Notify::new());
     let ended = CancellationToken::new();
-    let (notifier, end_guard) = (Arc::clone(&notifications), ended.clone().drop_guard());
+    let notifier = Arc::clone(&notifications);
+    let end_guard = ended.clone().drop_guard();
     // The process id is set before LISTEN runs, and so before the first notification.
     let own = Arc::new(std::sync::OnceLock::new());
     let known = Arc::clone(&own);

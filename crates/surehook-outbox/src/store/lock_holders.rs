@@ -22,7 +22,8 @@ pub(super) async fn wait_for(
     waits_ms: &[u64],
 ) -> Result<Option<Timestamp>, DatabaseError> {
     let first = database.session().await?.query_one(HOLDERS, &[&table, &mode, &None::<Vec<String>>]).await?;
-    let (now, mut holders): (Timestamp, Vec<String>) = (first.try_get(0)?, first.try_get(1)?);
+    let now: Timestamp = first.try_get(0)?;
+    let mut holders: Vec<String> = first.try_get(1)?;
     for wait_ms in waits_ms {
         if holders.is_empty() {
             break;

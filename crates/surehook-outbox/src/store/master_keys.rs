@@ -87,7 +87,8 @@ impl std::fmt::Debug for Key {
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<Key>> {
-    let (mut file, mut bytes) = (std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1), Vec::new());
+    let mut file = std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1);
+    let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     let keys = if file.limit() == 0 { Err(format!("it is larger than {FILE_BYTES_MAX} bytes")) } else { parse(&bytes) };
     keys.map_err(|problem| io::Error::new(io::ErrorKind::InvalidData, problem))
@@ -115,7 +116,8 @@ mod tests {
 
     #[test]
     fn key_file_variants_parse_to_the_same_key() {
-        let (key, id) = (STANDARD.encode([0xfb; KEY_BYTES]), Key::new([0xfb; KEY_BYTES]).id);
+        let key = STANDARD.encode([0xfb; KEY_BYTES]);
+        let id = Key::new([0xfb; KEY_BYTES]).id;
         let url_safe = key.replace('+', "-").replace('/', "_").replace('=', "");
         for text in [format!("\u{feff}{key}\r\n"), format!("# clé\r\r\t\"{key}\"\u{a0} # new\n\n"), url_safe, key] {
             let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();

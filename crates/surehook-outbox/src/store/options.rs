@@ -92,7 +92,8 @@ fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
 pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsChange) -> Result<(), EndpointError> {
     let mut new = Settings::default();
     change.added_to(SettingsChange::default()).apply(&mut new)?;
-    let (pem, prefix) = (new.ca_certificates, new.signature_prefix);
+    let pem = new.ca_certificates;
+    let prefix = new.signature_prefix;
     let statuses = change.accept_statuses.is_some().then_some(new.accept_statuses);
     let ranges = change.allowed_ranges.is_some().then(|| new.allowed_ranges.to_strings());
     // One statement, because `client` need not be in a transaction.
@@ -106,7 +107,8 @@ pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsC
                       adaptive_timeout_ms = CASE WHEN NOT $7 THEN adaptive_timeout_ms END,
                       updated_at = clock_timestamp()
                 WHERE endpoint_id = $1";
-    let (sets_pem, sets_prefix) = (change.ca_certificates.is_some(), change.signature_prefix.is_some());
+    let sets_pem = change.ca_certificates.is_some();
+    let sets_prefix = change.signature_prefix.is_some();
     match client
         .execute(
             sql,

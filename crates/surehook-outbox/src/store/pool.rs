@@ -52,7 +52,8 @@ impl managed::Manager for Manager {
     type Error = ConnectError;
 
     async fn create(&self) -> Result<Connection, ConnectError> {
-        let (traffic, suspect) = (Traffic::new(), self.connections.suspect.lock().clone());
+        let traffic = Traffic::new();
+        let suspect = self.connections.suspect.lock().clone();
         let client = self.connections.open("", self.idle_max, Some(Arc::clone(&traffic)), |_| ()).await?;
         // The wrapper aborts its task when dropped. It gets an empty one, so that the connection can close cleanly.
         let task = self.connections.tasks.spawn(std::future::ready(()));

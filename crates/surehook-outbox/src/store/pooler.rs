@@ -63,7 +63,8 @@ impl ParameterTypes {
             }
         };
         if types.len() != params.len() {
-            let (wanted, given) = (types.len(), params.len());
+            let wanted = types.len();
+            let given = params.len();
             return Err(unsuitable(&format!("a statement expects {wanted} parameters and was given {given}"), sql));
         }
         Ok(params.iter().copied().zip(types.iter().cloned()).collect())

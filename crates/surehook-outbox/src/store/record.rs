@@ -314,7 +314,8 @@ async fn write(
     batch: &Batch,
     extras: &Extras,
 ) -> Result<(Recorded, HashMap<i64, i64>), DatabaseError> {
-    let (lanes, attempts) = (&batch.lanes, &batch.attempts);
+    let lanes = &batch.lanes;
+    let attempts = &batch.attempts;
     let extra = |a: &Attempt| extras.get(&(a.lane_id, a.seq, a.attempt));
     let rows = sql
         .query(
@@ -349,7 +350,8 @@ async fn write(
             ],
         )
         .await?;
-    let (mut recorded, mut previous_seq) = (Recorded::default(), HashMap::new());
+    let mut recorded = Recorded::default();
+    let mut previous_seq = HashMap::new();
     for row in rows {
         let lane_id: i64 = row.get("lane_id");
         if row.get("mine") {

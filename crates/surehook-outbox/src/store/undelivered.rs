@@ -51,7 +51,8 @@ pub async fn replace_rendering(
          UPDATE outbox_bodies {SET} WHERE event_id = $5 AND created_at = $6 AND webhook_name = $7"
     );
     let Undelivered { delivery_id, event_id, event_created_at, is_dead } = delivery;
-    let (body, headers) = (&webhook.body[..], subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?);
+    let body = &webhook.body[..];
+    let headers = subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
     client.execute(&sql, &[is_dead, &body, &headers, delivery_id, event_id, event_created_at, &webhook.name]).await?;
     Ok(())
 }

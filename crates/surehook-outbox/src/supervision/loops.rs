@@ -150,7 +150,8 @@ impl Loops {
     ) where
         Run: Future<Output = ()> + Send + 'static,
     {
-        let (mut backoff, mut has_stalled) = (Backoff::default(), false);
+        let mut backoff = Backoff::default();
+        let mut has_stalled = false;
         while !stop.is_cancelled() {
             let progress = LoopProgress::default();
             let mut task = JoinSet::new();
@@ -242,10 +243,12 @@ mod tests {
         Run: Future<Output = ()> + Send + 'static,
     {
         let reported = Arc::new(Mutex::new(Vec::new()));
-        let (seen, began) = (Arc::clone(&reported), Arc::new(AtomicUsize::new(0)));
+        let seen = Arc::clone(&reported);
+        let began = Arc::new(AtomicUsize::new(0));
         let loops = Loops::new(Arc::new(move |name| seen.lock().push(name)));
         let stop = CancellationToken::new();
-        let (stopping, counted) = (stop.clone(), Arc::clone(&began));
+        let stopping = stop.clone();
+        let counted = Arc::clone(&began);
         loops
             .keep("tested", still_after, stop.clone(), |progress| {
                 let nth = counted.fetch_add(1, Ordering::SeqCst);

@@ -80,7 +80,8 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
         shared.progress.claims.mark_busy();
         shared.liveness.claims.beat();
         // Registered before claiming, so that work arriving meanwhile is not missed.
-        let (notified, room) = (shared.wake.notified(), shared.limiter.room());
+        let notified = shared.wake.notified();
+        let room = shared.limiter.room();
         let mut round = Round::Satisfied { lanes: 0 };
         let result = claim_round(&shared, &reports, &feed, &mut state, &workloads).await;
         match tracker.record_work(result, |round| matches!(round, Round::Again | Round::Satisfied { lanes: 1.. })) {
@@ -191,7 +192,8 @@ impl Claimer<'_> {
         if quotas.is_empty() {
             return Ok(if some_are_full { Round::MoreIsDue } else { Round::Satisfied { lanes: 0 } });
         }
-        let (claimed_at, requested_at) = (Instant::now(), self.shared.clock.now());
+        let claimed_at = Instant::now();
+        let requested_at = self.shared.clock.now();
         let reading = Reading {
             deliveries_max: self.shared.deliveries_per_read(),
             not_before: feed::recent(self.shared),
@@ -241,7 +243,8 @@ impl Claimer<'_> {
             })
             .collect();
         let granted = quotas::divide(&demands, limiter.active(), settings.lanes_in_flight_max);
-        let (mut quotas, mut some_are_full) = (Vec::new(), false);
+        let mut quotas = Vec::new();
+        let mut some_are_full = false;
         for ((known, demand), lanes) in endpoints.into_iter().zip(demands).zip(granted) {
             let endpoint_id = known.target.endpoint_id;
             if lanes == 0 {
@@ -265,7 +268,8 @@ impl Claimer<'_> {
         self.shared.held.set_isolated(true);
         self.shared.held.set_draining(false);
         state.isolation.begin(Instant::now());
-        let (claimed_at, endpoint_id) = (Instant::now(), known.target.endpoint_id);
+        let claimed_at = Instant::now();
+        let endpoint_id = known.target.endpoint_id;
         let not_before = feed::recent(self.shared);
         let mut claimed = claim::claim_suspect(session, self.shared.id, endpoint_id, known.version, not_before).await;
         if matches!(claimed, Ok(None)) {

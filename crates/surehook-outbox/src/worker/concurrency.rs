@@ -147,7 +147,10 @@ impl Concurrency {
         self.consecutive_failures = 0;
         let was_open = self.circuit != Circuit::Closed;
         if was_open {
-            (self.circuit, self.limit, self.fastest, self.closed_at) = (Circuit::Closed, 1, None, Some(now));
+            self.circuit = Circuit::Closed;
+            self.limit = 1;
+            self.fastest = None;
+            self.closed_at = Some(now);
         }
         was_open
     }

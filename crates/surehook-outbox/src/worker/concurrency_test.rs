@@ -19,7 +19,8 @@ fn rounds(concurrency: &mut Concurrency, now: &mut Instant, count: usize, latenc
 
 #[test]
 fn adapts_to_the_capacity_of_the_receiver() {
-    let (mut concurrency, mut now) = (Concurrency::new(8, Instant::now()), Instant::now());
+    let mut concurrency = Concurrency::new(8, Instant::now());
+    let mut now = Instant::now();
     rounds(&mut concurrency, &mut now, 5, |_| Duration::from_millis(50));
     assert_eq!(concurrency.limit(MAX), 256, "five round trips of 50 ms are enough");
     // This receiver handles 20 requests at once and queues the rest.

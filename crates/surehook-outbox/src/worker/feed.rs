@@ -140,7 +140,9 @@ mod tests {
         let request = |lane_id: i64, after_seq: i64| {
             feed.request(Range { lane_id, after_seq, until_seq: after_seq + 20, format: "native".into() })
         };
-        let (earlier, other, now) = (request(7, 40), request(8, 0), request(7, 20));
+        let earlier = request(7, 40);
+        let other = request(8, 0);
+        let now = request(7, 20);
         let mut batch = Vec::new();
         requests.recv_many(&mut batch, BATCH_MAX).await;
         let mut requested = Vec::new();

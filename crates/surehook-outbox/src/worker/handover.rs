@@ -92,7 +92,8 @@ impl WorkerLink {
     }
 
     fn open_without_targets(&self) -> Option<Open> {
-        let (shared, reports) = (self.shared.upgrade()?, self.reports.upgrade()?);
+        let shared = self.shared.upgrade()?;
+        let reports = self.reports.upgrade()?;
         let generation = shared.fence.generation()?;
         shared.has_capacity().then(|| Open {
             shared,
@@ -148,7 +149,8 @@ impl Handover {
         let Some(worker) = self.worker.take() else { return };
         for held in self.lanes.drain(..) {
             if let Some(feed) = worker.feed.upgrade().filter(|_| worker.shared.has_capacity()) {
-                let (shared, target) = (Arc::clone(&worker.shared), Arc::clone(&held.target));
+                let shared = Arc::clone(&worker.shared);
+                let target = Arc::clone(&held.target);
                 let lane = held.task(&shared, &worker.reports, &feed);
                 let task = async move {
                     let deadline = Instant::now() + target.timeout;

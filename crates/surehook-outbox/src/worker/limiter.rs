@@ -168,7 +168,8 @@ impl Limiter {
     /// first, so that many failing endpoints do not displace them, and then the most recent.
     pub(super) fn in_use(&self, time: Duration, idle_max: usize) -> Vec<Uuid> {
         let now = Instant::now();
-        let (mut used, mut idle) = (Vec::new(), Vec::new());
+        let mut used = Vec::new();
+        let mut idle = Vec::new();
         for (endpoint_id, limits) in &*self.endpoints.lock() {
             if limits.active > 0 {
                 used.push(*endpoint_id);
@@ -227,7 +228,8 @@ impl Limiter {
             if limits.previous_url.as_ref() == Some(&target.url) {
                 return None;
             }
-            let (before, limit) = (limits.concurrency.circuit(), limits.concurrency.limit(target.in_flight_max));
+            let before = limits.concurrency.circuit();
+            let limit = limits.concurrency.limit(target.in_flight_max);
             limits.concurrency.record(feedback, limits.active, now);
             if matches!(feedback, Feedback::Success(_)) {
                 limits.succeeded_at = Some(now);

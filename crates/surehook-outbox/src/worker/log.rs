@@ -6,8 +6,11 @@ use crate::model::retry::{Next, Verdict};
 
 /// Logs one line, at a level that reflects whether an operator must act.
 pub(super) fn log(endpoint: &str, delivery: &Delivery, verdict: &Verdict, sent: &Sent) {
-    let (event_id, delivery_id) = (delivery.event_id, delivery.delivery_id);
-    let (attempt, status, duration_ms) = (verdict.head.attempts, sent.status_code, sent.duration.as_millis());
+    let event_id = delivery.event_id;
+    let delivery_id = delivery.delivery_id;
+    let attempt = verdict.head.attempts;
+    let status = sent.status_code;
+    let duration_ms = sent.duration.as_millis();
     let error = sent.error.as_deref().unwrap_or("");
     match verdict.next {
         Next::Published => {

@@ -148,7 +148,8 @@ fn spawn(
     name: &'static str,
     task: impl Future<Output = ()> + Send + 'static,
 ) {
-    let (progress, stops) = (shared.progress.clone(), shared.stops.clone());
+    let progress = shared.progress.clone();
+    let stops = shared.stops.clone();
     tasks.spawn(async move {
         let fault = caught(task).await;
         if fault != Fault::Ended || !stops.graceful.is_cancelled() {

@@ -63,7 +63,8 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
             observer(state);
         }
     };
-    let (mut again, mut retry_after) = (false, RETRY_FIRST);
+    let mut again = false;
+    let mut retry_after = RETRY_FIRST;
     while !stop.is_cancelled() {
         let opened = tokio::select! {
             opened = listen::listen(&database) => opened,
@@ -72,7 +73,8 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
         match opened {
             Ok((sender, listener)) => {
                 observe(ListenerState::Listening { again });
-                (again, retry_after) = (true, RETRY_FIRST);
+                again = true;
+                retry_after = RETRY_FIRST;
                 // Notifications may have been missed while disconnected.
                 wake.wake_here();
                 relay(&sender, &listener, &wake, &mut notifier, &stop).await;

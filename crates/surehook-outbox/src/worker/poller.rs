@@ -156,7 +156,9 @@ async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
             Some(was) => Arc::clone(&was.target),
             None => Arc::new(endpoint.target),
         };
-        let (version, due_since, has_suspect) = (endpoint.version, endpoint.due_since, endpoint.has_suspect);
+        let version = endpoint.version;
+        let due_since = endpoint.due_since;
+        let has_suspect = endpoint.has_suspect;
         workload.endpoints.insert(endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
     }
     shared.poller.workload.send_replace(Arc::new(workload));

@@ -196,7 +196,8 @@ fn merge(old: &mut Report, new: Report) {
 }
 
 pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Report>) {
-    let (waiting, found_locked) = (Mutex::new(Waiting::default()), Notify::new());
+    let waiting = Mutex::new(Waiting::default());
+    let found_locked = Notify::new();
     tokio::select! {
         () = gather(&shared, inbox, &waiting, &found_locked) => {}
         () = Box::pin(queue_for_locks(&shared, &waiting, &found_locked)) => {}

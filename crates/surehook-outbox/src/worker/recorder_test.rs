@@ -35,7 +35,8 @@ fn the_newest_claim_wins_in_any_order() {
 
 /// Flushes as often as `gather` would while the lane stays locked. Returns the time of each flush.
 fn flushes_while_locked(waiting: &mut Waiting, from: Instant, locked_for: Duration) -> Vec<Instant> {
-    let (mut now, mut flushes) = (from, Vec::new());
+    let mut now = from;
+    let mut flushes = Vec::new();
     while now < from + locked_for {
         let (batch, taken) = waiting.take(now, None);
         assert_eq!(batch.lanes.len(), 1, "the report is kept and is due");

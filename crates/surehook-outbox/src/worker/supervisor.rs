@@ -34,7 +34,9 @@ pub struct SupervisedWorker {
 impl SupervisedWorker {
     /// Starts the worker and reports its failures to `loops`. The database need not be available yet.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake, loops: Loops) -> Self {
-        let (graceful, now, tasks) = (CancellationToken::new(), CancellationToken::new(), TaskTracker::new());
+        let graceful = CancellationToken::new();
+        let now = CancellationToken::new();
+        let tasks = TaskTracker::new();
         tasks.spawn(keep(database, settings, wake, loops, graceful.clone(), now.clone()));
         tasks.close();
         Self { graceful, now, tasks }

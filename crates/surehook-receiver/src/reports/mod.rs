@@ -73,7 +73,8 @@ impl Reporter {
     }
 
     async fn send_all(&self, shared: &Shared) {
-        let (database, receiver_id) = (&shared.database, shared.receiver_id);
+        let database = &shared.database;
+        let receiver_id = shared.receiver_id;
         // A restart may have corrected the URL or the token.
         retry_statement(shared, || store::retry_now(database, receiver_id)).await;
         while let Some(claimed) = retry_statement(shared, || store::claim(database, receiver_id, LEASE)).await {

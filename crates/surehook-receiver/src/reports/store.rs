@@ -110,7 +110,8 @@ pub(super) async fn record_failure(
                       due_at = CASE WHEN failing_since <= now() - make_interval(secs => $4) THEN NULL
                                     ELSE now() + make_interval(secs => $3) END
                 WHERE build_id = $1";
-    let (delay_s, abandon_after_s) = (delay.as_secs_f64(), abandon_after.as_secs_f64());
+    let delay_s = delay.as_secs_f64();
+    let abandon_after_s = abandon_after.as_secs_f64();
     database.session().await?.execute(sql, &[&build_id, &error, &delay_s, &abandon_after_s]).await.map(drop)
 }
 

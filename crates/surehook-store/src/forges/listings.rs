@@ -62,7 +62,8 @@ impl Claim {
                     next_listing_at = now() + make_interval(secs => interval_s) * (1 + greatest($5 - 1, 0) / {REPOSITORIES_PER_INTERVAL})
               WHERE claim_id = $1"
         );
-        let (Self { forge, claim_id }, Listed { listed_at, listed, missing, unfollowed }) = (self, result);
+        let Self { forge, claim_id } = self;
+        let Listed { listed_at, listed, missing, unfollowed } = result;
         let unfollowed = serde_json::json!(unfollowed).to_string();
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
@@ -90,8 +91,9 @@ impl Claim {
                                       OR extract(epoch FROM now() - coalesce(failing_since, now()))::float8 >= $6,
                    next_listing_at = now() + make_interval(secs => $5)
              WHERE claim_id = $1";
-        let (problem, retry_s, alert_s) =
-            (error.problem.as_str(), retry_after.as_secs_f64(), alert_after.as_secs_f64());
+        let problem = error.problem.as_str();
+        let retry_s = retry_after.as_secs_f64();
+        let alert_s = alert_after.as_secs_f64();
         let session = database.session().await?;
         session
             .execute(sql, &[&self.claim_id, &self.forge.signals, &problem, &error.message, &retry_s, &alert_s])

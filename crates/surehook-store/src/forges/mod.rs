@@ -137,7 +137,9 @@ pub async fn insert(
                                    paused, listed_at, first_listed_at, unfollowed)
                VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb) ON CONFLICT DO NOTHING";
     let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates: pem, paused } = settings;
-    let (kind, url, existing) = (kind.as_str(), url.as_str(), serde_json::json!(existing).to_string());
+    let kind = kind.as_str();
+    let url = url.as_str();
+    let existing = serde_json::json!(existing).to_string();
     let inserted = client
         .execute(
             sql,

@@ -73,7 +73,8 @@ pub(super) fn accounts() -> Vec<Account> {
     let line = |line: &str| {
         let mut fields = line.split(':');
         let name = fields.next()?.to_owned();
-        let (user, group) = (fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
+        let user = fields.nth(1)?.parse().ok()?;
+        let group = fields.next()?.parse().ok()?;
         Some(Account { name, user, group, home: fields.nth(1)?.into() })
     };
     String::from_utf8_lossy(&bytes).lines().filter_map(line).collect()

@@ -94,7 +94,8 @@ pub async fn open(data: &Path, role: Role) -> Result<Embedded, EmbeddedError> {
             return Err(error);
         }
     };
-    let (supervision, stop) = (Arc::new(Mutex::new(supervision)), CancellationToken::new());
+    let supervision = Arc::new(Mutex::new(supervision));
+    let stop = CancellationToken::new();
     let task = supervision::start(Arc::clone(&supervision), stop.clone());
     Ok(Embedded { url, supervision, stop, task: Mutex::new(Some(task)) })
 }
@@ -116,7 +117,8 @@ async fn bring_up_or_join(supervision: &mut Supervision, role: Role) -> Result<S
                 match database::probe(&socket).await {
                     Readiness::Ready => break socket,
                     Readiness::Unresponsive => {
-                        let (layout, waited) = (supervision.layout(), Duration::from_secs(startup.elapsed().as_secs()));
+                        let layout = supervision.layout();
+                        let waited = Duration::from_secs(startup.elapsed().as_secs());
                         return Err(EmbeddedError::NotReady { cluster: layout.cluster(), log: layout.log(), waited });
                     }
                     readiness => startup.check(supervision.layout(), readiness)?,

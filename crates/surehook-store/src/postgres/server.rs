@@ -85,7 +85,8 @@ pub(super) async fn bring_up(layout: &Layout, slot: &mut Option<Server>) -> Resu
             Running::Stopped if kill_orphans(&cluster, started_at.elapsed())? == Orphans::None => {
                 let socket = layout.socket()?;
                 layout.remove_stale_files(&socket);
-                let (log, startup) = (layout.open_log()?, Startup::begin(layout));
+                let log = layout.open_log()?;
+                let startup = Startup::begin(layout);
                 *slot = Some(spawn(layout, &binaries, &socket, log)?);
                 if until_ready(layout, slot, &socket, &startup).await? == Started::Ready {
                     return Ok(socket);
@@ -169,7 +170,8 @@ async fn until_ready(
     socket: &Path,
     startup: &Startup,
 ) -> Result<Started, EmbeddedError> {
-    let (cluster, mut is_stop_requested) = (layout.cluster(), false);
+    let cluster = layout.cluster();
+    let mut is_stop_requested = false;
     while let Some(server) = slot {
         let probe = database::probe(socket).await;
         if !server.is_running(&cluster) {

@@ -116,7 +116,9 @@ pub async fn save(transaction: &Transaction<'_>, id: Uuid, settings: &RemoteSett
                interval_s = $9, paused = $10, next_poll_at = now(), signals = remotes.signals + 1,
                hooks_rejected = 0, last_hook_error = NULL, upstream_id = CASE WHEN remotes.url = $2 THEN remotes.upstream_id END";
     let RemoteSettings { url, username, known_hosts, ca_certificates, allow_private, interval_s, paused } = settings;
-    let (url, web, ssh) = (url.as_str(), url.web_url(), url.ssh_url());
+    let web = url.web_url();
+    let ssh = url.ssh_url();
+    let url = url.as_str();
     transaction
         .execute(
             sql,

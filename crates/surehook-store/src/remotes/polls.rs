@@ -109,7 +109,8 @@ pub async fn record(
           FROM repositories AS r
          WHERE m.repository_id = $1 AND r.repository_id = $1 AND r.storage_id = $7 AND r.state IN ('active', 'unavailable', 'held')
         RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
-    let (id, name) = (polled.repository.repository_id, &polled.repository.name);
+    let id = polled.repository.repository_id;
+    let name = &polled.repository.name;
     let interval = Duration::from_secs(polled.settings.interval_s.unsigned_abs().into());
     let backoff = error.and_then(|error| error.backoff(interval, polled.failures.unsigned_abs() + 1));
     let backoff_s = backoff.map(|wait| wait.as_secs_f64());

@@ -76,7 +76,8 @@ impl Table {
                 }
                 secret => Some(secret?),
             };
-            let (id, kind): (Uuid, &str) = (row.try_get(self.key)?, row.try_get("kind")?);
+            let id: Uuid = row.try_get(self.key)?;
+            let kind: &str = row.try_get("kind")?;
             self.store(transaction, id, kind, secret.as_ref()).await?;
         }
         Ok(discarded)
@@ -101,7 +102,8 @@ impl Table {
         kind: &str,
         secret: Option<&SecretString>,
     ) -> Result<(), DatabaseError> {
-        let (Self { name, key, .. }, cipher) = (self, Cipher::current(client).await?);
+        let Self { name, key, .. } = self;
+        let cipher = Cipher::current(client).await?;
         let Some(secret) = secret else {
             let sql = format!("DELETE FROM {name} WHERE {key} = $1 AND kind = $2");
             return client.execute(&sql, &[&id, &kind]).await.map(drop);

@@ -21,7 +21,8 @@ struct Route {
 }
 
 static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
-    let (document, mut routes) = (json!(super::operations().into_openapi()), Vec::new());
+    let document = json!(super::operations().into_openapi());
+    let mut routes = Vec::new();
     for (path, operations) in document["paths"].as_object().into_iter().flatten() {
         let segments: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
         let [noun, _name, suffix @ ..] = &segments[..] else { continue };

@@ -93,7 +93,8 @@ impl Incoming {
             RawPathParams::from_request_parts(&mut parts, state).await.map_err(IntoResponse::into_response)?;
         let path = parts.uri.path().strip_prefix("/-/").unwrap_or_default().to_owned();
         let query = parts.uri.query().unwrap_or_default().to_owned();
-        let (headers, is_action) = (parts.headers, parts.method == Method::POST);
+        let headers = parts.headers;
+        let is_action = parts.method == Method::POST;
         let reading = read_params(&query, body);
         let params = match &_anonymous_slot {
             Some(slot) => slot.wait_for_client(reading).await.ok_or_else(|| busy(too_many_anonymous()))?,

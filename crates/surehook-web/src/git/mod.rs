@@ -185,7 +185,8 @@ impl GitService {
 
     /// The Git setting that protects the repository's branches. A push is refused if they cannot be protected.
     async fn protect_branches(&self, granted: &Granted) -> Result<Option<(&'static str, String)>, Refused> {
-        let (repository, patterns) = (&granted.repository, self.inner.backend.protected_branches(granted).await?);
+        let repository = &granted.repository;
+        let patterns = self.inner.backend.protected_branches(granted).await?;
         if patterns.is_empty() || repository.origin == Origin::Imported {
             return Ok(None);
         }
@@ -234,7 +235,8 @@ impl GitService {
     }
 
     fn storage_error(&self, granted: &Granted, error: &(dyn std::error::Error + 'static)) -> Refused {
-        let (repository, path) = (&granted.repository.name, &granted.repository.path);
+        let repository = &granted.repository.name;
+        let path = &granted.repository.path;
         tracing::error!(%repository, ?path, error, "cannot serve the repository");
         Refused::internal("cannot serve the repository; see the server's log")
     }

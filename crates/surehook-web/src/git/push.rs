@@ -170,7 +170,8 @@ impl Push {
     ) {
         let settings = &self.service.inner.settings;
         let ending = &self.service.inner.ending;
-        let (stdin, stdout) = (process.stdin.take(), process.stdout.take());
+        let stdin = process.stdin.take();
+        let stdout = process.stdout.take();
         let mut stderr = process.stderr.take();
         let group = process.group();
         let feed = async {
@@ -198,7 +199,9 @@ impl Push {
 
     /// Reports a failure of the server, or that pushes succeed again.
     fn report(&self, ending: &Ending, was_killed: bool, stderr: &str) {
-        let (inner, repository, fault) = (&self.service.inner, &self.granted.repository, *self.fault.lock());
+        let inner = &self.service.inner;
+        let repository = &self.granted.repository;
+        let fault = *self.fault.lock();
         let mut messages = self.messages.lock();
         messages.extend(stderr.as_bytes());
         let is_interrupted = fault.is_some() || inner.ending.is_cancelled();
@@ -221,7 +224,8 @@ impl Push {
     }
 
     fn inspect(&self, piece: &[u8]) -> Result<Forwarding, BodyFault> {
-        let (mut head, limits) = (self.head.lock(), self.limits);
+        let mut head = self.head.lock();
+        let limits = self.limits;
         match head.push(piece) {
             // git does nothing before it has the last command.
             Ok(Progress::Complete) => Ok(Forwarding::AfterRecording),
@@ -279,7 +283,8 @@ impl Push {
 
     async fn lock_refs(&self, push: &NotedPush) -> Result<(), BodyFault> {
         let Some(ref_lock) = self.ref_lock.lock().clone() else { return Ok(()) };
-        let (repository, wait_max) = (&self.granted.repository, self.service.inner.settings.lock_wait_max);
+        let repository = &self.granted.repository;
+        let wait_max = self.service.inner.settings.lock_wait_max;
         ref_lock.acquire(repository.id, &push.updates, wait_max).await.map_err(|error| {
             if error.kind() != std::io::ErrorKind::TimedOut {
                 return self.unrecorded("its refs cannot be locked", &error);
@@ -372,8 +377,11 @@ impl Push {
     /// Captures in a separate task, which continues after the client is released and isolates a panic.
     async fn capture(&self, client: &mut Client, ref_lock: Option<Arc<RefLock>>) {
         let inner = &self.service.inner;
-        let (repository, commands) = (self.granted.repository.name.clone(), self.head.lock().head().commands);
-        let (id, granted, backend) = (self.id, self.granted.clone(), Arc::clone(&inner.backend));
+        let repository = self.granted.repository.name.clone();
+        let commands = self.head.lock().head().commands;
+        let id = self.id;
+        let granted = self.granted.clone();
+        let backend = Arc::clone(&inner.backend);
         let mut pushed = inner.tasks.spawn(async move {
             let _ref_lock = ref_lock;
             backend.pushed(&granted, id).await

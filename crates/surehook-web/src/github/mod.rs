@@ -109,7 +109,8 @@ impl Call {
     }
 
     async fn list(&self, name: &str) -> Result<Response, Problem> {
-        let (sha, paging) = (self.reporter.commit(&self.repository, name).await?, Paging::parse(self.head.uri.query()));
+        let sha = self.reporter.commit(&self.repository, name).await?;
+        let paging = Paging::parse(self.head.uri.query());
         let range = (i64::from(paging.offset()), i64::from(paging.per_page) + 1);
         let statuses = self.reporter.list(&self.repository, &sha, range).await?;
         let page = statuses.iter().take(paging.per_page as usize).map(|status| bodies::status(&self.url(), status));
@@ -117,7 +118,8 @@ impl Call {
     }
 
     async fn combine(&self, name: &str) -> Result<Response, Problem> {
-        let (sha, paging) = (self.reporter.commit(&self.repository, name).await?, Paging::parse(self.head.uri.query()));
+        let sha = self.reporter.commit(&self.repository, name).await?;
+        let paging = Paging::parse(self.head.uri.query());
         let latest = self.reporter.latest(&self.repository, &sha).await?;
         let page = latest.iter().skip(paging.offset() as usize).take(paging.per_page as usize);
         let body = json!({

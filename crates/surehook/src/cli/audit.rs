@@ -42,7 +42,8 @@ pub(super) async fn run(globals: &Globals, command: AuditCommand, out: Out) -> R
     let AuditCommand::List { action, target, since, until, limit, cursor } = command;
     let query = AuditQuery { action, target, since: since.map(Into::into), until: until.map(Into::into) };
     with_client(globals, async |client| {
-        let (page, now) = (client.list_audit(query, page_request(limit, cursor)).await?, client.now().await?);
+        let page = client.list_audit(query, page_request(limit, cursor)).await?;
+        let now = client.now().await?;
         out.page(&page, "No actions found.", |entry| list_row(entry, now))
     })
     .await

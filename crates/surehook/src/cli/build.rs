@@ -56,9 +56,11 @@ pub enum BuildCommand {
 pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         BuildCommand::List { state, endpoint, since, until, limit, cursor } => {
-            let (since, until) = (since.map(Into::into), until.map(Into::into));
+            let since = since.map(Into::into);
+            let until = until.map(Into::into);
             let query = BuildQuery { since, until, state: state.and_then(|state| state.parse().ok()), endpoint };
-            let (page, now) = (client.list_builds(query, page_request(limit, cursor)).await?, client.now().await?);
+            let page = client.list_builds(query, page_request(limit, cursor)).await?;
+            let now = client.now().await?;
             out.page(&page, NONE_FOUND, |build| list_row(build, now))
         }
         BuildCommand::Dismiss { endpoint, event } => {

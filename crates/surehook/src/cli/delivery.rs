@@ -131,7 +131,8 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
             out.page(&page, &if_empty, |delivery| list_row(delivery, now, mask))
         }
         DeliveryCommand::Show { delivery_id } => {
-            let (detail, now) = (client.show_delivery(delivery_id).await?, client.now().await?);
+            let detail = client.show_delivery(delivery_id).await?;
+            let now = client.now().await?;
             out.verbatim(&detail, || detail_text(&detail, now, mask))
         }
         DeliveryCommand::Explain { commit: Some(commit), .. } => explain_commit(client, commit, mask, out).await,

@@ -135,7 +135,8 @@ pub(super) async fn run(globals: &Globals, command: DlqCommand, out: Out) -> Res
             Ok(ExitCode::SUCCESS)
         }
         DlqCommand::Show { delivery_id } => {
-            let (detail, now) = (client.show_dead_letter(delivery_id).await?, client.now().await?);
+            let detail = client.show_dead_letter(delivery_id).await?;
+            let now = client.now().await?;
             out.verbatim(&detail, || detail_text(&detail, now, mask))?;
             Ok(ExitCode::SUCCESS)
         }

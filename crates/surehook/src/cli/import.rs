@@ -60,7 +60,8 @@ pub(super) fn notify(args: &RingArgs) -> ExitCode {
 
 fn report_text(report: &ImportReport) -> String {
     let ImportReport { name, path, repository_id, owner, .. } = report;
-    let (refs, events) = (count(report.refs, "ref", "refs"), count(report.events, "event", "events"));
+    let refs = count(report.refs, "ref", "refs");
+    let events = count(report.events, "event", "events");
     let mut text = format!(
         "Imported repository {name} at {path} ({repository_id}).\n\
          Found {refs} and recorded {events}. Every later ref update sends a webhook."

@@ -63,9 +63,11 @@ pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Res
     with_client(globals, async |client| {
         let job = match command {
             JobCommand::List { state, since, until, limit, cursor } => {
-                let (since, until) = (since.map(Into::into), until.map(Into::into));
+                let since = since.map(Into::into);
+                let until = until.map(Into::into);
                 let query = JobQuery { state: state.as_deref().and_then(JobState::from_word), since, until };
-                let (page, now) = (client.list_jobs(query, page_request(limit, cursor)).await?, client.now().await?);
+                let page = client.list_jobs(query, page_request(limit, cursor)).await?;
+                let now = client.now().await?;
                 return out.page(&page, "No jobs found.", |job| list_row(job, now));
             }
             JobCommand::Show { job_id } => client.show_job(job_id).await?,
@@ -85,7 +87,8 @@ pub(super) fn detached_text(StartedJob { job, workers }: &StartedJob) -> String 
     } else {
         "No worker is running, so it waits until a server or worker starts."
     };
-    let (id, items) = (job.job_id, count(job.items_total, "item", "items"));
+    let id = job.job_id;
+    let items = count(job.items_total, "item", "items");
     format!(
         "Created job {id} with {items}. {status}\nFollow it with: surehook job show {id}\nCancel it with: surehook job cancel {id}"
     )
@@ -94,7 +97,8 @@ pub(super) fn detached_text(StartedJob { job, workers }: &StartedJob) -> String 
 /// Shows a job's progress until it is done, and fails if it is cancelled or fails.
 pub(super) async fn follow(client: Client<'_>, job: &JobView, out: Out) -> Result<JobView, CliError> {
     let bar = progress_bar(job, out);
-    let (id, mut job) = (job.job_id, job.clone());
+    let id = job.job_id;
+    let mut job = job.clone();
     let last_error = |job: &JobView| cell(job.last_error.as_deref().unwrap_or_default(), 300);
     while job.state == JobState::Running {
         let failures = job.failures;

@@ -88,12 +88,14 @@ impl ApplyArgs {
         // A pipe has no directory, so its paths are relative to the working directory.
         let is_stored = !is_stdin && self.file.is_file() && !self.file.starts_with("/dev/stdin");
         let directory = self.file.parent().filter(|_| is_stored).unwrap_or(Path::new(""));
-        let (mut references, mut problems) = (BTreeMap::new(), BTreeMap::new());
+        let mut references = BTreeMap::new();
+        let mut problems = BTreeMap::new();
         for reference in manifest::references(&manifest)? {
             let value = match &reference.source {
                 Source::Env(name) => config::variable(name),
                 Source::File(path) => {
-                    let (line, path) = (reference.line, directory.join(path));
+                    let line = reference.line;
+                    let path = directory.join(path);
                     let problem = |error| format!("line {line}: Cannot read {}: {error}.", path.display());
                     input::read_text(&path).map_err(|error| problems.insert(line, problem(error))).ok()
                 }

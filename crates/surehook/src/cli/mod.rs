@@ -342,7 +342,8 @@ async fn dispatch(mut cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result
         Command::Receive(args) if args.command.is_none() => return execute(cli).await,
         _ => {}
     }
-    let (mut signals, mut again) = (services::Signals::listen()?, services::Signals::listen()?);
+    let mut signals = services::Signals::listen()?;
+    let mut again = services::Signals::listen()?;
     let mut force_exit = JoinSet::new();
     force_exit.spawn(async move {
         again.next().await;

@@ -128,7 +128,8 @@ pub(super) fn warn(message: &str) {
 }
 
 fn copy_escaped(from: impl Read, mut to: impl Write) -> io::Result<()> {
-    let (mut from, mut line) = (io::BufReader::new(from), Vec::new());
+    let mut from = io::BufReader::new(from);
+    let mut line = Vec::new();
     while from.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? > 0 {
         // Progress meters overwrite their line; show each state on a line of its own.
         let text = String::from_utf8_lossy(&line).replace("\r\n", "\n").replace('\r', "\n");

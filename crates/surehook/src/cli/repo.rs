@@ -213,13 +213,15 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
         RepoCommand::Remote(command) => follow::execute(client, *command, out).await,
         RepoCommand::List => list(client, out).await,
         RepoCommand::Trash => {
-            let (trash, now) = (client.list_trash().await?, client.now().await?);
+            let trash = client.list_trash().await?;
+            let now = client.now().await?;
             out.list(&trash, "There are no deleted repositories to restore.", || {
                 tabulate(&trash, |repository| text::trash_row(repository, now))
             })
         }
         RepoCommand::Show { name } => {
-            let (details, now) = (client.show_repository(&name).await?, client.now().await?);
+            let details = client.show_repository(&name).await?;
+            let now = client.now().await?;
             out.one(&details, || text::details(&details, now))
         }
         RepoCommand::Set(args) => {
@@ -234,7 +236,8 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
                 public_read,
                 protected_branches,
             };
-            let (details, now) = (client.update_repository(&name, request).await?, client.now().await?);
+            let details = client.update_repository(&name, request).await?;
+            let now = client.now().await?;
             out.one(&details, || text::details(&details, now))
         }
         RepoCommand::Confirm { name, skip } => {
@@ -279,7 +282,9 @@ async fn restore(client: Client<'_>, name: &str, backup: Option<PathBuf>, out: O
 
 /// One failure does not stop the others.
 async fn restore_all(client: Client<'_>, backup: Option<PathBuf>, out: Out) -> Result<(), CliError> {
-    let (app, mut restored, mut has_failed) = (client.local()?, Vec::new(), false);
+    let app = client.local()?;
+    let mut restored = Vec::new();
+    let mut has_failed = false;
     for name in lost::list(app).await? {
         match lost::restore(app, &name, backup.as_deref()).await {
             Ok(WithWarnings { value, .. }) => restored.push(value.summary),

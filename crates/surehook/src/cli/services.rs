@@ -89,7 +89,8 @@ pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode,
     let signals = Signals::for_service()?;
     config.data_dir = data_dir(&globals).to_string_lossy().into_owned();
     let (connected, watchdog) = connect(&globals, &config, Role::Serve).await?;
-    let (database, data) = (connected.database.clone(), data_dir(&globals));
+    let database = connected.database.clone();
+    let data = data_dir(&globals);
     root_service::return_files(&data);
     let settings = ServeSettings { listen, database, data, watchdog, config: config.clone() };
     let server = match Server::start(settings).await {

@@ -46,7 +46,8 @@ struct Invocation {
 
 impl Invocation {
     fn new(program: &str, matches: &ArgMatches) -> Self {
-        let (mut options, mut omits_password) = (Vec::new(), false);
+        let mut options = Vec::new();
+        let mut omits_password = false;
         for id in OPTIONS.into_iter().filter(|id| matches.value_source(id) == Some(ValueSource::CommandLine)) {
             let mut value: String =
                 matches.get_raw(id).into_iter().flatten().map(|raw| raw.to_string_lossy()).collect();

@@ -54,7 +54,8 @@ pub(super) async fn run(globals: &Globals, args: TailArgs, out: Out) -> Result<E
 
 /// Waits out an outage of the server or the database, with one warning.
 async fn next_page(client: Client<'_>, query: &FeedQuery, cursor: String) -> Result<Feed, AppError> {
-    let (page, mut has_warned) = (PageRequest { limit: PAGE_SIZE, cursor: Some(cursor) }, false);
+    let page = PageRequest { limit: PAGE_SIZE, cursor: Some(cursor) };
+    let mut has_warned = false;
     loop {
         match client.attempts(query.clone(), page.clone()).await {
             Err(error) if error.kind == ErrorKind::Unavailable => {

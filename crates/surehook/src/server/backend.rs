@@ -66,8 +66,10 @@ impl Backend {
         public_url: String,
         problems: LocalProblems,
     ) -> Self {
-        let (storage_id, storage_root) = (storage.storage_id, storage.root.clone());
-        let (caught_up, failures) = (Mutex::default(), PushFailures(problems));
+        let storage_id = storage.storage_id;
+        let storage_root = storage.root.clone();
+        let caught_up = Mutex::default();
+        let failures = PushFailures(problems);
         let [token_lookups, public_lookups] = [(); 2].map(|()| database.with_quota(LOOKUP_CONNECTIONS_MAX));
         Self {
             database,
@@ -202,7 +204,8 @@ impl Backend {
 
     /// Rejects requests if the volume was unmounted or swapped. The capture records the problem and opens the alert.
     async fn verify_identity(&self, repository: &RepositoryOnDisk) -> Result<(), Refusal> {
-        let (path, id) = (repository.path.clone(), repository.id);
+        let path = repository.path.clone();
+        let id = repository.id;
         let opened = surehook_core::blocking::run(move || directory::verify(&path, id)).await;
         let Ok(Err(reason)) = opened else { return Ok(()) };
         let Err(error) = self.capturer.capture(id).await else { return Ok(()) };
@@ -349,7 +352,8 @@ fn refs_at_risk(push: NotedPush, pending_deletions: &HashSet<Vec<u8>>) -> Vec<Ve
 
 /// Removes stale locks, which would fail the push. If they remain, Git reports them to the client.
 async fn remove_leftovers(granted: &Granted) {
-    let (repository, path) = (&granted.repository.name, &granted.repository.path);
+    let repository = &granted.repository.name;
+    let path = &granted.repository.path;
     match stale::clean_for_push(path, stale::PUSH_WAIT_MAX).await {
         Ok(cleaned) if !cleaned.kept.is_empty() => {
             tracing::debug!(%repository, kept = ?cleaned.kept, "kept locks or quarantine directories that may be in use");

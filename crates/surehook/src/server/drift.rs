@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn only_updates_without_a_push_are_drift() {
-        let (drift, id) = (Drift::default(), Uuid::nil());
+        let drift = Drift::default();
+        let id = Uuid::nil();
         drift.found(id, Instant::now(), 2);
         assert_eq!(drift.confirm(None), [(id, 2)]);
         assert_eq!(drift.confirm(None), []);
@@ -128,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_push_that_ends_during_the_scan_accounts_for_its_finding() {
-        let (drift, id) = (Drift::default(), Uuid::nil());
+        let drift = Drift::default();
+        let id = Uuid::nil();
         let scanned_at = Instant::now();
         drift.capturing(id).done();
         // A scan confirms earlier findings before it records its own.

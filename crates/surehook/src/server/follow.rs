@@ -74,7 +74,8 @@ struct Sharing {
 impl Follower {
     /// Polls until stopped. Interrupted polls remain due.
     pub(super) async fn run(self, stop: CancellationToken) {
-        let (mut running, now) = (Running::default(), Instant::now());
+        let mut running = Running::default();
+        let now = Instant::now();
         let mut sharing = Sharing { connected_at: now, checked_at: now, balance_at: now, taking: None };
         stop.run_until_cancelled(async {
             let mut tick_at = now;
@@ -126,7 +127,8 @@ impl Follower {
 
     /// Adopts as many repositories as there are free slots. If there are none to adopt, starts to take one from a busier server.
     async fn share(&self, running: &mut Running, sharing: &mut Sharing) -> Result<(), DatabaseError> {
-        let (ids, storage_id) = (running.ids(), self.poller.storage.storage_id);
+        let ids = running.ids();
+        let storage_id = self.poller.storage.storage_id;
         let free = self.polls_max.saturating_sub(ids.len());
         let adopted = storages::adopt_mirrors(&self.database, storage_id, &ids, free as i64).await?;
         for repository in &adopted {
@@ -150,7 +152,8 @@ impl Follower {
 
     async fn start_due(&self, running: &mut Running) -> Result<(), DatabaseError> {
         while running.remotes.len() < self.polls_max {
-            let (ids, busy) = (running.ids(), running.busy_hosts(self.polls_max - running.remotes.len()));
+            let ids = running.ids();
+            let busy = running.busy_hosts(self.polls_max - running.remotes.len());
             // Failing remotes get half of the slots, so that their timeouts cannot starve the others.
             let failing = running.remotes.values().filter(|polled| polled.is_failing).count();
             let include_failing = failing < self.polls_max.div_ceil(2);

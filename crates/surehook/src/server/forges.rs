@@ -15,12 +15,15 @@ const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
 /// Runs until stopped. Each connection has its own task, so a hung forge delays no other. Interrupted listings remain due.
 pub(super) async fn run(app: App, alert_after: Duration, stop: CancellationToken) {
-    let (mut running, mut failures, mut cleaned_at) = (JoinSet::new(), LogThrottle::default(), Instant::now());
+    let mut running = JoinSet::new();
+    let mut failures = LogThrottle::default();
+    let mut cleaned_at = Instant::now();
     stop.run_until_cancelled(async {
         loop {
             let mut started = start_due(&app, alert_after, &mut running).await;
             if started.is_ok() && cleaned_at.elapsed() > CLEAN_EVERY {
-                (started, cleaned_at) = (listing::drop_unused_clients(&app).await, Instant::now());
+                started = listing::drop_unused_clients(&app).await;
+                cleaned_at = Instant::now();
             }
             match started {
                 Ok(()) => failures.reset(),

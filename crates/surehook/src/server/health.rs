@@ -23,7 +23,8 @@ pub(super) async fn run(
     stop: CancellationToken,
 ) {
     let every = alert_interval.saturating_mul(ALERT_INTERVALS).min(INTERVAL_MAX);
-    let (mut monitor, mut failures) = (Monitor::new(app), LogThrottle::default());
+    let mut monitor = Monitor::new(app);
+    let mut failures = LogThrottle::default();
     let repeat = async {
         // The first interval lets the other loops catch up after a start.
         let mut result: Result<(), DatabaseError> = Ok(());

@@ -89,7 +89,8 @@ impl Keeper {
         supervisor: &Supervisor,
         start_loops: impl Fn(&Supervisor) + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let (loops, supervisor) = (supervisor.health.loops.clone(), supervisor.clone());
+        let loops = supervisor.health.loops.clone();
+        let supervisor = supervisor.clone();
         let begin_term = Arc::new(move || {
             let stop = supervisor.stop.child_token();
             start_loops(&Supervisor { stop: stop.clone(), ..supervisor.clone() });
@@ -99,7 +100,8 @@ impl Keeper {
         let kept = Arc::clone(&keeper);
         keeper.task.spawn(async move {
             let begin = |_| {
-                let (keeper, begin_term) = (Arc::clone(&kept), Arc::clone(&begin_term));
+                let keeper = Arc::clone(&kept);
+                let begin_term = Arc::clone(&begin_term);
                 async move {
                     keeper.stop.run_until_cancelled(keeper.run(&*begin_term)).await;
                 }
@@ -135,7 +137,8 @@ impl Keeper {
     }
 
     async fn renew_until_lost(&self) {
-        let (mut failures, mut wait) = (LogThrottle::default(), RENEW_EVERY);
+        let mut failures = LogThrottle::default();
+        let mut wait = RENEW_EVERY;
         loop {
             sleep(wait).await;
             wait = match attempt(self.lease.renew(&self.database), &mut failures).await {
@@ -147,8 +150,9 @@ impl Keeper {
     }
 
     async fn wait_until_active(&self) {
-        let (mut failures, mut heartbeat_at, mut grace_ends_at) =
-            (LogThrottle::default(), Instant::now(), Instant::now());
+        let mut failures = LogThrottle::default();
+        let mut heartbeat_at = Instant::now();
+        let mut grace_ends_at = Instant::now();
         loop {
             let takeover = if Instant::now() < grace_ends_at { Takeover::None } else { Takeover::Expired };
             let poll = async {
@@ -175,7 +179,8 @@ impl Keeper {
         match self.storage.finish_leftovers().await {
             Ok(finished) if finished == Default::default() => {}
             Ok(finished) => {
-                let (created, deleted) = (finished.created, finished.deleted);
+                let created = finished.created;
+                let deleted = finished.deleted;
                 tracing::info!(created, deleted, "completed interrupted repository operations");
             }
             Err(error) => {
@@ -235,7 +240,8 @@ impl DirectoryUse {
         }
         // A lock proves nothing about other machines, where a cloned volume has the same device and inode.
         let boot = std::fs::read_to_string(BOOT_ID_FILE);
-        let (boot, metadata) = (boot.unwrap_or_else(|_| surehook_core::config::node_name()), file.metadata().ok()?);
+        let boot = boot.unwrap_or_else(|_| surehook_core::config::node_name());
+        let metadata = file.metadata().ok()?;
         Some(Self { identity: format!("{}:{}:{}", boot.trim(), metadata.dev(), metadata.ino()), _file: file, is_alone })
     }
 }

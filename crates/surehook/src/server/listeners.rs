@@ -59,7 +59,8 @@ impl Listeners {
 
     /// Serves `routes` and the health routes until `closing`.
     pub(super) async fn serve(self, routes: Router, health: Health, closing: CancellationToken) {
-        let (loops, metrics) = (health.loops.loops.clone(), health.metrics.clone());
+        let loops = health.loops.loops.clone();
+        let metrics = health.metrics.clone();
         let probes = health::probe_router(health.clone());
         let monitoring = probes.clone().merge(health::metrics_router(health));
         let routes = routes.merge(if self.metrics.is_some() { probes } else { monitoring.clone() });

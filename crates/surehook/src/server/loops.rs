@@ -45,7 +45,8 @@ impl Supervisor {
     ) where
         Run: Future<Output = ()> + Send + 'static,
     {
-        let (loops, stop) = (self.health.loops.clone(), self.stop.clone());
+        let loops = self.health.loops.clone();
+        let stop = self.stop.clone();
         self.tasks.spawn(async move {
             let start = |progress| start(progress, stop.clone());
             loops.keep(name, stall_timeout, stop.clone(), start).await;
@@ -58,16 +59,22 @@ impl Supervisor {
         self.supervise("statistics", Some(STALL_TIMEOUT), move |progress, stop| {
             super::statistics::run(counted.clone(), progress, stop)
         });
-        let (watched, wake, alerts) = (database.clone(), wake.clone(), config.alerts.clone());
-        let (beat, health) = (self.health.liveness.of("watch"), self.health.clone());
-        let (node, runbook_url) = (surehook_core::config::node_name(), alerts.runbook_url.clone());
+        let watched = database.clone();
+        let wake = wake.clone();
+        let alerts = config.alerts.clone();
+        let beat = self.health.liveness.of("watch");
+        let health = self.health.clone();
+        let node = surehook_core::config::node_name();
+        let runbook_url = alerts.runbook_url.clone();
         let origin = Origin { node, runbook_url, public_url: config.public_url.clone() };
         self.supervise("alerting", None, move |_, stop| {
             let record = health.recorder("alerting");
             alerting::run_as(origin.clone(), watched.clone(), wake.clone(), alerts.clone(), beat.clone(), record, stop)
         });
         if !config.alerts.heartbeat_url.0.is_empty() {
-            let (alerts, health, metrics) = (config.alerts.clone(), self.health.clone(), metrics.clone());
+            let alerts = config.alerts.clone();
+            let health = self.health.clone();
+            let metrics = metrics.clone();
             self.supervise("heartbeat_url", None, move |_, stop| {
                 alerting::heartbeat::run(alerts.clone(), health.clone(), metrics.clone(), stop)
             });
@@ -76,7 +83,8 @@ impl Supervisor {
 
     /// Starts the loop that runs the health checks.
     pub(super) fn start_health(&self, app: App, config: &Config) {
-        let (every, loops) = (Duration::from_secs(config.alerts.every_s.max(1)), self.health.clone());
+        let every = Duration::from_secs(config.alerts.every_s.max(1));
+        let loops = self.health.clone();
         self.supervise("health", Some(STALL_TIMEOUT), move |progress, stop| {
             super::health::run(app.clone(), every, loops.clone(), progress, stop)
         });
@@ -84,7 +92,9 @@ impl Supervisor {
 
     /// Starts the loop that runs replays and backfills.
     pub(super) fn start_jobs(&self, database: &Database, wake: &Wake, settings: JobSettings) {
-        let (database, wake, health) = (database.clone(), wake.clone(), self.health.clone());
+        let database = database.clone();
+        let wake = wake.clone();
+        let health = self.health.clone();
         self.supervise("jobs", None, move |_, stop| {
             run_jobs(
                 database.clone(),
@@ -99,7 +109,8 @@ impl Supervisor {
 
     /// Starts the loop that checks the build deadlines of a storage's repositories.
     pub(super) fn start_build_checks(&self, database: &Database, storage_id: uuid::Uuid, config: &Config) {
-        let (database, retention_days) = (database.clone(), config.retention.published_days);
+        let database = database.clone();
+        let retention_days = config.retention.published_days;
         self.supervise("builds", Some(STALL_TIMEOUT), move |progress, stop| {
             super::builds::run(Checker::new(database.clone(), storage_id, retention_days), progress, stop)
         });
@@ -122,7 +133,8 @@ impl Supervisor {
 
     /// Starts the loop that recovers the webhooks of forge connections.
     pub(super) fn start_recovery(&self, app: App, config: &Config) {
-        let (retention_days, health) = (config.retention.published_days, self.health.clone());
+        let retention_days = config.retention.published_days;
+        let health = self.health.clone();
         self.supervise("recovery", None, move |_, stop| {
             super::recovery::run(app.clone(), retention_days, health.recorder("recovery"), stop)
         });
@@ -132,7 +144,8 @@ impl Supervisor {
     pub(super) fn start_storage(&self, config: &Config, scan: Scan, maintenance: Maintenance) {
         let Scan { storage, capturer, database, .. } = scan.clone();
         let every = Duration::from_secs(config.scan.every_s);
-        let (watched, health) = (scan.clone(), self.health.clone());
+        let watched = scan.clone();
+        let health = self.health.clone();
         self.supervise("discovery", None, move |_, stop| {
             super::watch::run(watched.clone(), health.recorder("discovery"), stop)
         });
@@ -142,9 +155,11 @@ impl Supervisor {
         self.supervise("doorbell", None, move |_, stop| {
             super::hook_socket::run(storage.clone(), Arc::clone(&capturer), database.clone(), stop)
         });
-        let (maintenance, every) = (Arc::new(maintenance), Duration::from_secs(config.upkeep.every_s));
+        let maintenance = Arc::new(maintenance);
+        let every = Duration::from_secs(config.upkeep.every_s);
         self.supervise("upkeep", None, move |_, stop| {
-            let (maintenance, storage) = (Arc::clone(&maintenance), maintained.clone());
+            let maintenance = Arc::clone(&maintenance);
+            let storage = maintained.clone();
             async move {
                 tokio::join!(maintenance.run(every, stop.clone()), storage.maintain(every, stop));
             }

@@ -186,7 +186,9 @@ impl Engine {
         let beat = liveness.of("runtime");
         supervisor.tasks.spawn(watchdog::runtime_heartbeat(beat, supervisor.stop.clone()));
         let role = if storage.is_some() { Role::Serve } else { Role::Worker };
-        let (config, database, loops) = (config.clone(), database.clone(), supervisor.health.clone());
+        let config = config.clone();
+        let database = database.clone();
+        let loops = supervisor.health.clone();
         let basic = Watchdog {
             config,
             role,
@@ -260,7 +262,8 @@ impl Server {
         let capturer =
             Capturer::new(database.clone(), storage.root.clone(), Arc::new(move || wake.wake()), Limits::default());
         let capturer = Arc::new(capturer.with_lease(keeper.lease.clone()));
-        let (preemption, drift) = (Preemption::default(), Drift::default());
+        let preemption = Preemption::default();
+        let drift = Drift::default();
         let backend = backend::Backend::new(
             database.clone(),
             &storage,
@@ -275,7 +278,8 @@ impl Server {
         let beat = engine.liveness.of("scan");
         let problems = engine.problems.clone();
         let scan = Scan { capturer, storage: storage.clone(), database: database.clone(), drift, beat, problems };
-        let (settings, metrics) = (config.clone(), engine.metrics.clone());
+        let settings = config.clone();
+        let metrics = engine.metrics.clone();
         let app = App::new(database.clone()).with_lease(Some(keeper.lease.clone())).with_storage(storage.clone());
         engine.keeper = Some(keeper.start(&engine.supervisor, move |term| {
             let Scan { database, storage, .. } = &scan;
@@ -318,7 +322,8 @@ impl Server {
         router: Router,
         config: &Config,
     ) -> Self {
-        let (address, closing) = (listeners.address(), CancellationToken::new());
+        let address = listeners.address();
+        let closing = CancellationToken::new();
         let http = tokio::spawn(listeners.serve(router, engine.health(&database, config), closing.clone()));
         engine.ready.store(true, Ordering::SeqCst);
         Self { address, database, engine, git, http: Some(http), closing, grace: config.grace() }

@@ -13,7 +13,8 @@ const EVERY: Duration = Duration::from_secs(5);
 pub(super) async fn run(app: App, retention_days: u16, record: impl Fn(bool), stop: CancellationToken) {
     let repeat = async {
         // Webhooks may have been missed before a start, or while the database was unavailable.
-        let (mut failures, mut is_forced) = (LogThrottle::default(), true);
+        let mut failures = LogThrottle::default();
+        let mut is_forced = true;
         loop {
             let recovered = recovery::run_due(&app, is_forced).await;
             let removed = recovery::remove_expired(&app, retention_days).await;

@@ -41,10 +41,12 @@ impl Scan {
     pub(super) async fn run(self, every: Duration, record: impl Fn(bool), stop: CancellationToken) {
         // The first scan finds updates made while the server was down, which are not drift.
         let mut is_first = true;
-        let (mut failing, mut log) = (HashSet::new(), LogThrottle::default());
+        let mut failing = HashSet::new();
+        let mut log = LogThrottle::default();
         loop {
             self.beat.beat();
-            let (started, mut wait) = (Instant::now(), every);
+            let started = Instant::now();
+            let mut wait = every;
             tokio::select! {
                 outcome = self.scan_once() => match outcome {
                     Ok(outcomes) => {

@@ -14,6 +14,7 @@ const CONNECTION_SHARE: usize = 4;
 /// A worker has no `storage`.
 pub(super) fn router(database: &Database, storage: Option<&Storage>, config: &Config, engine: &Engine) -> Router {
     let database = database.with_quota(config.database.sessions_max / CONNECTION_SHARE);
-    let (app, supervisor) = (engine.app(&database, storage), &engine.supervisor);
+    let app = engine.app(&database, storage);
+    let supervisor = &engine.supervisor;
     web::router(WebState::new(app, config.public_url.clone(), supervisor.tasks.clone(), supervisor.stop.clone()))
 }

@@ -95,7 +95,8 @@ impl EndpointProgress {
     }
 
     pub(super) fn of_delivery(Brief { facts, cause, waiting, .. }: &Brief) -> Self {
-        let (delivery, cause) = (&facts.delivery, cause.as_ref());
+        let delivery = &facts.delivery;
+        let cause = cause.as_ref();
         let (state, detail) = match delivery.status {
             DeliveryStatus::Pending => pending(facts, cause, *waiting),
             DeliveryStatus::Published => {
@@ -162,7 +163,8 @@ fn pending(facts: &Explanation, cause: Option<&Cause>, kind: Option<WaitKind>) -
         (_, LaneStatus::Leased { .. }) => "sending now".into(),
         _ => "next attempt is due".to_owned(),
     };
-    let (failure, ahead) = (failure(cause), count(facts.ahead, "earlier delivery", "earlier deliveries"));
+    let failure = failure(cause);
+    let ahead = count(facts.ahead, "earlier delivery", "earlier deliveries");
     match (kind, cause, facts.ahead) {
         (Some(WaitKind::EndpointPaused), None, _) => (Paused, "sent when an operator resumes the endpoint".into()),
         (Some(WaitKind::EndpointPaused), ..) => {

@@ -70,7 +70,9 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
     let mut found = history::events(&app.database, &keys).await?;
     // Pushes that were captured together have the same time.
     found.sort_by_cached_key(|event| std::cmp::Reverse((event.created_at, summaries.summary(event.event_id).sequence)));
-    let (mut pushes, mut refs, as_of) = (Vec::new(), HashSet::new(), time::now(app).await?);
+    let mut pushes = Vec::new();
+    let mut refs = HashSet::new();
+    let as_of = time::now(app).await?;
     for event in found {
         let push = summaries.summary(event.event_id);
         if push.commit.is_some() && refs.insert((event.aggregate_id.clone(), push.ref_name.clone())) {
@@ -130,7 +132,8 @@ async fn add_builds(
     let brief = |line: &EndpointProgress| briefs.get(&line.delivery_id?);
     let published_at = |line: &EndpointProgress| brief(line)?.facts.delivery.published_at;
     let endpoints = Vec::from_iter(lines.iter().map(|line| (line.endpoint_id, published_at(line))));
-    let (builds, now) = (builds_of(app, event_id, &endpoints).await?, time::now(app).await?);
+    let builds = builds_of(app, event_id, &endpoints).await?;
+    let now = time::now(app).await?;
     let status_id = |build: &BuildView| build.status.as_ref().map(|status| status.status_id);
     let expected: HashSet<_> =
         builds.values().filter(|build| build.expected_context.is_some()).map(status_id).collect();

@@ -68,7 +68,8 @@ impl Channel {
             AttemptResponse::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
         tracked.incident.record(&due.message, outcome, Instant::now());
-        let (kind, is_open) = (tracked.alert.kind.as_str(), due.message != Message::Resolve);
+        let kind = tracked.alert.kind.as_str();
+        let is_open = due.message != Message::Resolve;
         let endpoint = self.endpoint.as_ref().map(|endpoint| endpoint.target.name.as_str());
         if outcome == SendOutcome::Accepted {
             context.counts.accepted.fetch_add(1, Ordering::Relaxed);
@@ -90,7 +91,8 @@ impl Channel {
     }
 
     async fn attempt(&self, context: &Context, alert: &Alert, due: &Due) -> Option<Sent> {
-        let (Context { sender, origin, .. }, now) = (context, context.clock.now());
+        let Context { sender, origin, .. } = context;
+        let now = context.clock.now();
         let condition = Condition::ALL.into_iter().find(|own| alert.subject.is_empty() && own.as_str() == alert.kind);
         if let (Some(to), Some(condition)) = (&self.direct, condition) {
             let body = render_condition(condition, due, self.is_pagerduty(), context);
@@ -130,9 +132,11 @@ impl Channel {
 /// The message about one of the watchdog's own conditions, for the configured destination.
 fn render_condition(condition: Condition, due: &Due, is_pagerduty: bool, context: &Context) -> Vec<u8> {
     let Origin { node: name, runbook_url, .. } = &context.origin;
-    let (kind, severity) = (condition.as_str(), condition.severity().as_str());
+    let kind = condition.as_str();
+    let severity = condition.severity().as_str();
     let dedup_key = format!("surehook:watchdog:{kind}:{name}");
-    let (link, advice) = (runbook::link_to(runbook_url, kind), condition.advice());
+    let link = runbook::link_to(runbook_url, kind);
+    let advice = condition.advice();
     let began = context.clock.at(due.began).to_string();
     let body = match (&due.message, is_pagerduty) {
         (Message::Resolve, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),

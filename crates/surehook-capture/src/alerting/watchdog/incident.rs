@@ -153,15 +153,21 @@ impl Incident {
     pub(super) fn record(&mut self, message: &Message, outcome: SendOutcome, now: Instant) {
         match (outcome, message) {
             (SendOutcome::Accepted, Message::Trigger(_)) => {
-                (self.remote, self.is_acknowledged) = (Remote::Trigger, true);
+                self.remote = Remote::Trigger;
+                self.is_acknowledged = true;
             }
             (SendOutcome::Accepted, Message::Resolve) => {
-                (self.remote, self.is_acknowledged) = (Remote::Resolved, false);
+                self.remote = Remote::Resolved;
+                self.is_acknowledged = false;
             }
             (SendOutcome::Failed { uncertain: true, .. }, _) => {
-                (self.remote, self.may_have_arrived) = (Remote::Unknown, true);
+                self.remote = Remote::Unknown;
+                self.may_have_arrived = true;
             }
-            (SendOutcome::Rejected, _) => (self.remote, self.is_rejected) = (Remote::Unknown, true),
+            (SendOutcome::Rejected, _) => {
+                self.remote = Remote::Unknown;
+                self.is_rejected = true;
+            }
             (SendOutcome::Failed { uncertain: false, .. }, _) => {}
         }
         self.next_try = match outcome {
@@ -180,7 +186,8 @@ impl Incident {
     /// Starts a new message, with its own id and no delay.
     fn start_message(&mut self) {
         self.message_id = Uuid::new_v4();
-        (self.may_have_arrived, self.is_rejected) = (false, false);
+        self.may_have_arrived = false;
+        self.is_rejected = false;
         self.failures = 0;
         self.next_try = None;
     }

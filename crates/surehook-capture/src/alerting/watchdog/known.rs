@@ -55,6 +55,9 @@ pub(super) fn merge(
 
 /// An alert without a name and details.
 pub(super) fn new_alert((kind, subject): &Key, opened_at: Timestamp) -> Alert {
-    let (kind, subject, name, details) = (kind.clone(), subject.clone(), String::new(), String::new());
+    let kind = kind.clone();
+    let subject = subject.clone();
+    let name = String::new();
+    let details = String::new();
     Alert { alert_id: Uuid::new_v4(), kind, subject, name, details, opened_at, resolved_at: None }
 }

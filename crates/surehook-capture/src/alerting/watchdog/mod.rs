@@ -136,7 +136,9 @@ impl Watchdog {
         let every = Duration::from_secs(self.config.watchdog.every_s.max(1));
         let outage_after = Duration::from_secs(self.config.watchdog.database_away_s);
         let mut outlet = Outlet::open(&self.config, self.role, self.to.clone(), self.counts.clone()).await;
-        let (mut local, mut unreachable_since, mut was_outage) = (LocalState::default(), None, false);
+        let mut local = LocalState::default();
+        let mut unreachable_since = None;
+        let mut was_outage = false;
         let repeat = async {
             loop {
                 let situation = self.check(&mut outlet, every).await;
@@ -160,7 +162,8 @@ impl Watchdog {
     }
 
     async fn check(&self, outlet: &mut Outlet, every: Duration) -> Situation {
-        let (config, began) = (&self.config.watchdog, Instant::now());
+        let config = &self.config.watchdog;
+        let began = Instant::now();
         let stuck_after = Duration::from_secs(config.worker_stuck_s);
         let stuck: Vec<String> = (self.loops.liveness.ages().iter())
             .filter(|age| runbook::FREQUENT_LOOPS.contains(&age.name) && age.age >= stuck_after)
@@ -175,10 +178,12 @@ impl Watchdog {
                 Err(_) => tracing::warn!("the watchdog timed out reading the alerts and their endpoints"),
             }
         }
-        let (now, stored) = (outlet.context.clock.now(), outlet.stored.as_deref().unwrap_or_default());
+        let now = outlet.context.clock.now();
+        let stored = outlet.stored.as_deref().unwrap_or_default();
         let known = known::merge(stored, self.problems.all(), &self.config.alerts.mute, now);
         // The other conditions already include a duration. A second check filters out momentary readings.
-        let (long, short) = (Duration::from_secs(config.database_away_s), every / 2);
+        let long = Duration::from_secs(config.database_away_s);
+        let short = every / 2;
         let is_stopped = vitals.as_ref().is_ok_and(|vitals| vitals.is_work_without_workers || !stuck.is_empty());
         let is_impaired = vitals.is_err()
             || self.loops.is_alerting_impaired()
@@ -261,7 +266,9 @@ impl Watchdog {
 /// Sends `database_away` for a process that cannot start, unless an earlier attempt has. The next start resolves it.
 pub async fn report_failed_start(config: &Config, role: Role, to: Direct) {
     let mut outlet = Outlet::open(config, role, Some(to), Counts::default()).await;
-    let (condition, began, note) = (Condition::DatabaseUnavailable, Instant::now(), full_disk_note(config).await);
+    let condition = Condition::DatabaseUnavailable;
+    let began = Instant::now();
+    let note = full_disk_note(config).await;
     let name = &outlet.context.origin.node;
     let reading = Reading::Failing(format!("{name}: surehook {role} cannot start: it cannot use the database{note}"));
     let situation = Situation {
@@ -288,7 +295,8 @@ impl Outlet {
         let name = &config.watchdog.name;
         let node = if name.is_empty() { surehook_core::config::node_name() } else { name.clone() };
         let markers = Markers::load(data_directory(config), format!("{role}.{name}")).await;
-        let (runbook_url, public_url) = (config.alerts.runbook_url.clone(), config.public_url.clone());
+        let runbook_url = config.alerts.runbook_url.clone();
+        let public_url = config.public_url.clone();
         let clock = DatabaseClock::default();
         #[expect(clippy::disallowed_methods, reason = "signatures need a time before the database has responded")]
         clock.set(Timestamp::now());

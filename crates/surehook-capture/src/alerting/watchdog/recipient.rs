@@ -80,7 +80,8 @@ impl Recipient {
         });
         // An alert endpoint is about to get the stored alert for the same cause.
         let hold = if is_endpoint && condition.kind().is_some() { hold + situation.alerting_delay } else { hold };
-        let (key, may_be_open) = (condition.key(), self.channel.direct.is_some() && self.channel.is_pagerduty());
+        let key = condition.key();
+        let may_be_open = self.channel.direct.is_some() && self.channel.is_pagerduty();
         let new = Tracked::new(Incident::new(hold, may_be_open), new_alert(&key, situation.now));
         let tracked = self.incidents.entry(key).or_insert(new);
         if matches!(reading, Reading::Failing(_)) && !tracked.incident.is_open() {

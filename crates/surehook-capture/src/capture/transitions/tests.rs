@@ -133,7 +133,9 @@ impl Git {
             },
             Step::Delete { on } if self.refs[on].work.is_none() && self.refs[on].value != 0 => {
                 let r = &mut self.refs[on];
-                (r.log, r.lines, r.taken_over) = (Vec::new(), Vec::new(), None);
+                r.log = Vec::new();
+                r.lines = Vec::new();
+                r.taken_over = None;
                 r.work = Some(Work::RemoveRef);
             }
             Step::Rename { on, to } => self.rename(on, to),
@@ -210,14 +212,16 @@ impl Git {
         let source = std::mem::take(&mut self.refs[on].log);
         let lines = std::mem::take(&mut self.refs[on].lines);
         self.refs[on].uncaptured.push(Truth { before: value(moved), after: KIND.null(), line: None });
-        (self.refs[on].value, self.refs[on].taken_over) = (0, None);
+        self.refs[on].value = 0;
+        self.refs[on].taken_over = None;
         let target = &mut self.refs[to];
         if target.value != 0 {
             target.uncaptured.push(Truth { before: value(target.value), after: KIND.null(), line: None });
         }
         target.uncaptured.push(Truth { before: KIND.null(), after: value(moved), line: None });
         target.value = moved;
-        (target.log, target.lines) = (source, lines);
+        target.log = source;
+        target.lines = lines;
         target.log.extend_from_slice(&line);
         target.lines.push(self.clock);
         target.taken_over = Some(self.clock);
@@ -416,7 +420,8 @@ fn a_pruned_renamed_branch_is_not_captured_again() {
 }
 
 fn step(before: u8, after: u8, seconds: Option<i64>) -> Transition {
-    let (before, after) = (value(before), value(after));
+    let before = value(before);
+    let after = value(after);
     Transition { before, after, evidence: Evidence::Exact, place: Position::START, seconds, identity: None }
 }
 

@@ -151,7 +151,8 @@ impl Push {
 
     /// The page that shows the changes. A new branch is compared with the commit or branch that it started from.
     pub(super) fn compare_url(&self) -> String {
-        let (event, web_url) = (&self.event, &self.repository.web_url);
+        let event = &self.event;
+        let web_url = &self.repository.web_url;
         let base = match event.commits.first() {
             _ if !event.created || event.tag().is_some() => Some(&event.before),
             Some(oldest) => oldest.parents.first(),

@@ -102,7 +102,8 @@ fn api_url(push: &Push) -> String {
 }
 
 fn repository(push: &Push) -> Value {
-    let (identity, url) = (&push.repository, api_url(push));
+    let identity = &push.repository;
+    let url = api_url(push);
     let (owner, name) = push.owner_and_name();
     let mut body = json!({
         "id": identity.forge_id,
@@ -133,7 +134,8 @@ fn repository(push: &Push) -> Value {
 }
 
 fn user(push: &Push, login: &str) -> Value {
-    let (site_url, slug) = (push.site_url(), url_encode(login));
+    let site_url = push.site_url();
+    let slug = url_encode(login);
     let url = format!("{site_url}/api/v3/users/{slug}");
     let body = json!({
         "login": login,

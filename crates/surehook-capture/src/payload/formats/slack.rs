@@ -23,11 +23,13 @@ pub(crate) fn push(push: &Push) -> Webhook {
         1 => "pushed 1 commit to".to_owned(),
         count => format!("pushed {count} commits to"),
     };
-    let (repository, kind) = (&push.repository.name, event.ref_type().unwrap_or("ref"));
+    let repository = &push.repository.name;
+    let kind = event.ref_type().unwrap_or("ref");
     let mut lines = vec![format!("[{repository}] {} {action} {kind} `{}`", push.pusher().0, event.short_name())];
     let listed = &event.commits[event.commits.len().saturating_sub(COMMITS_MAX)..];
     for commit in listed.iter().rev() {
-        let (title, author) = (excerpt(commit.title(), TITLE_BYTES_MAX), excerpt(&commit.author.name, TITLE_BYTES_MAX));
+        let title = excerpt(commit.title(), TITLE_BYTES_MAX);
+        let author = excerpt(&commit.author.name, TITLE_BYTES_MAX);
         lines.push(format!("`{:.8}` {title} ({author})", commit.id));
     }
     match event.total_commits.saturating_sub(listed.len() as u64) {

@@ -43,7 +43,8 @@ pub async fn copy_storage(from: &Path, to: &Path) -> io::Result<Copied> {
     while let Some((from, to)) = directories.pop() {
         fs::create_dir_all(&to)?;
         for name in source.list(&from)? {
-            let (path, target) = (from.join(&name), to.join(&name));
+            let path = from.join(&name);
+            let target = to.join(&name);
             if !is_directory(&path, &root) {
                 copied.file(&source, &path, &target)?;
             } else if path.join("HEAD").exists() && path.join("objects").is_dir() {
@@ -167,7 +168,8 @@ mod tests {
     #[tokio::test]
     async fn backups_omit_partial_lines_locks_and_temporary_files() {
         let directory = tempfile::tempdir().unwrap();
-        let (from, to) = (directory.path().join("from"), directory.path().join("to"));
+        let from = directory.path().join("from");
+        let to = directory.path().join("to");
         let repository = from.join("group/app.git");
         for name in ["objects/ab", "refs/heads", "logs/refs/heads"] {
             fs::create_dir_all(repository.join(name)).unwrap();

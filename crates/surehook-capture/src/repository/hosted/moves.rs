@@ -103,7 +103,8 @@ impl Storage {
             return Err(HostingError::NameTaken(name.clone()).into());
         }
         if repository.origin == Origin::Hosted {
-            let (from, to) = (self.directory_of(&repository), self.root.join(&relative));
+            let from = self.directory_of(&repository);
+            let to = self.root.join(&relative);
             let id = repository.repository_id;
             if self.holds(&from, id).await? {
                 self.journal(id, &relative)?;

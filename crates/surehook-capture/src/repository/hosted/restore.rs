@@ -23,8 +23,10 @@ const DISPLACED_DIRECTORY: &str = ".displaced";
 impl Storage {
     /// Replaces a lost hosted repository with a copy of `backup`, or with an empty one. Can be repeated after an error.
     pub async fn restore(&self, lost: &Repository, backup: Option<&Path>) -> Result<(), LifecycleError> {
-        let (_working, _layout) = (self.working().await?, self.lock_layout().await?);
-        let (id, name) = (lost.repository_id, lost.name.clone());
+        let _working = self.working().await?;
+        let _layout = self.lock_layout().await?;
+        let id = lost.repository_id;
+        let name = lost.name.clone();
         if lost.storage_id == self.storage_id && directory::open(&lost.git_dir(&self.root), id).is_ok() {
             return Err(LifecycleError::Intact(name));
         }
@@ -46,7 +48,8 @@ impl Storage {
         backup: Option<&Path>,
         staged: &NewRepository,
     ) -> Result<(), LifecycleError> {
-        let (id, path) = (lost.repository_id, staged.path());
+        let id = lost.repository_id;
+        let path = staged.path();
         if let Some(backup) = backup {
             std::fs::remove_dir_all(path).map_err(failed("removing", path))?;
             copy_repository(backup, path).await.map_err(failed("copying", backup))?;
@@ -54,7 +57,9 @@ impl Storage {
         let rows = cursors::read_refs(&self.database.session().await?, id).await?;
         let known: copies::Cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
         let committed = HighWater { sequence: lost.last_sequence, epoch: lost.sequence_epoch };
-        let (git_dir, kind, read) = (path.to_owned(), lost.hash_kind(), known.clone());
+        let git_dir = path.to_owned();
+        let kind = lost.hash_kind();
+        let read = known.clone();
         let positions = surehook_core::blocking::run(move || {
             let positions = copies::prepare_replacement(&git_dir, kind, &read, committed)?;
             hand_over(&git_dir).map(|()| positions)

@@ -83,7 +83,8 @@ impl Storage {
     /// Moves a repository in the state `deleting` to the trash, if it has a directory. May be repeated.
     pub(super) async fn move_to_trash(&self, repository: &Repository) -> Result<(), HostingError> {
         let id = repository.repository_id;
-        let (path, trashed) = (repository.git_dir(&self.root), self.trash_path(id));
+        let path = repository.git_dir(&self.root);
+        let trashed = self.trash_path(id);
         let is_mirror = self.is_mirror(id).await?;
         if self.holds(&path, id).await? {
             move_directory(&path, &trashed)?;

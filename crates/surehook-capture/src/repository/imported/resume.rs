@@ -91,7 +91,8 @@ impl Importer<'_> {
             created.values_mut().for_each(|(value, _)| *value = value.kind().null());
             events += self.activate(&previous, &found, &name, Some(&created)).await?;
         }
-        let (name, refs) = (name.to_string(), refs.len() as u64);
+        let name = name.to_string();
+        let refs = refs.len() as u64;
         let imported = Imported { repository_id, name, path: found.path, owner: found.owner, refs, events, hook };
         Ok((imported, Resumed { previous_name: previous.name, skipped_refs }))
     }
@@ -123,7 +124,8 @@ impl Importer<'_> {
         name: &RepoName,
         cursors: Option<&Cursors>,
     ) -> Result<usize, ImportError> {
-        let (id, location) = (previous.repository_id, self.location(found, name));
+        let id = previous.repository_id;
+        let location = self.location(found, name);
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
         let row = lifecycle::lock(&transaction, id)
@@ -179,7 +181,8 @@ impl Importer<'_> {
 }
 
 async fn read_baseline(found: &ImportedRepository) -> Result<Cursors, CaptureError> {
-    let (path, kind) = (found.path.clone(), hash_kind(found));
+    let path = found.path.clone();
+    let kind = hash_kind(found);
     let read = move || Owner::read(&path, || snapshot::baseline(&path, kind)).map_err(|error| error.to_string())?;
     let refs = surehook_core::blocking::run(read).await.map_err(|error| CaptureError::Broken(error.to_string()))?;
     refs.map_err(CaptureError::Unavailable)

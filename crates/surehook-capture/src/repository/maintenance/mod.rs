@@ -95,7 +95,8 @@ impl Maintenance {
 
     async fn maintain(&self, repository: &Repository) {
         let git_dir = repository.git_dir(&self.storage_root);
-        let (id, path) = (repository.repository_id, git_dir.clone());
+        let id = repository.repository_id;
+        let path = git_dir.clone();
         // Another repository may be at this path. Capture reports that.
         let has_expected_id = blocking::run(move || directory::open(&path, id).is_ok()).await;
         if !has_expected_id.unwrap_or(false) {
@@ -138,7 +139,8 @@ impl Maintenance {
                 Err(_) => Ended::Failed,
             };
             (self.observer)(*task, ended);
-            let (name, task) = (&repository.name, task.as_str());
+            let name = &repository.name;
+            let task = task.as_str();
             let duration_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
             match outcome {
                 Ok(Ended::Done) => tracing::info!(repository = %name, task, duration_ms, "maintenance finished"),
@@ -202,7 +204,8 @@ impl Maintenance {
         let rows = read_refs(&session, repository.repository_id).await?;
         drop(session);
         let kind = repository.hash_kind();
-        let (git_dir, interrupt) = (git_dir.to_path_buf(), interrupt.clone());
+        let git_dir = git_dir.to_path_buf();
+        let interrupt = interrupt.clone();
         let (bytes, ended) = blocking::run(move || {
             let captured = rows
                 .iter()

@@ -98,7 +98,9 @@ impl Poller {
         }
         let token = self.credential(remote).await.map_err(PollError::local)?;
         let parent = parent_refs(remote, first, git, token.as_ref()).await?;
-        let (id, first, now) = (remote.repository.repository_id, first.clone(), remote.as_of);
+        let id = remote.repository.repository_id;
+        let first = first.clone();
+        let now = remote.as_of;
         in_directory(path, move |path| {
             let verdicts = judge(path, id, &first, &all, parent.as_ref(), now)?;
             let mut result = FirstCursors { cursors: Cursors::new(), held: BTreeMap::new(), next: None };

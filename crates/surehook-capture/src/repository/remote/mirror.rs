@@ -66,7 +66,8 @@ impl Mirror {
         prune: Prune,
     ) -> Result<Synced, PollError> {
         if let Some(other) = listing.values().find(|id| id.kind() != self.hash) {
-            let (theirs, ours) = (other.kind(), self.hash);
+            let theirs = other.kind();
+            let ours = self.hash;
             return Err(PollError::rejected(format!(
                 "the remote uses {theirs} and the mirror {ours}; delete the mirror and follow the remote again"
             )));
@@ -83,7 +84,8 @@ impl Mirror {
             if newer == plan || retries == DOWNLOAD_RETRIES {
                 return Err(error);
             }
-            (plan, retries) = (newer, retries + 1);
+            plan = newer;
+            retries += 1;
         }
         // HEAD comes first, because a scan may capture the refs at any moment and events name the default branch.
         if let Some(target) = upstream.head(&self.path).await? {
@@ -92,14 +94,16 @@ impl Mirror {
         // Git cannot replace `a` with `a/b` in one transaction.
         remote::update_refs(git, &self.path, &plan.deletions, &self.lock).await.map_err(PollError::local)?;
         let rejected = self.update(git, plan.updates.clone()).await.map_err(PollError::local)?;
-        let (updated, deleted) = (plan.updates.len() - rejected.len(), plan.deletions.len());
+        let updated = plan.updates.len() - rejected.len();
+        let deleted = plan.deletions.len();
         plan.set_aside.extend(rejected);
         Ok(Synced { updated, deleted, withheld: plan.withheld, set_aside: plan::describe(&plan.set_aside) })
     }
 
     /// Sets refs in one transaction. If Git rejects it, halves it until the refs at fault are found, and returns those.
     async fn update(&self, git: &Git, refs: RefValues) -> Result<SetAside, GitError> {
-        let (mut batches, mut rejected) = (vec![refs], SetAside::new());
+        let mut batches = vec![refs];
+        let mut rejected = SetAside::new();
         while let Some(mut batch) = batches.pop() {
             let stderr = match remote::update_refs(git, &self.path, &batch, &self.lock).await {
                 Ok(()) => continue,

@@ -62,7 +62,8 @@ impl Poller {
     /// to this one if the poll succeeds; otherwise nothing is recorded.
     pub async fn poll(&self, remote: &Remote, mode: PollMode) -> Result<Result<Synced, PollError>, DatabaseError> {
         let synced = self.sync(remote, mode).await;
-        let (database, storage_id) = (&self.storage.database, self.storage.storage_id);
+        let database = &self.storage.database;
+        let storage_id = self.storage.storage_id;
         if let Ok(Synced { set_aside, .. }) = &synced
             && *set_aside != remote.set_aside
         {
@@ -85,7 +86,8 @@ impl Poller {
     }
 
     async fn sync(&self, remote: &Remote, mode: PollMode) -> Result<Synced, PollError> {
-        let (id, path) = (remote.repository.repository_id, remote.repository.git_dir(&self.storage.root));
+        let id = remote.repository.repository_id;
+        let path = remote.repository.git_dir(&self.storage.root);
         let credential = self.credential(remote).await.map_err(PollError::local)?;
         // A new credential must not be sent to the old URL.
         self.require_unchanged(remote).await?;
@@ -142,7 +144,8 @@ impl Poller {
         upstream: &Upstream<'_>,
         mode: PollMode,
     ) -> Result<Option<Synced>, PollError> {
-        let (id, path) = (remote.repository.repository_id, remote.repository.git_dir(&self.storage.root));
+        let id = remote.repository.repository_id;
+        let path = remote.repository.git_dir(&self.storage.root);
         let current = self.require_unchanged(remote).await?;
         let recorded = Recorded::read(&self.storage.database, &current.repository).await.map_err(PollError::local)?;
         match in_directory(&path, move |path| Ok(recorded.condition_of(path))).await? {
@@ -152,7 +155,8 @@ impl Poller {
             Condition::Unusable => return Ok(None),
         }
         // Listing under the lock keeps a slow poll from undoing a newer one.
-        let (listing, prune) = (upstream.list_refs().await?, mode.prune(&current));
+        let listing = upstream.list_refs().await?;
+        let prune = mode.prune(&current);
         if !self.compare(remote, &listing, prune).await?.is_empty() {
             self.require_same_repository(remote).await?;
         }
@@ -173,7 +177,8 @@ impl Poller {
 
     /// Whether the mirror is active and has exactly the recorded values. Takes no lock.
     async fn is_captured(&self, remote: &Remote) -> Result<bool, PollError> {
-        let (repository, path) = (&remote.repository, remote.repository.git_dir(&self.storage.root));
+        let repository = &remote.repository;
+        let path = remote.repository.git_dir(&self.storage.root);
         let recorded = Recorded::read(&self.storage.database, repository).await.map_err(PollError::local)?;
         Ok(repository.state == RepositoryState::Active
             && read_refs(&path, repository.hash_kind()).await.is_ok_and(|refs| refs == recorded.values())
@@ -182,7 +187,8 @@ impl Poller {
 
     /// Compares the mirror with a listing. A hold is saved at once, because the rest of the poll may fail.
     async fn compare(&self, remote: &Remote, listed: &RefValues, prune: Prune) -> Result<Plan, PollError> {
-        let (repository, storage) = (&remote.repository, &self.storage);
+        let repository = &remote.repository;
+        let storage = &self.storage;
         let mirrored = read_refs(&repository.git_dir(&storage.root), repository.hash_kind()).await?;
         let plan = Plan::new(&mirrored, listed, prune);
         if plan.withheld > 0 {

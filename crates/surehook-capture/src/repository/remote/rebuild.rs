@@ -64,7 +64,9 @@ impl Poller {
         mode: PollMode,
         staged: &NewRepository,
     ) -> Result<Synced, PollError> {
-        let (id, path, database) = (remote.repository.repository_id, staged.path(), &self.storage.database);
+        let id = remote.repository.repository_id;
+        let path = staged.path();
+        let database = &self.storage.database;
         let mirror = Mirror::lock(path, id).await?;
         for _ in 0..ROUNDS_MAX {
             // Read before the listing, so that an unchanged sequence proves that no event is newer than the listing.
@@ -78,7 +80,8 @@ impl Poller {
                 self.require_same_repository(remote).await?;
             }
             let wanted = listed.apply(&known);
-            let (mut plan, mut set_aside) = (Plan::new(&known, &wanted, prune), None);
+            let mut plan = Plan::new(&known, &wanted, prune);
+            let mut set_aside = None;
             if listed.withheld == 0 {
                 set_aside = mirror.sync(git, upstream, &wanted, Prune::Always).await?.set_aside;
                 // The download may have used a newer listing.
@@ -90,7 +93,8 @@ impl Poller {
                 return Ok(Synced { withheld, set_aside: current.set_aside, ..Synced::default() });
             }
             download_former_values(upstream, path, id, &known, &plan).await?;
-            let (old, mut mark) = (current.repository.git_dir(&self.storage.root), recorded.committed());
+            let old = current.repository.git_dir(&self.storage.root);
+            let mut mark = recorded.committed();
             in_directory(path, move |path| {
                 if recorded.is_current(&old) {
                     // A higher mark reveals a restored database.
@@ -155,7 +159,8 @@ impl Storage {
         staged: &NewRepository,
         first: Option<&FirstCursors>,
     ) -> Result<bool, HostingError> {
-        let (expected, id) = (&remote.repository, remote.repository.repository_id);
+        let expected = &remote.repository;
+        let id = remote.repository.repository_id;
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
         let identify = |row: &Repository| (row.storage_id, row.path.clone(), row.last_sequence, row.sequence_epoch);
@@ -210,7 +215,8 @@ impl Storage {
 
     /// Whether this storage has the mirror, in a condition in which it can be captured.
     pub async fn has_usable_mirror(&self, repository: &Repository) -> Result<bool, DatabaseError> {
-        let (recorded, path) = (Recorded::read(&self.database, repository).await?, repository.git_dir(&self.root));
+        let recorded = Recorded::read(&self.database, repository).await?;
+        let path = repository.git_dir(&self.root);
         let condition = surehook_core::blocking::run(move || recorded.condition_of(&path)).await;
         Ok(repository.storage_id == self.storage_id && condition.is_ok_and(|found| found != Condition::Unusable))
     }

@@ -114,7 +114,8 @@ impl Discovery<'_> {
 
     /// Registers a candidate, or returns false if it is still being created. It replaces none of the `renamed` ones.
     pub(super) async fn adopt(&self, candidate: &Candidate, renamed: &HashSet<Uuid>) -> Result<bool, AdoptError> {
-        let (found, mut row) = (&candidate.found, self.new_row(candidate));
+        let found = &candidate.found;
+        let mut row = self.new_row(candidate);
         let (known, inherited) = match self.identify(candidate, &row).await? {
             Identity::Known(known) => {
                 row.repository_id = known.repository_id;
@@ -159,7 +160,8 @@ impl Discovery<'_> {
     }
 
     async fn identify(&self, candidate: &Candidate, new: &NewRepository<'_>) -> Result<Identity, AdoptError> {
-        let (found, is_initial) = (&candidate.found, self.pass == Pass::Initial);
+        let found = &candidate.found;
+        let is_initial = self.pass == Pass::Initial;
         let inherited = if is_initial { Inherited::Everything } else { Inherited::Before(self.watch.created_at) };
         let Some(id) = found.id else {
             return Ok(match watches::released(self.database, new, candidate.directory_id, is_initial).await? {
@@ -209,7 +211,9 @@ impl Discovery<'_> {
         if self.pass == Pass::Initial {
             return Ok(true);
         }
-        let (is_new, start, root) = (found.id.is_none(), self.watch.created_at, self.watch.path.clone());
+        let is_new = found.id.is_none();
+        let start = self.watch.created_at;
+        let root = self.watch.path.clone();
         let is_command = self.pass == Pass::Command;
         as_owner(found, move |git_dir| {
             let is_younger = |period| directory::changed_within(&git_dir.join("config"), period);
@@ -295,6 +299,7 @@ async fn as_owner<T: Send + 'static>(
     repository: &ImportedRepository,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let (owner, path) = (repository.owner, repository.path.clone());
+    let owner = repository.owner;
+    let path = repository.path.clone();
     surehook_core::blocking::run(move || owner.act(|| work(&path))).await?
 }

@@ -32,7 +32,8 @@ pub(super) fn ids(path: &Path, root: &Path) -> io::Result<Vec<i64>> {
 }
 
 pub(super) fn locate(member: &Member) -> DirectoryStatus {
-    let (mut suspect, mut devices) = (member.path.as_path(), Vec::new());
+    let mut suspect = member.path.as_path();
+    let mut devices = Vec::new();
     for (depth, (path, expected)) in member.path.ancestors().zip(&member.directory_ids).enumerate() {
         suspect = path;
         match (fs::metadata(path).map(|found| (id(&found) == *expected, found.dev())), depth) {

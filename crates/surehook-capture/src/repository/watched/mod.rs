@@ -235,7 +235,8 @@ impl Discovery<'_> {
             Err(AdoptError::Database(error)) if !error.is_data_error() => return Err(error),
             Err(error) => error,
         };
-        let (shown, directory) = (path.display().to_string(), path.to_owned());
+        let shown = path.display().to_string();
+        let directory = path.to_owned();
         // A repository that is being created, copied or deleted is incomplete, which must not open an alert.
         let may_be_incomplete = matches!(self.pass, Pass::Quick | Pass::Thorough)
             && matches!(error, AdoptError::Io(_) | AdoptError::Repository(NotBare { .. } | Git(_) | Io { .. }))

@@ -14,7 +14,8 @@ use super::{Discovery, Pass, THOROUGH_EVERY, directory, scope};
 impl Discovery<'_> {
     /// Failures are not returned, because `doctor` reports whatever remains broken.
     pub(super) async fn repair(&self, members: &[Member]) {
-        let (mut damaged, pass) = (members.to_vec(), self.pass);
+        let mut damaged = members.to_vec();
+        let pass = self.pass;
         let check = move || {
             damaged.retain(|member| {
                 (member.is_unavailable || hooks::needs_repair(&member.path))

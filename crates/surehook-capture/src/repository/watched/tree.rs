@@ -97,7 +97,8 @@ impl Tree {
     }
 
     fn visit(&self, entry: &DirEntry, depth: usize, listing: &mut Listing) -> io::Result<()> {
-        let (path, kind) = (entry.path(), entry.file_type()?);
+        let path = entry.path();
+        let kind = entry.file_type()?;
         let is_ours = path == self.storage_root || Some(path.as_path()) == self.storage_root.parent();
         if is_hidden(&path) || is_ours || self.excludes(&path) {
             return Ok(());

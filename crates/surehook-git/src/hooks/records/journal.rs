@@ -46,7 +46,8 @@ impl Journal {
         if let Some(age) = replaced {
             let earlier = attempts.remove(attempts.len() - 1 - age);
             if attempt.is_prepared && earlier.is_push && (!earlier.is_prepared || earlier.process == attempt.process) {
-                (attempt.is_push, attempt.is_direct) = (true, false);
+                attempt.is_push = true;
+                attempt.is_direct = false;
                 attempt.started_ns = earlier.started_ns;
                 attempt.before = attempt.before.or(earlier.before);
             }

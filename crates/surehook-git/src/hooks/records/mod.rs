@@ -102,7 +102,9 @@ impl Records {
     /// Skips whatever is unreadable.
     #[expect(clippy::disallowed_methods, reason = "a record's age is measured by the clock that its hook read")]
     pub fn read(git_dir: &Path) -> Self {
-        let (mut records, mut bytes_left, directory) = (Self::default(), BYTES_MAX, directory(git_dir));
+        let mut records = Self::default();
+        let mut bytes_left = BYTES_MAX;
+        let directory = directory(git_dir);
         // Expiry must not delete files outside the repository.
         if directory.is_symlink() {
             return records;
@@ -206,7 +208,9 @@ impl Records {
 
     /// Adds the records of one file.
     fn parse(&mut self, bytes: &[u8], modified_ns: i64) {
-        let (mut record, mut started_ns, mut previous_ns) = (Record::default(), 0, i64::MIN);
+        let mut record = Record::default();
+        let mut started_ns = 0;
+        let mut previous_ns = i64::MIN;
         self.unpushed_creations.push(0);
         for (key, value) in bytes.split_str(b"\0").filter_map(|field| field.split_once_str(b"=")) {
             let text = || value.to_str_lossy().into_owned();
@@ -246,10 +250,12 @@ impl Records {
     }
 
     fn add(&mut self, record: Record, updates: &[u8], time_ns: i64, started_ns: i64) {
-        let (is_prepared, process) = (record.is_prepared, self.unpushed_creations.len() - 1);
+        let is_prepared = record.is_prepared;
+        let process = self.unpushed_creations.len() - 1;
         let is_push = record.is_push || !is_prepared;
         for (before, target) in updates.lines().filter_map(parse_update) {
-            let (name, after) = (&target.0, target.1);
+            let name = &target.0;
+            let after = target.1;
             // Zeros can also stand for an unspecified value, except when a push creates a ref.
             let known = (!before.is_null() || (is_push && !after.is_null())).then_some(before);
             let attempt = Attempt {
@@ -288,7 +294,8 @@ impl Record {
 /// Parses `BEFORE AFTER REF`.
 fn parse_update(line: &[u8]) -> Option<(ObjectId, Target)> {
     let mut words = line.splitn_str(3, b" ");
-    let (before, after) = (ObjectId::from_hex(words.next()?).ok()?, ObjectId::from_hex(words.next()?).ok()?);
+    let before = ObjectId::from_hex(words.next()?).ok()?;
+    let after = ObjectId::from_hex(words.next()?).ok()?;
     Some((before, (words.next()?.to_vec(), after)))
 }
 
@@ -332,7 +339,8 @@ mod tests {
 
     #[test]
     fn separate_commands_are_bulk_only_if_they_directly_create_many_refs_within_a_minute() {
-        let (zero, after) = (ObjectId::null(gix::hash::Kind::Sha1), ObjectId::from_bytes_or_panic(&[1; 20]));
+        let zero = ObjectId::null(gix::hash::Kind::Sha1);
+        let after = ObjectId::from_bytes_or_panic(&[1; 20]);
         for (case, field, creations, expected) in [
             ("a script", "", [("a", 0), ("b", 30), ("c", 60), ("d", 100)], [true, true, true, false]),
             ("too slow", "", [("a", 0), ("b", 31), ("c", 62), ("d", 93)], [false; 4]),

@@ -89,7 +89,8 @@ pub(crate) struct Route {
 impl Route {
     /// The error describes the invalid setting.
     pub(crate) fn new(target: &Target) -> Result<Self, String> {
-        let (settings, forge) = (target.settings(), Forge::from_format(&target.format));
+        let settings = target.settings();
+        let forge = Forge::from_format(&target.format);
         let (url, url_credentials) = credentials::split(&target.url);
         let uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let parts = uri.into_parts();

@@ -61,7 +61,8 @@ impl Connector {
             Target::PreferStandby => vec![Target::Standby, Target::Any],
             target => vec![target],
         };
-        let (mut rejection, mut reasons) = (None, Vec::new());
+        let mut rejection = None;
+        let mut reasons = Vec::new();
         for target in passes {
             for (position, server) in self.servers(target) {
                 // Set in advance, so that a caller that gives up on a dead server starts with another one next time.

@@ -69,7 +69,8 @@ fn match_line(mut line: &[u8], wanted: [&str; 4]) -> Option<Vec<u8>> {
 
 /// Returns the unescaped first field, and what follows its colon.
 fn take_field(line: &[u8]) -> (Vec<u8>, Option<&[u8]>) {
-    let (mut field, mut bytes) = (Vec::new(), line.iter());
+    let mut field = Vec::new();
+    let mut bytes = line.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b':' => return (field, Some(bytes.as_slice())),

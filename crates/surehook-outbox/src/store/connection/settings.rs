@@ -196,7 +196,8 @@ impl ConnectionSettings {
                 return Err(SettingsError::new(format!("the {name} setting is not supported; {alternative}")));
             }
         }
-        let (driver, tls) = (driver_config(&parameters)?, TlsSettings::new(&parameters)?);
+        let driver = driver_config(&parameters)?;
+        let tls = TlsSettings::new(&parameters)?;
         if driver.get_ssl_negotiation() == SslNegotiation::Direct && tls.mode < TlsMode::Require {
             return Err(SettingsError::new("sslnegotiation=direct needs sslmode=require, verify-ca or verify-full"));
         }
@@ -284,7 +285,9 @@ fn default_socket_directory() -> &'static str {
 }
 
 fn servers(parameters: &Parameters) -> Result<Vec<Server>, SettingsError> {
-    let (hosts, addresses, ports) = (parameters.list("host"), parameters.list("hostaddr"), parameters.list("port"));
+    let hosts = parameters.list("host");
+    let addresses = parameters.list("hostaddr");
+    let ports = parameters.list("port");
     let count = hosts.len().max(addresses.len());
     if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
         return Err(SettingsError::invalid("hostaddr", "one address for each host"));

@@ -76,7 +76,8 @@ fn parse_url(text: &str, parameters: &mut Parameters) -> Result<Pairs, SettingsE
         return Err(SettingsError::syntax("write @ as %40 in a user name or password"));
     }
     let (hosts, ports): (Vec<&str>, Vec<&str>) = servers.split(',').map(split_port).collect::<Result<_, _>>()?;
-    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let hosts = hosts.join(",");
+    let ports = ports.join(",");
     let parts = [("user", user), ("password", password), ("host", &hosts), ("port", &ports), ("dbname", dbname)];
     for (name, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
         parameters.set(name, &decode(value))?;

@@ -39,7 +39,8 @@ async fn encrypt_table(
            FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[]) AS c (id, name, plain, encrypted)
           WHERE t.{id} = c.id AND t.webhook_name = c.name AND t.headers ->> ':path' = c.plain"
     );
-    let (wanted, mut from) = (Vec::from_iter(keys.keys()), Uuid::nil());
+    let wanted = Vec::from_iter(keys.keys());
+    let mut from = Uuid::nil();
     loop {
         let rows = transaction.query(&select, &[&from, &wanted]).await?;
         let ids: Vec<Uuid> = column(&rows, |row| row.get(0));

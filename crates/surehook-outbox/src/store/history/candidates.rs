@@ -48,7 +48,9 @@ impl Source {
         limit: i64,
     ) -> Result<Vec<DeliveryKey>, DatabaseError> {
         let DeliverySelection { endpoint_id, aggregate_ids, event_ids, since, .. } = selection;
-        let (at, lane_id, seq) = (after.map(|key| key.0), after.map(|key| key.1), after.map(|key| key.2));
+        let at = after.map(|key| key.0);
+        let lane_id = after.map(|key| key.1);
+        let seq = after.map(|key| key.2);
         let range: Params<'_> = &[&limit, &at, &lane_id, &seq, since];
         let (plan, params) = match self {
             Self::Time => (Plan::Indexed, range.to_vec()),

@@ -44,13 +44,16 @@ pub async fn deliveries(
     mut after: Option<DeliveryKey>,
     limit: i64,
 ) -> Result<Vec<Delivery>, DatabaseError> {
-    let (mut found, mut missing) = (Vec::new(), limit.min(LIMIT_MAX + 1));
-    let (mut source, mut budget) = (Source::first_for(selection), missing.saturating_mul(2));
+    let mut found = Vec::new();
+    let mut missing = limit.min(LIMIT_MAX + 1);
+    let mut source = Source::first_for(selection);
+    let mut budget = missing.saturating_mul(2);
     while missing > 0 {
         // Reading by time is cheap if matches are common, and reading by lane if lanes are few. Switching when the first
         // has cost about as much as the second keeps the total near the cheaper one.
         if source.is_by_time() && candidates::lanes_fit(database, selection, budget).await? {
-            (source, budget) = (Source::Lanes, 2 * missing);
+            source = Source::Lanes;
+            budget = 2 * missing;
         }
         let batch = budget.min(BATCH_MAX);
         let keys = source.read(database, selection, after, batch).await?;
@@ -91,7 +94,9 @@ async fn matching(
           WHERE s.lane_id = k.lane_id AND s.seq = k.seq
           ORDER BY k.n LIMIT $6"
     );
-    let (times, lanes, positions) = (column(keys, |key| key.0), column(keys, |key| key.1), column(keys, |key| key.2));
+    let times = column(keys, |key| key.0);
+    let lanes = column(keys, |key| key.1);
+    let positions = column(keys, |key| key.2);
     let status = selection.status.map(DeliveryStatus::as_str);
     let params: Params<'_> = &[&times, &lanes, &positions, &selection.endpoint_id, &status, &limit];
     Plan::Indexed.query(database, &sql, params).await?.iter().map(from_row).collect()

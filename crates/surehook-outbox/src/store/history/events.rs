@@ -103,7 +103,8 @@ pub async fn events(database: &Database, keys: &[EventKey]) -> Result<Vec<Event>
                  FROM unnest($1::timestamptz[], $2::uuid[]) WITH ORDINALITY AS k (at, id, n),
                       LATERAL (SELECT * FROM outbox_events WHERE event_id = k.id AND created_at = k.at LIMIT 1) AS e
                 ORDER BY k.n";
-    let (times, ids) = (column(keys, |key| key.0), column(keys, |key| key.1));
+    let times = column(keys, |key| key.0);
+    let ids = column(keys, |key| key.1);
     Plan::Indexed.query(database, sql, &[&times, &ids]).await?.iter().map(from_row).collect()
 }
 

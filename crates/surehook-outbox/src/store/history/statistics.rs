@@ -142,7 +142,8 @@ pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
     if transaction.execute(advance, &[&from, &until]).await? == 0 {
         return Ok(false);
     }
-    let (lengths, counts) = (Series::ALL.map(|series| series.bucket_s), Series::ALL.map(|series| series.buckets));
+    let lengths = Series::ALL.map(|series| series.bucket_s);
+    let counts = Series::ALL.map(|series| series.buckets);
     let params: Params<'_> = &[&lengths.as_slice(), &counts.as_slice(), &from, &until];
     transaction.execute(&add_attempts(), params).await?;
     transaction.execute(&sample_backlog(), &params[..2]).await?;

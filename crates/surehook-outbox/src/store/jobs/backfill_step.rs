@@ -201,7 +201,8 @@ async fn fill_lane(
     status: &Row,
     lane: Lane,
 ) -> Result<Progress, DatabaseError> {
-    let (since, until) = (job.since.unwrap_or_default().min(lane.held_since), job.until.unwrap_or_default());
+    let since = job.since.unwrap_or_default().min(lane.held_since);
+    let until = job.until.unwrap_or_default();
     let is_current = status.try_get::<_, Option<i64>>("after_lane_id")? == Some(lane.lane_id);
     let from = status.try_get::<_, Option<Timestamp>>("after_event_at")?.filter(|_| is_current).unwrap_or(since);
     let endpoint = (job.endpoint_id, status.try_get("format")?);

@@ -59,7 +59,8 @@ pub(super) async fn predict(
     router: &dyn Router,
 ) -> Result<LateEvents, DatabaseError> {
     let id = endpoint.endpoint_id;
-    let (mut delivered, mut newest): (Vec<String>, Vec<Timestamp>) = (Vec::new(), Vec::new());
+    let mut delivered: Vec<String> = Vec::new();
+    let mut newest: Vec<Timestamp> = Vec::new();
     for row in transaction.query(NEWEST, &[&id, &keys, &since]).await? {
         delivered.push(row.try_get(0)?);
         newest.push(row.try_get(1)?);

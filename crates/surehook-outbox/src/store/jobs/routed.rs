@@ -31,7 +31,8 @@ pub(super) async fn count(
             let page = scanner.page(transaction, key, after).await?;
             next = page.events.last().filter(|_| !page.is_last).map(|event| event.cursor);
             for event in page.events.into_iter().filter(|event| !event.missing.is_empty()) {
-                let (created_at, items) = (event.cursor.created_at, event.missing.len() as i64);
+                let created_at = event.cursor.created_at;
+                let items = event.missing.len() as i64;
                 let count = counts.entry(event.event_type.clone()).or_insert_with_key(|event_type| BackfillCount {
                     event_type: event_type.clone(),
                     items: 0,
@@ -110,7 +111,8 @@ pub(super) async fn release_lane(
     lane: &Lane,
 ) -> Result<i64, DatabaseError> {
     let mut cursor = Cursor::before(lane.held_since);
-    let (mut added, mut is_complete) = (0, false);
+    let mut added = 0;
+    let mut is_complete = false;
     // `held_since` is the only saved cursor, so continue until it can advance.
     while !is_complete && cursor.created_at == lane.held_since {
         let page = scanner.page(transaction, &lane.ordering_key, cursor).await?;

@@ -102,7 +102,9 @@ impl<'a> Scanner<'a> {
         ordering_key: &str,
         after: Cursor,
     ) -> Result<Page, DatabaseError> {
-        let (endpoint_id, limit, bytes) = (self.subscription.endpoint_id, PAGE_EVENTS as i64, PAGE_BYTES as i64);
+        let endpoint_id = self.subscription.endpoint_id;
+        let limit = PAGE_EVENTS as i64;
+        let bytes = PAGE_BYTES as i64;
         let Cursor { created_at, position, event_id } = after;
         let rows = transaction
             .query(PAGE, &[&endpoint_id, &ordering_key, &created_at, &position, &event_id, &limit, &bytes])

@@ -106,7 +106,8 @@ pub async fn step_routed(
             due_in: due_ms.map(|due_ms| Duration::from_millis(u64::try_from(due_ms).unwrap_or(0))),
         });
     };
-    let (job, now): (Job, Timestamp) = (from_row(&row)?, row.try_get("now")?);
+    let job: Job = from_row(&row)?;
+    let now: Timestamp = row.try_get("now")?;
     match work(&transaction, &job, now, subject_of, worked_by, router).await {
         Ok(progress) => {
             transaction.commit().await?;

@@ -42,7 +42,8 @@ impl<'a> Plan<'a> {
                     None => plan.migrations.push((component, *migration)),
                     Some(hash) if *hash == migration.hash() => {}
                     Some(_) => {
-                        let (component, name) = (component.into(), migration.name.into());
+                        let component = component.into();
+                        let name = migration.name.into();
                         return Err(DatabaseError::MigrationChanged { component, name });
                     }
                 }

@@ -170,7 +170,8 @@ async fn lock(
     ignore_lease: bool,
 ) -> Result<Result<Lane, HeadOutcome>, DatabaseError> {
     let Some(position) = position else { return Ok(Err(HeadOutcome::Unknown)) };
-    let (lane_id, seq): (i64, i64) = (position.try_get(0)?, position.try_get(1)?);
+    let lane_id: i64 = position.try_get(0)?;
+    let seq: i64 = position.try_get(1)?;
     let lane = transaction
         .query_opt(
             "SELECT done_seq, CASE WHEN leased_until > clock_timestamp() THEN leased_until END AS leased_until,

@@ -138,7 +138,8 @@ impl Topic {
                 .await?;
             for row in rows {
                 if (self.subject_of)(row.try_get(1)?).as_deref() == Some(self.subject.as_str()) {
-                    let (by, published) = (row.try_get(0)?, row.try_get(2)?);
+                    let by = row.try_get(0)?;
+                    let published = row.try_get(2)?;
                     return Ok(Some(Replayed::Outdated { by, published, subject: self.subject.clone() }));
                 }
             }

@@ -38,8 +38,12 @@ pub async fn preview_replay(
          ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT {BATCH}"
     ));
     let selection = selection.unresolved();
-    let (mut preview, mut simulation) = (ReplayPreview::default(), Simulation { subject_of, queued: HashMap::new() });
-    let (mut event_at, mut lane_id, mut seq, mut id) = (Timestamp::UNIX_EPOCH, 0_i64, 0_i64, Uuid::nil());
+    let mut preview = ReplayPreview::default();
+    let mut simulation = Simulation { subject_of, queued: HashMap::new() };
+    let mut event_at = Timestamp::UNIX_EPOCH;
+    let mut lane_id = 0_i64;
+    let mut seq = 0_i64;
+    let mut id = Uuid::nil();
     loop {
         let session = database.session().await?;
         let cursor: Params<'_> = &[&event_at, &lane_id, &seq, &id];
@@ -52,7 +56,10 @@ pub async fn preview_replay(
             if letter.event_created_at != event_at {
                 simulation.queued.clear();
             }
-            (event_at, lane_id, seq, id) = (letter.event_created_at, letter.lane_id, letter.seq, letter.delivery_id);
+            event_at = letter.event_created_at;
+            lane_id = letter.lane_id;
+            seq = letter.seq;
+            id = letter.delivery_id;
             match simulation.refusal(&session, letter, row).await?.and_then(|refusal| refusal.skip_word()) {
                 Some(reason) => *preview.skipped.entry(reason.to_owned()).or_default() += 1,
                 None => preview.replayable += 1,

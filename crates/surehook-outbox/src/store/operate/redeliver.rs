@@ -78,7 +78,8 @@ async fn append(
     }
     let lock = "SELECT last_seq, done_seq FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE";
     let Some(lane) = transaction.query_opt(lock, &[&entry.lane_id]).await? else { return Ok(Replayed::Unknown) };
-    let (last_seq, done_seq): (i64, i64) = (lane.try_get(0)?, lane.try_get(1)?);
+    let last_seq: i64 = lane.try_get(0)?;
+    let done_seq: i64 = lane.try_get(1)?;
     if newest_entry(transaction, original.delivery_id).await?.is_some_and(|newest| newest.seq != entry.seq) {
         return Ok(Replayed::AlreadyReplaying);
     }

@@ -198,7 +198,8 @@ async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Opti
         )
         .await?;
     let Some(letter) = letter else { return Ok(None) };
-    let (lane_id, done_seq): (i64, i64) = (lane.try_get("lane_id")?, lane.try_get("done_seq")?);
+    let lane_id: i64 = lane.try_get("lane_id")?;
+    let done_seq: i64 = lane.try_get("done_seq")?;
     let failed_position: (i64, i64) = (letter.try_get("lane_id")?, letter.try_get("seq")?);
     Ok(Some(Lane {
         lane_id,

@@ -57,7 +57,8 @@ pub(crate) async fn compact(
 /// A query for the rows to keep. The one for deliveries takes `ended_since` as `$1`.
 fn needed_rows(Partition { parent, name, week: PartitionRange { starts_at, ends_at } }: &Partition) -> String {
     let within = |column: &str| format!("{column} >= '{starts_at}' AND {column} < '{ends_at}'");
-    let (own, older) = (within("created_at"), within("event_created_at"));
+    let own = within("created_at");
+    let older = within("event_created_at");
     let referring = format!(
         "(SELECT lane_id, event_id, webhook_name FROM outbox_deliveries WHERE {own}
           UNION ALL

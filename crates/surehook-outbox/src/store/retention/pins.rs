@@ -160,7 +160,8 @@ pub async fn by_older_partitions(
     weeks: &[PartitionRange],
     staying: &[PartitionRange],
 ) -> Result<Vec<Pin>, DatabaseError> {
-    let ((starts, ends), (staying_starts, staying_ends)) = (bounds(weeks), bounds(staying));
+    let (starts, ends) = bounds(weeks);
+    let (staying_starts, staying_ends) = bounds(staying);
     read(session.query(OLDER_PARTITIONS, &[&after, &until, &starts, &ends, &staying_starts, &staying_ends]).await?)
 }
 

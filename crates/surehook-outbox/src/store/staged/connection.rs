@@ -49,8 +49,10 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn open(database: &Database) -> Result<Self, DatabaseError> {
-        let (notified, ended) = (Arc::new(Notify::new()), CancellationToken::new());
-        let (notify, end) = (Arc::clone(&notified), ended.clone().drop_guard());
+        let notified = Arc::new(Notify::new());
+        let ended = CancellationToken::new();
+        let notify = Arc::clone(&notified);
+        let end = ended.clone().drop_guard();
         let on_message = move |message| {
             let _dropped_with_the_connection = &end;
             if matches!(message, AsyncMessage::Notification(_)) {

@@ -96,7 +96,8 @@ pub(crate) struct Batch {
 #[cfg(test)]
 impl Batch {
     pub(crate) fn empty(outcome: BatchOutcome) -> Self {
-        let (claimed, server) = (Vec::new(), Timestamp::UNIX_EPOCH);
+        let claimed = Vec::new();
+        let server = Timestamp::UNIX_EPOCH;
         Self { outcome, events: 0, last_id: 0, claimed, has_unclaimed: false, needs_router: false, server }
     }
 }

@@ -114,7 +114,8 @@ mod tests {
 
     /// Whether the loop is reported after each second, in which it is rejected (`x`), finds nothing (`.`) or writes (`w`).
     fn reports(results: &str) -> String {
-        let (failures, start) = (Failures::default(), Instant::now());
+        let failures = Failures::default();
+        let start = Instant::now();
         let mut tracker = failures.track("claims").reporting_unusable_data();
         let step = |(second, result)| {
             let now = start + Duration::from_secs(second);

@@ -106,7 +106,9 @@ mod tests {
             loops: Arc::default(),
             failures: Failures::default(),
         };
-        let (slow, fast, idle) = (liveness.of("claims"), liveness.of("claims"), liveness.of("recorder"));
+        let slow = liveness.of("claims");
+        let fast = liveness.of("claims");
+        let idle = liveness.of("recorder");
         slow.at_ms.store(0, Ordering::Relaxed);
         fast.beat();
         let ages = liveness.ages();

@@ -31,7 +31,8 @@ const BUSY_BATCHES: u32 = 4;
 const LIGHT_EVENTS_MAX: i32 = 3;
 
 pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
-    let (deferred, now) = (Deferred::default(), Instant::now());
+    let deferred = Deferred::default();
+    let now = Instant::now();
     let fan_out = FanOut {
         shared: &shared,
         deferred: &deferred,
@@ -158,7 +159,8 @@ impl FanOut<'_> {
             session = shared.database.worker_session().await?;
             Via::Pool(&session)
         };
-        let (open, skipped) = (self.link.open(), self.deferred.keys());
+        let open = self.link.open();
+        let skipped = self.deferred.keys();
         let offer = open.as_ref().map(Open::offer).unwrap_or_default();
         let _claiming = shared.orphans.claiming.lock().await;
         let claimed_at = Instant::now();
@@ -260,7 +262,8 @@ mod tests {
     fn only_a_light_batch_that_claimed_all_its_lanes_skips_the_pause() {
         let pause_ms = |outcome, events, has_unclaimed| {
             let mut batch = Batch::empty(outcome);
-            (batch.events, batch.has_unclaimed) = (events, has_unclaimed);
+            batch.events = events;
+            batch.has_unclaimed = has_unclaimed;
             pause_after(&batch, Duration::from_millis(8)).as_millis()
         };
         assert_eq!(pause_ms(BatchOutcome::Done, 2, false), 0);

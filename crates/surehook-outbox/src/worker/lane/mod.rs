@@ -114,7 +114,8 @@ impl LaneRun {
         let HeldLane { target, mut lane, lease, generation } = held;
         let buffer = VecDeque::from(std::mem::take(&mut lane.deliveries));
         shared.held.add_body_bytes(buffer.iter().map(size).sum());
-        let (read_to, read_max) = (lane.done_seq, shared.deliveries_per_read());
+        let read_to = lane.done_seq;
+        let read_max = shared.deliveries_per_read();
         let mut run = Self {
             shared,
             reports,
@@ -168,7 +169,8 @@ impl LaneRun {
 
     /// Whether to release the lane after `sent` deliveries.
     fn should_release(&self, sent: usize) -> bool {
-        let (shared, endpoint_id) = (&self.shared, self.target.endpoint_id);
+        let shared = &self.shared;
+        let endpoint_id = self.target.endpoint_id;
         shared.stops.graceful.is_cancelled()
             || shared.held.is_draining()
             || self.lease.is_lost()
@@ -180,7 +182,8 @@ impl LaneRun {
     /// Waits for the rate limit. Returns whether the lease covers another request and the worker is not fenced.
     async fn may_send(&mut self) -> bool {
         if let Some(at) = self.shared.limiter.pace(&self.target) {
-            let (stop, pause) = (self.shared.stops.graceful.clone(), pin!(tokio::time::sleep_until(at.into())));
+            let stop = self.shared.stops.graceful.clone();
+            let pause = pin!(tokio::time::sleep_until(at.into()));
             tokio::select! {
                 () = self.wait_for(pause) => {}
                 () = stop.cancelled() => return false,
@@ -207,7 +210,8 @@ impl LaneRun {
         let was_full = self.shared.is_buffer_full();
         self.read_to -= i64::try_from(self.buffer.len()).unwrap_or(0);
         self.shared.held.take_body_bytes(self.buffer.drain(..).map(|delivery| size(&delivery)).sum());
-        (self.prefetch, self.read_max) = (None, 1);
+        self.prefetch = None;
+        self.read_max = 1;
         if was_full {
             self.shared.wake.wake_here();
         }
@@ -252,7 +256,8 @@ impl LaneRun {
             self.read_max.min(self.shared.deliveries_per_read())
         };
         let read_max = i64::try_from(self.read_max).unwrap_or(i64::MAX);
-        let (after_seq, until_seq) = (self.read_to, last_seq.min(self.read_to.saturating_add(read_max)));
+        let after_seq = self.read_to;
+        let until_seq = last_seq.min(self.read_to.saturating_add(read_max));
         let format = self.target.format.clone();
         self.prefetch = Some(self.feed.request(Range { lane_id: self.lane.lane_id, after_seq, until_seq, format }));
         true
@@ -318,7 +323,8 @@ impl LaneRun {
     /// Makes one request. Returns `None` after a hard stop, in which case the request may have arrived.
     async fn attempt(&mut self, delivery: &Delivery, head: &mut Head) -> Option<(Sent, Details)> {
         let started = Instant::now();
-        let (shared, target) = (Arc::clone(&self.shared), Arc::clone(&self.target));
+        let shared = Arc::clone(&self.shared);
+        let target = Arc::clone(&self.target);
         let sending = pin!(AssertUnwindSafe(Self::send(&shared, &target, delivery, *head)).catch_unwind());
         tokio::select! {
             biased;
@@ -345,7 +351,9 @@ impl LaneRun {
     /// Frees the lane after a panic without waiting for the lease. The next claim counts a crash, so a delivery that
     /// keeps causing panics is dead-lettered.
     fn release_after_panic(&self) {
-        let (shared, lane_id, epoch) = (Arc::clone(&self.shared), self.lane.lane_id, self.lane.epoch);
+        let shared = Arc::clone(&self.shared);
+        let lane_id = self.lane.lane_id;
+        let epoch = self.lane.epoch;
         tracing::error!(endpoint = %self.target.name, lane_id, "a lane task panicked (this is a bug; please report it); its delivery will be retried");
         let free = async move {
             match shared.end_claim(lane_id, epoch).await {

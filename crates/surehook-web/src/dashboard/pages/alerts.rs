@@ -8,7 +8,8 @@ use super::ui::{self, Tone};
 use super::{PageResult, Screen, Visit};
 
 pub(super) async fn list(visit: Visit) -> PageResult {
-    let (app, params) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let params = visit.params();
     let found = async {
         let query = AlertQuery { all: params.has("show"), since: params.time("since")?, until: params.time("until")? };
         alerts::list(app, query, visit.page()).await

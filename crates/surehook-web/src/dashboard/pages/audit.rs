@@ -7,9 +7,11 @@ use super::ui::{self, Field, Tone};
 use super::{PageResult, Screen, Visit};
 
 pub(super) async fn list(visit: Visit) -> PageResult {
-    let (app, params) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let params = visit.params();
     let found = async {
-        let (since, until) = (params.time("since")?, params.time("until")?);
+        let since = params.time("since")?;
+        let until = params.time("until")?;
         let query = AuditQuery { action: params.optional("kind"), target: params.optional("subject"), since, until };
         audit::list(app, query, visit.page()).await
     };

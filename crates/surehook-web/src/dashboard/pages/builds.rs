@@ -20,13 +20,17 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (app, params) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let params = visit.params();
     let found = async {
-        let (state, since, until) = (params.typed("state")?, params.time("since")?, params.time("until")?);
+        let state = params.typed("state")?;
+        let since = params.time("since")?;
+        let until = params.time("until")?;
         let query = BuildQuery { state, endpoint: params.optional("endpoint"), since, until };
         expectations::list(app, query, visit.page()).await
     };
-    let (found, name) = (found.await, params.text("endpoint"));
+    let found = found.await;
+    let name = params.text("endpoint");
     let has_missing = found.iter().flat_map(|page| &page.items).any(|build| build.state == ExpectationState::Missing);
     let screen = Screen::new("Builds").subtitle("Pushes to endpoints that expect a commit status.").actions(html! {
         (visit.tabs("state", STATES))
@@ -63,7 +67,8 @@ fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
         ExpectationState::Expected | ExpectationState::Running => Tone::Busy,
         ExpectationState::Finished | ExpectationState::Dismissed => Tone::Neutral,
     };
-    let (endpoint, event) = (("endpoint", build.endpoint_name.as_str()), build.event_id.to_string());
+    let endpoint = ("endpoint", build.endpoint_name.as_str());
+    let event = build.event_id.to_string();
     html! {
         tr {
             td {

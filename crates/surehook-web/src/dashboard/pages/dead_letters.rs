@@ -32,7 +32,8 @@ pub(super) async fn show_retained(visit: &Visit) -> PageResult {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (app, endpoint) = (visit.admin()?, visit.params().text("endpoint"));
+    let app = visit.admin()?;
+    let endpoint = visit.params().text("endpoint");
     let found = async { dead_letters::list(app, selection(visit.params())?, visit.page()).await }.await;
     let mut groups = causes::list(app).await?;
     groups.retain(|group| endpoint.is_empty() || group.endpoint_name == endpoint);
@@ -65,7 +66,8 @@ async fn preview(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     // The buttons apply to the dead letters that were counted, not to later ones.
     let mut params = Params::default();
-    let (now, given) = (visit.session.now, visit.params());
+    let now = visit.session.now;
+    let given = visit.params();
     params.set("until", given.time("until")?.unwrap_or(TimeSpec::At(now)).resolve(app).await?.min(now).to_string());
     if let Some(since) = given.time("since")? {
         params.set("since", since.resolve(app).await?.to_string());

@@ -73,7 +73,9 @@ async fn list(visit: Visit) -> PageResult {
 async fn matching(visit: &Visit) -> Result<Page<DeliveryView>, AppError> {
     let params = visit.params();
     let [endpoint, repository, commit] = ["endpoint", "repository", "commit"].map(|name| params.optional(name));
-    let (status, since, until) = (params.typed("status")?, params.time("since")?, params.time("until")?);
+    let status = params.typed("status")?;
+    let since = params.time("since")?;
+    let until = params.time("until")?;
     let event_id = params.typed("event")?;
     let query = DeliveryQuery { status, endpoint, repository, aggregate_id: None, event_id, commit, since, until };
     visit.caller().deliveries(query, visit.page()).await

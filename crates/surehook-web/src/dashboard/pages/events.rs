@@ -64,13 +64,15 @@ async fn open_push(visit: Visit) -> PageResult {
 
 async fn matching(visit: &Visit) -> Result<Page<EventView>, AppError> {
     let [repository, ref_name, commit] = ["repository", "ref", "commit"].map(|name| visit.params().optional(name));
-    let (since, until) = (visit.params().time("since")?, visit.params().time("until")?);
+    let since = visit.params().time("since")?;
+    let until = visit.params().time("until")?;
     let query = EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() };
     visit.caller().events(query, visit.page()).await
 }
 
 async fn search(visit: Visit) -> PageResult {
-    let (caller, text) = (visit.caller(), visit.params().text("q"));
+    let caller = visit.caller();
+    let text = visit.params().text("q");
     let events = caller.search(SearchQuery { q: text.into() }, visit.page()).await?;
     if let ([event], false) = (events.items.as_slice(), visit.params().has("cursor")) {
         // A delivery's id leads to its timeline. Any other text fails to resolve.

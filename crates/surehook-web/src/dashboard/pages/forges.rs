@@ -86,7 +86,8 @@ async fn run_listing(visit: Visit, request: SyncForge) -> PageResult {
 }
 
 async fn replace_token(visit: Visit) -> PageResult {
-    let (name, token) = (visit.params().text("name"), visit.params().text("token").to_owned());
+    let name = visit.params().text("name");
+    let token = visit.params().text("token").to_owned();
     let request = UpdateForge { token: Some(token), ..UpdateForge::default() };
     let saved = forges::update(visit.admin()?, name, request).await?;
     Ok(Reply::done(links::forge(name), format!("Replaced the token of {name}."), saved.warnings))

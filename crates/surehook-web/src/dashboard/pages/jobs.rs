@@ -35,7 +35,8 @@ pub(super) fn skipped(counts: &BTreeMap<String, i64>) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let (app, params) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let params = visit.params();
     let found = async {
         let query = JobQuery { state: None, since: params.time("since")?, until: params.time("until")? };
         jobs::list(app, query, visit.page()).await

@@ -22,7 +22,8 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let Ok(app) = visit.admin() else { return Ok(Reply::redirect("events")) };
     let overview = overview::show(app).await?;
     let latest = visit.caller().events(EventQuery::default(), PageRequest::first(EVENTS_SHOWN)).await?.items;
-    let (screen, problems) = (Screen::new("Overview"), problems(&overview));
+    let screen = Screen::new("Overview");
+    let problems = problems(&overview);
     if overview.endpoints.is_empty() || (latest.is_empty() && overview.endpoints.iter().all(is_unused)) {
         let has_repository =
             !repositories::list(app, RepositoryQuery::default(), PageRequest::first(1)).await?.items.is_empty();

@@ -87,7 +87,8 @@ async fn new(visit: Visit) -> PageResult {
 }
 
 async fn follow(visit: Visit) -> PageResult {
-    let (app, form) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let form = visit.params();
     let request = FollowRemote {
         url: form.text("url").into(),
         name: form.optional("name"),
@@ -112,13 +113,15 @@ async fn edit(visit: Visit) -> PageResult {
 }
 
 async fn update(visit: Visit) -> PageResult {
-    let (app, form) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let form = visit.params();
     let current = remotes::show(app, form.text("name")).await?;
     // Unchanged access settings are omitted, so that a remote can be paused while it is down.
     let url = form.optional("url").filter(|url| *url != current.remote_url);
     let mut access = access(form);
     access.allow_private.take_if(|allowed| url.is_none() && *allowed == current.allow_private);
-    let (interval_s, paused) = (Some(form.parse("interval")?), Some(form.has("paused")));
+    let interval_s = Some(form.parse("interval")?);
+    let paused = Some(form.has("paused"));
     let request = UpdateRemote { url, interval_s, paused, rotate_hook_secret: form.has("rotate"), access };
     Ok(saved(remotes::update(app, &current.name, request).await?))
 }

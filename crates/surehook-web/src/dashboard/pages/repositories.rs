@@ -23,7 +23,8 @@ pub(super) fn routes() -> Routes {
 async fn list(visit: Visit) -> PageResult {
     let watches = super::watches::section(&visit).await?;
     let params = visit.params();
-    let (search, forge) = (params.optional("search"), params.optional("forge"));
+    let search = params.optional("search");
+    let forge = params.optional("forge");
     let query = RepositoryQuery { search, forge, state: params.typed("state")?, origin: params.typed("origin")? };
     let repositories = repositories::list(visit.admin()?, query, visit.page()).await?;
     let filters = visit.filters(html! {
@@ -79,7 +80,8 @@ async fn create(visit: Visit) -> PageResult {
 
 async fn show(visit: Visit) -> PageResult {
     let repository = repositories::show(visit.admin()?, visit.params().text("name")).await?;
-    let (summary, name) = (&repository.summary, repository.summary.name.as_str());
+    let summary = &repository.summary;
+    let name = repository.summary.name.as_str();
     let query = EventQuery { repository: Some(name.into()), ..EventQuery::default() };
     let events = visit.caller().events(query, visit.page()).await?;
     let screen =

@@ -32,7 +32,9 @@ pub(crate) struct Series {
 
 impl Render for Chart<'_> {
     fn render(&self) -> Markup {
-        let (width, peak, format) = (self.starts.len(), self.peak(), self.value_format);
+        let width = self.starts.len();
+        let peak = self.peak();
+        let format = self.value_format;
         let top = axis_top(peak);
         let description = format!("{}, at most {}. Use the arrow keys to read values.", self.title, format(peak));
         let ticks = [self.starts.first(), self.starts.get(width / 2), self.starts.last()];
@@ -100,7 +102,8 @@ fn y(value: i64, top: i64) -> f64 {
 
 fn bars(series: &Series, below: &[Series], top: i64) -> String {
     let bar = |(bucket, value): (usize, &Option<i64>)| {
-        let (base, value) = (values_at(below, bucket).sum(), value.filter(|value| *value > 0)?);
+        let base = values_at(below, bucket).sum();
+        let value = value.filter(|value| *value > 0)?;
         // A single failure stays visible among thousands of successes.
         let end = y(base + value, top).min(y(base, top) - 1.0);
         Some(format!("M{bucket}.15 {:.1}h.7V{end:.1}h-.7Z", y(base, top)))

@@ -56,7 +56,8 @@ impl<'a> Client<'a> {
 pub(super) async fn all_pages<T>(
     list: impl AsyncFn(PageRequest) -> Result<Page<T>, AppError>,
 ) -> Result<Vec<T>, AppError> {
-    let (mut all, mut cursor) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut cursor = None;
     loop {
         let page = list(PageRequest { limit: PAGE_SIZE, cursor }).await?;
         all.extend(page.items);

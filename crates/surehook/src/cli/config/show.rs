@@ -31,7 +31,8 @@ pub(super) fn run(globals: &Globals, out: Out) -> Result<(), CliError> {
     if !globals.reveal {
         mask_secrets(&mut config);
     }
-    let (names, values) = (setting_names(), json!(config));
+    let names = setting_names();
+    let values = json!(config);
     let setting = |name: &str| Setting {
         value: name.split('.').fold(&values, |value, part| &value[part]).clone(),
         source: configuration.source(name),
@@ -44,7 +45,8 @@ pub(super) fn run(globals: &Globals, out: Out) -> Result<(), CliError> {
 }
 
 fn as_toml(names: &[String], settings: &BTreeMap<&str, Setting>) -> String {
-    let (mut lines, mut current) = (Vec::new(), "");
+    let mut lines = Vec::new();
+    let mut current = "";
     for name in names {
         let (section, key) = name.split_once('.').unwrap_or(("", name));
         if section != current {

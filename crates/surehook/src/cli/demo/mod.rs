@@ -104,12 +104,14 @@ impl Demo {
         globals: &Globals,
         once: bool,
     ) -> Result<(ExitCode, Option<Self>), CliError> {
-        let (database, data) = (&connected.database, &data_dir(globals));
+        let database = &connected.database;
+        let data = &data_dir(globals);
         let server = start_server(database, data, once).await?;
         step("server", &format!("http://{}", server.address));
         let app = App::new(database.clone()).with_storage(Storage::open(data, database).await?);
         let RepositorySummary { name, repository_id, .. } = create_repository(&app).await?;
-        let (note, own) = (Some("demo".to_owned()), vec![name.clone()]);
+        let note = Some("demo".to_owned());
+        let own = vec![name.clone()];
         let created =
             tokens::create(&app, CreateToken { note, push: own.clone(), status: own, ..CreateToken::default() })
                 .await?;
@@ -118,7 +120,8 @@ impl Demo {
         let secret_text = SecretString::from(secret.expose_text().to_owned());
         let work = data.join("work").join(name.as_str());
         let statuses = Reporter::authenticate(&app, &created.token).await?;
-        let (token, receiver_stop) = (SecretString::from(created.token), CancellationToken::new());
+        let token = SecretString::from(created.token);
+        let receiver_stop = CancellationToken::new();
         let login = Login::write(&work.with_extension("login"), server.address, name.as_str(), &token)?;
         let api = (server.address, &token);
         let receiver = start_receiver(&receiving.database, data, secret, &login, api, receiver_stop.clone()).await?;
@@ -140,7 +143,8 @@ impl Demo {
         let pushed_at = database_time(database).await?;
         client::push(&work).await?;
         let accepted_at = database_time(database).await?;
-        let (inbox, repository) = (&receiving.database, name.as_str());
+        let inbox = &receiving.database;
+        let repository = name.as_str();
         let sources = Sources {
             app: &app,
             outbox: database,

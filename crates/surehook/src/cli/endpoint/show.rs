@@ -76,7 +76,8 @@ fn describe(detail: &EndpointDetail, mask: Mask) -> String {
 }
 
 fn health_rows(endpoint: &EndpointView) -> Rows {
-    let (record, now) = (&endpoint.record, endpoint.as_of);
+    let record = &endpoint.record;
+    let now = endpoint.as_of;
     let last_error = endpoint.last_error.as_ref().zip(endpoint.last_error_at);
     vec![
         ("name", record.name.clone()),
@@ -93,7 +94,8 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
 }
 
 fn backlog_rows(EndpointDetail { endpoint, now: backlog, windows, .. }: &EndpointDetail) -> Rows {
-    let (name, now) = (&endpoint.record.name, endpoint.as_of);
+    let name = &endpoint.record.name;
+    let now = endpoint.as_of;
     let oldest = backlog.oldest_pending_at.map(|at| format!(" (oldest queued {})", when(at, now))).unwrap_or_default();
     let mut rows = vec![
         ("pending", format!("{}{oldest}", backlog.pending)),

@@ -133,7 +133,8 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
     with_client(globals, async |client| match command {
         ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings }) => {
             let SettingsArgs { interval: interval_s, exclude, ca_file, allow_private } = settings;
-            let (token, ca_certificates) = (read_token(token_file).await?, read_file(ca_file).await?);
+            let token = read_token(token_file).await?;
+            let ca_certificates = read_file(ca_file).await?;
             let excludes = exclude.unwrap_or_default();
             let request = AddForge {
                 name,
@@ -192,9 +193,11 @@ pub(super) async fn wait_for_fetches(client: Client<'_>, mut forge: ForgeView) -
     if forge.pending == 0 {
         return Ok(forge);
     }
-    let (is_terminal, mut logged_at) = (std::io::stderr().is_terminal(), None::<Instant>);
+    let is_terminal = std::io::stderr().is_terminal();
+    let mut logged_at = None::<Instant>;
     loop {
-        let (total, is_done) = (forge.repositories, forge.pending == 0);
+        let total = forge.repositories;
+        let is_done = forge.pending == 0;
         if is_terminal || is_done || logged_at.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
             let end = if is_terminal && !is_done { '\r' } else { '\n' };
             eprint!("Fetching repositories: {} of {total}{end}", total - forge.pending);

@@ -83,7 +83,8 @@ pub(super) async fn run(globals: &Globals, args: StatusArgs, out: Out) -> Result
 }
 
 async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitCode, CliError> {
-    let (commit, origin) = (args.revision.as_str(), args.origin.as_ref().filter(|_| args.repo.is_none()));
+    let commit = args.revision.as_str();
+    let origin = args.origin.as_ref().filter(|_| args.repo.is_none());
     let repository = args.repo.clone().or(origin.map(|origin| origin.name.clone()));
     let mut query = CommitQuery { repository, ref_name: args.ref_name.clone() };
     let mut progress = match client.commit_progress(commit, query.clone()).await {
@@ -117,7 +118,9 @@ async fn wait(
     query: &CommitQuery,
     timeout: Duration,
 ) -> Result<CommitProgress, AppError> {
-    let (started, mut shown, mut is_unavailable) = (Instant::now(), HashMap::new(), false);
+    let started = Instant::now();
+    let mut shown = HashMap::new();
+    let mut is_unavailable = false;
     if progress.result == ProgressResult::NotPushed {
         eprintln!("Waiting for commit {:.7} to be pushed.", progress.commit);
     }
@@ -138,7 +141,10 @@ async fn wait(
         let Some(left) = limit.checked_sub(started.elapsed()) else { return Ok(progress) };
         let polled = tokio::time::timeout(left, client.commit_progress(&progress.commit, query.clone())).await;
         match polled {
-            Ok(Ok(current)) => (progress, is_unavailable) = (current, false),
+            Ok(Ok(current)) => {
+                progress = current;
+                is_unavailable = false;
+            }
             Ok(Err(error)) if error.kind != ErrorKind::Unavailable => return Err(error),
             Ok(Err(error)) if !std::mem::replace(&mut is_unavailable, true) => warn(&format!("{error} Still waiting.")),
             _ => {}

@@ -75,7 +75,8 @@ impl Notifier {
     fn read(&self, queue: &Receiver) -> io::Result<Vec<Uuid>> {
         let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
         let mut reader = inotify::Reader::new(queue, &mut buffer);
-        let (mut owners, mut changed) = (self.owners.lock(), Vec::new());
+        let mut owners = self.owners.lock();
+        let mut changed = Vec::new();
         loop {
             let event = reader.next()?;
             if event.events().contains(ReadFlags::QUEUE_OVERFLOW) {

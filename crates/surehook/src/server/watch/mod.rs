@@ -76,8 +76,10 @@ struct Snapshot {
 
 impl Discoverer {
     async fn run(&self, monitor: mpsc::Sender<Targets>, record: &(impl Fn(bool) + Sync)) {
-        let (mut log, mut last) = (LogThrottle::default(), Arc::default());
-        let (mut interval, mut thorough_due) = (INTERVAL_MIN, Instant::now());
+        let mut log = LogThrottle::default();
+        let mut last = Arc::default();
+        let mut interval = INTERVAL_MIN;
+        let mut thorough_due = Instant::now();
         loop {
             let started = Instant::now();
             let pass = if started >= thorough_due { Pass::Thorough } else { Pass::Quick };
@@ -106,7 +108,8 @@ impl Discoverer {
 
     /// Runs a pass and replaces `last`. Returns `None` instead if it is a quick pass and nothing has changed.
     async fn discover_changes(&self, pass: Pass, last: &mut Arc<Snapshot>) -> Result<Option<Targets>, DatabaseError> {
-        let (storage_id, earlier) = (self.storage.storage_id, std::mem::take(last));
+        let storage_id = self.storage.storage_id;
+        let earlier = std::mem::take(last);
         let mut snapshot = Snapshot {
             started: UNIX_EPOCH.elapsed().unwrap_or_default(),
             watches: watches::of_storage(&self.database, storage_id).await?,
@@ -116,7 +119,8 @@ impl Discoverer {
         };
         let is_same = (&earlier.watches, &earlier.members_digest) == (&snapshot.watches, &snapshot.members_digest);
         if pass == Pass::Quick && earlier.is_settled && is_same {
-            let (known, now) = (Arc::clone(&earlier), snapshot.started);
+            let known = Arc::clone(&earlier);
+            let now = snapshot.started;
             let compare = move || known.paths.iter().all(|(path, version)| version.matches(Version::at(path, now)));
             if surehook_core::blocking::run(compare).await.unwrap_or(false) {
                 *last = earlier;
@@ -160,7 +164,9 @@ impl Discoverer {
         pass: Pass,
         snapshot: &mut Snapshot,
     ) -> Result<Vec<Member>, DatabaseError> {
-        let (storage, database, watch_id) = (&self.storage, &self.database, listed.watch_id);
+        let storage = &self.storage;
+        let database = &self.database;
+        let watch_id = listed.watch_id;
         let Some(_lock) = WatchLock::acquire(&listed.path, Duration::ZERO).await else {
             snapshot.is_settled = false;
             self.report_lock(listed).await?;
@@ -171,7 +177,8 @@ impl Discoverer {
         let Some(watch) = current.iter().find(|watch| watch.watch_id == watch_id) else { return Ok(Vec::new()) };
         let Discovered { members, directories, status, is_settled } =
             Discovery { storage, database, watch, pass }.run().await?;
-        let (notifier, started) = (Arc::clone(&self.notifier), snapshot.started);
+        let notifier = Arc::clone(&self.notifier);
+        let started = snapshot.started;
         let add_all = move || {
             directories.iter().for_each(|directory| notifier.add(directory, watch_id));
             let paths = directories.into_iter().chain(status.skipped.into_keys().map(PathBuf::from));
@@ -187,7 +194,8 @@ impl Discoverer {
     /// Lists a directory that stays locked as skipped, until the next pass replaces its status.
     async fn report_lock(&self, watch: &Watch) -> Result<(), DatabaseError> {
         let locked_for = self.locked_since.lock().entry(watch.watch_id).or_insert_with(Instant::now).elapsed();
-        let (mut status, shown) = (watch.status.clone(), watch.path.display().to_string());
+        let mut status = watch.status.clone();
+        let shown = watch.path.display().to_string();
         let reason = "another process keeps it locked, so new and moved repositories are not found; see lslocks";
         if locked_for < LOCKED_MAX || status.skipped.insert(shown, reason.into()).is_some() {
             return Ok(());

@@ -110,7 +110,8 @@ impl RefMonitor {
             self.queue.remove(&(pending.due(), repository_id));
         }
         let Some((Member { path, .. }, scope)) = self.targets.get(&repository_id).cloned() else { return };
-        let (capturer, notifier) = (Arc::clone(&self.capturer), Arc::clone(&self.notifier));
+        let capturer = Arc::clone(&self.capturer);
+        let notifier = Arc::clone(&self.notifier);
         self.running.insert(repository_id);
         captures.spawn(async move {
             // New directories are watched first, so that no update falls between this capture and the next event.

@@ -60,7 +60,9 @@ impl Values {
 }
 
 pub(super) fn install(environment: &mut Environment<'_>, syntax: &Syntax, shared: &Arc<Values>) {
-    let (is_json, is_url, is_xml) = (*syntax == Syntax::Json, *syntax == Syntax::Url, *syntax == Syntax::Xml);
+    let is_json = *syntax == Syntax::Json;
+    let is_url = *syntax == Syntax::Url;
+    let is_xml = *syntax == Syntax::Xml;
     environment.add_filter("truncate", truncate);
     environment.add_filter("safe", |value: &Value| value.clone());
     for name in ["escape", "e"] {

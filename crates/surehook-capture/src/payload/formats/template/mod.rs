@@ -45,7 +45,8 @@ pub(crate) struct Context {
 impl Context {
     /// The fields of a push, with the repository's current name and URLs, and short names for the ref.
     pub(crate) fn of_push(push: &Push) -> Self {
-        let (event, identity) = (&push.event, &push.repository);
+        let event = &push.event;
+        let identity = &push.repository;
         let mut payload = json!(event);
         // Optional fields are null rather than undefined, so that using one does not fail on some pushes only.
         payload["repository"] = json!({

@@ -11,7 +11,8 @@ use crate::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
 use crate::dashboard::ui::{self, Tone};
 
 pub(super) async fn create(visit: Visit) -> PageResult {
-    let (app, form) = (visit.admin()?, visit.params());
+    let app = visit.admin()?;
+    let form = visit.params();
     let request = CreateEndpoint {
         name: form.text("name").into(),
         format: form.optional("format"),
@@ -24,7 +25,8 @@ pub(super) async fn create(visit: Visit) -> PageResult {
 }
 
 pub(super) async fn update(visit: Visit) -> PageResult {
-    let (app, id) = (visit.admin()?, visit.params().text("id"));
+    let app = visit.admin()?;
+    let id = visit.params().text("id");
     let saved = endpoints::update(app, id, fields::changes(visit.params())?).await?;
     let mut message = format!("Saved endpoint {}.", saved.detail.endpoint.record.name);
     if saved.retried > 0 {

@@ -53,8 +53,10 @@ pub(super) async fn add(visit: Visit) -> PageResult {
 
 pub(super) async fn edit(visit: Visit) -> PageResult {
     let endpoint = endpoints::show(visit.admin()?, visit.params().text("id")).await?.endpoint.masked(Mask::Hide);
-    let (name, path) = (&endpoint.record.name, links::endpoint(endpoint.record.endpoint_id));
-    let (values, scopes) = (fields::values(&endpoint), scopes(&visit).await?);
+    let name = &endpoint.record.name;
+    let path = links::endpoint(endpoint.record.endpoint_id);
+    let values = fields::values(&endpoint);
+    let scopes = scopes(&visit).await?;
     let is_for_alerts = endpoint.repository.is_none() && endpoint.scope() == "alerts";
     let fields = html! {
         input type="hidden" name="original" value=(values.encode());
