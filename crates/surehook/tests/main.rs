@@ -18,6 +18,7 @@ mod history;
 mod import;
 mod kills;
 mod layers;
+mod loop_control;
 mod manifest;
 mod receive;
 mod receive_kills;

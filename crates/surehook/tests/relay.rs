@@ -29,7 +29,7 @@ struct Site {
 impl Site {
     async fn new(dialect: Dialect) -> Self {
         let (mut world, forge) = (World::new().await, MockForge::start(dialect).await);
-        world.enable_crash_points();
+        world.enable_loop_control();
         for name in ["acme/app", "acme/lib", "acme/secret"] {
             forge.create(name);
             forge.commit(name, "main");

@@ -87,28 +87,12 @@ impl World {
         self.data.path()
     }
 
-    /// Enables crash points and loop control in the commands started from now on, and returns their directory.
+    /// Enables crash points in the commands started from now on, and returns their directory.
     pub(crate) fn enable_crash_points(&mut self) -> PathBuf {
         let points = self.data().join("points");
         std::fs::create_dir(&points).unwrap();
         self.environment.push(("CRASH_POINTS", points.clone()));
         points
-    }
-
-    /// Overrides the interval of a loop, also in a wait that has begun. Needs [`Self::enable_crash_points`].
-    pub(crate) fn set_loop_interval(&self, name: &str, interval: Duration) {
-        let (new, file) = (self.data().join("points/new"), self.data().join(format!("points/{name}.interval_ms")));
-        std::fs::write(&new, interval.as_millis().to_string()).unwrap();
-        std::fs::rename(new, file).unwrap();
-    }
-
-    /// Starts an iteration of a loop that only one process runs, and waits until it has finished. Needs
-    /// [`Self::enable_crash_points`].
-    pub(crate) async fn run_loop(&self, name: &str) {
-        let [wake, running] = ["wake", "running"].map(|end| self.data().join(format!("points/{name}.{end}")));
-        std::fs::write(&wake, "").unwrap();
-        let finished = try_eventually(DEADLINE, async || (!wake.exists() && !running.exists()).then_some(())).await;
-        assert!(finished.is_some(), "the {name} loop did not run:\n{}", self.log());
     }
 
     /// The standard error of every long-running command so far.

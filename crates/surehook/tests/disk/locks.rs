@@ -114,7 +114,7 @@ fn age_leftovers(bare: &Path) {
 #[tokio::test]
 async fn stale_locks_are_removed_by_a_push_and_by_maintenance() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     world.set_loop_interval("maintenance", NEVER);
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -194,7 +194,7 @@ async fn foreign_push_keeps_its_lock(
 #[tokio::test]
 async fn lock_of_a_running_git_process_is_kept() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let server = world.serve();
     foreign_push_keeps_its_lock(&world, &server, "pushed", async |bare| {
         let work = world.git.init("stranger").await;
@@ -218,7 +218,7 @@ async fn lock_of_a_running_git_process_is_kept() {
 #[tokio::test]
 async fn stale_locks_in_an_imported_repository_are_kept() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let server = world.serve();
     let url = world.repository(&server, "app");
     let bare = world.data().join("repositories/app.git");

@@ -95,7 +95,7 @@ async fn exceeding_thresholds_packs_refs_and_objects() {
 #[tokio::test]
 async fn old_reflog_entries_and_unreachable_objects_are_pruned() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     world.set_loop_interval("maintenance", NEVER);
     let server = serve(&world, "");
     let url = world.repository(&server, "app");

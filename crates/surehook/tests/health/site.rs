@@ -52,7 +52,7 @@ impl Site {
     /// Starts a server and a worker, with the repository `app`. `config` is added to their configuration.
     pub(super) async fn start(config: &str) -> Self {
         let mut world = World::new().await;
-        world.enable_crash_points();
+        world.enable_loop_control();
         for name in ["health", "alerting", "scan", "builds"] {
             world.set_loop_interval(name, Duration::from_millis(300));
         }

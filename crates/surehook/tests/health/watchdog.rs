@@ -98,7 +98,7 @@ async fn an_outage_is_one_incident_across_failed_starts() {
     let (both, endpoint) = (Receiver::accepting().await, Receiver::accepting().await);
     add_alert_endpoint(&world, "both", &both.url("/"), &[]);
     add_alert_endpoint(&world, "endpoint", &endpoint.url("/"), &[]);
-    world.enable_crash_points();
+    world.enable_loop_control();
     let arguments = arguments(&world, "", &destination(&both));
     let fail_to_start = || {
         let output = world.command(&world.database_url, &arguments.each_ref().map(String::as_str)).output().unwrap();

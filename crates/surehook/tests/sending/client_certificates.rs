@@ -174,7 +174,7 @@ async fn the_watchdog_presents_the_certificate_of_an_alert_endpoint() {
     let cluster = Cluster::start(Settings::default()).await;
     postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
     site.world.database_url = cluster.url("surehook");
-    site.world.enable_crash_points();
+    site.world.enable_loop_control();
     let (world, url) = (&site.world, &site.url);
     for (name, files) in [("both", ["alice.crt", "alice.key"]), ("endpoint", ["bob.crt", "bob.key"])] {
         let target = format!("--url={url}/{name}");

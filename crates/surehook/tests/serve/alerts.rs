@@ -92,7 +92,7 @@ async fn a_dead_letter_pages_and_its_replay_resolves() {
 #[tokio::test]
 async fn undeliverable_alerts_raise_only_one_further_alert() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let server = world.serve();
     let url = world.repository(&server, "app");
     let ci = Receiver::start(|_| MockResponse::status(410)).await;

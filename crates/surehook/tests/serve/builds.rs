@@ -14,7 +14,7 @@ use crate::world::{NEVER, Running, World};
 /// A world whose deadline check runs only on request, and whose endpoint `ci` expects `ci/*` within an hour.
 async fn start(receiver: &Receiver, options: &[&str]) -> (World, Running) {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     world.set_loop_interval("builds", NEVER);
     let server = world.serve();
     let deadline = ["--expect-status", "ci/*", "--expect-within", "1h"];

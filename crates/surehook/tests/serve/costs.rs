@@ -70,7 +70,7 @@ async fn a_push_needs_few_processes_syncs_and_statements() {
 #[tokio::test]
 async fn a_watch_is_listed_only_after_a_change() {
     let (mut world, directory) = (World::new().await, tempfile::tempdir().unwrap());
-    world.enable_crash_points();
+    world.enable_loop_control();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     for name in ["team/first.git", "team/second.git"] {
         world.git.ok(["init", "--bare", &path(name)]).await;

@@ -12,7 +12,7 @@ use crate::world::{NEVER, Running, World};
 /// A world whose deadline check and reads run only on request, and whose endpoint expects `ci/*` within an hour.
 async fn start(receiver: &Receiver) -> (World, Running) {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     world.set_loop_interval("builds", NEVER);
     world.set_loop_interval("forge_statuses", NEVER);
     let server = world.serve();

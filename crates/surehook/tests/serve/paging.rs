@@ -64,7 +64,7 @@ async fn open_circuit_pages_once_and_resolves_on_recovery() {
 #[tokio::test]
 async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let config = config(&world, "oldest_pending_s = 1\nrunbook_url = \"https://wiki.example.com/surehook\"\n");
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
@@ -108,7 +108,7 @@ async fn gone_endpoint_pages_until_it_is_resumed() {
 #[tokio::test]
 async fn unavailable_storage_pages_until_it_returns() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
     pager.register(&world);
@@ -154,18 +154,17 @@ async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
 #[tokio::test]
 async fn stalled_worker_pages_until_it_resumes() {
     let mut world = World::new().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let config = config(&world, "worker_stuck_s = 10\n");
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
     pager.register(&world);
-    // Each process has its own crash points.
+    // Only this worker has crash points.
     let points = world.data().join("worker-points");
     std::fs::create_dir(&points).unwrap();
     let environment = [("CRASH_POINTS", points.to_str().unwrap())];
     let hangs = start(&world, "worker", &config, &environment);
-    let unused = world.data().join("no-points");
-    let stopped = start(&world, "worker", &config, &[("CRASH_POINTS", unused.to_str().unwrap())]);
+    let stopped = start(&world, "worker", &config, &[]);
     world
         .until("three workers", "SELECT (count(*) = 3)::integer::bigint FROM outbox_workers WHERE heartbeat >= 2")
         .await;

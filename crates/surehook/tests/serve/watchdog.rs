@@ -42,7 +42,7 @@ async fn with_cluster() -> (World, Cluster) {
 #[tokio::test]
 async fn database_outage_pages_and_resolves_on_recovery() {
     let (mut world, cluster) = with_cluster().await;
-    world.enable_crash_points();
+    world.enable_loop_control();
     let pager = Pager::start().await;
     let server = serve(&world, &pager, "", &[]);
     let key = "surehook:watchdog:database_away:node-1";
