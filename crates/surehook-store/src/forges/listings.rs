@@ -9,7 +9,7 @@ use surehook_core::model::remote::PollError;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
-use super::{COLUMNS, Forge, Unfollowed, from_row, members};
+use super::{Forge, Unfollowed, from_row, members};
 
 pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
 /// Each this many repositories add one interval between listings, which bounds the requests per hour at any size.
@@ -34,15 +34,28 @@ pub struct Listed {
 ///
 /// Signals cause at most one listing per second and per 100 repositories.
 pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>, DatabaseError> {
-    let sql = format!(
-        "UPDATE forges AS f SET claim_id = $2, claimed_until = now() + make_interval(secs => $3) WHERE connection_id = (
-             SELECT connection_id FROM forges WHERE claimed_until < now() AND coalesce(connection_id = $1, NOT paused AND (
-                    next_listing_at <= now() OR (signals > 0 AND last_listing_at < now() - make_interval(secs => 1 + listed / 100))))
-              ORDER BY next_listing_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED)
-         RETURNING {COLUMNS}"
-    );
+    let sql = "
+        UPDATE forges AS f
+           SET claim_id = $2, claimed_until = now() + make_interval(secs => $3)
+         WHERE connection_id = (
+               SELECT connection_id FROM forges
+                WHERE claimed_until < now()
+                  AND coalesce(connection_id = $1, NOT paused AND (
+                          next_listing_at <= now()
+                          OR (signals > 0 AND last_listing_at < now() - make_interval(secs => 1 + listed / 100))))
+                ORDER BY next_listing_at
+                LIMIT 1
+                  FOR NO KEY UPDATE SKIP LOCKED)
+        RETURNING f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
+               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
+               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
+                 WHERE s.public_url IS NOT NULL
+                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url";
     let claim_id = Uuid::new_v4();
-    let row = client.query_opt(&sql, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64()]).await?;
+    let row = client.query_opt(sql, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64()]).await?;
     row.map(|row| Ok(Claim { forge: from_row(&row)?, claim_id })).transpose()
 }
 

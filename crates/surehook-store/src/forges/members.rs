@@ -8,13 +8,11 @@ use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::remotes::resolve_alerts;
 use crate::remotes::secrets::{self, SecretKind};
-use crate::remotes::{LIVE, resolve_alerts};
 use crate::repositories::{self, Inserted, NewRepository};
 
 const PUSHED_REFS_MAX: i32 = 1000;
-const FORGET_FAILURES: &str =
-    "failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL";
 
 /// Why a connection no longer polls a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
@@ -52,15 +50,18 @@ pub struct Member {
 
 /// The repositories of these connections, by name.
 pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member>, DatabaseError> {
-    let sql = format!(
-        "SELECT repository_id, m.connection_id, m.upstream_id, r.name, m.url, m.web_url, m.ssh_url, m.stopped,
-                coalesce(m.removal_hook_at + interval '5 minutes' > f.last_success_at, false) AS is_removed,
-                coalesce(m.stopped_at > now() - interval '1 minute', false) AND f.last_hook_at IS NOT NULL AS awaits_hook,
-                NOT (m.is_cloned OR m.paused OR m.failures > 0) AS is_pending,
-                CASE WHEN m.problem <> 'refs_missing' AND NOT m.paused THEN m.last_error END AS last_error,
-                coalesce(m.failure_persists AND m.failing_since < f.last_success_at, false) AS failure_persists
-           FROM forges AS f, {LIVE} AND f.connection_id = m.connection_id AND m.connection_id = ANY ($1) ORDER BY r.name"
-    );
+    let sql = "
+        SELECT repository_id, m.connection_id, m.upstream_id, r.name, m.url, m.web_url, m.ssh_url, m.stopped,
+               coalesce(m.removal_hook_at + interval '5 minutes' > f.last_success_at, false) AS is_removed,
+               coalesce(m.stopped_at > now() - interval '1 minute', false) AND f.last_hook_at IS NOT NULL AS awaits_hook,
+               NOT (m.is_cloned OR m.paused OR m.failures > 0) AS is_pending,
+               CASE WHEN m.problem <> 'refs_missing' AND NOT m.paused THEN m.last_error END AS last_error,
+               coalesce(m.failure_persists AND m.failing_since < f.last_success_at, false) AS failure_persists
+          FROM forges AS f, remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND f.connection_id = m.connection_id AND m.connection_id = ANY ($1)
+         ORDER BY r.name";
     let read = |row: &Row| {
         Ok(read_row!(row => Member {
             repository_id, connection_id, upstream_id, name, url, web_url, ssh_url, is_removed, awaits_hook, is_pending,
@@ -68,16 +69,20 @@ pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member
             stopped: row.try_get::<_, Option<&str>>("stopped")?.and_then(|name| name.parse().ok()),
         }))
     };
-    client.query(&sql, &[&connection_ids]).await?.iter().map(read).collect()
+    client.query(sql, &[&connection_ids]).await?.iter().map(read).collect()
 }
 
 /// The mirror of this repository that a removed connection to the forge at `base_url` left.
 pub async fn find_released(client: &impl Sql, base_url: &str, upstream_id: i64) -> Result<Option<Uuid>, DatabaseError> {
-    let sql = format!(
-        "SELECT repository_id FROM {LIVE} AND m.connection_id IS NULL AND m.upstream_id = $2 AND starts_with(m.url, $1 || '/')
-          ORDER BY r.created_at DESC LIMIT 1"
-    );
-    Ok(client.query_opt(&sql, &[&base_url, &upstream_id]).await?.map(|row| row.try_get(0)).transpose()?)
+    let sql = "
+        SELECT repository_id
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND m.connection_id IS NULL AND m.upstream_id = $2 AND starts_with(m.url, $1 || '/')
+         ORDER BY r.created_at DESC
+         LIMIT 1";
+    Ok(client.query_opt(sql, &[&base_url, &upstream_id]).await?.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Inserts a repository without files, for [`link`] in the same transaction. Its first poll clones it.
@@ -107,22 +112,25 @@ pub async fn link(
     let sql = "UPDATE remotes SET connection_id = NULL, stopped = NULL, paused = true
                 WHERE connection_id = $1 AND upstream_id = $2 AND repository_id <> $3";
     transaction.execute(sql, &[&connection_id, &upstream.id, &id]).await?;
-    let sql = format!(
-        "INSERT INTO remotes AS m (repository_id, connection_id, upstream_id, url, web_url, ssh_url, first_fetch, is_cloned,
-                                   ca_certificates, allow_private, interval_s, paused)
-         SELECT $1, connection_id, $3, $4, $5, $6, $7::text::jsonb, $7::text IS NULL, ca_certificates, allow_private, interval_s, paused
-           FROM forges WHERE connection_id = $2
-             ON CONFLICT (repository_id) DO UPDATE
-            SET connection_id = $2, upstream_id = $3, url = $4, web_url = $5, ssh_url = $6, username = NULL, known_hosts = NULL,
-                first_fetch = coalesce(excluded.first_fetch, m.first_fetch), is_cloned = m.is_cloned AND excluded.is_cloned,
-                ca_certificates = excluded.ca_certificates, allow_private = excluded.allow_private, interval_s = excluded.interval_s,
-                paused = excluded.paused, stopped = NULL, removal_hook_at = NULL, next_poll_at = now(),
-                signals = m.signals + 1, {FORGET_FAILURES}"
-    );
+    let sql = "
+        INSERT INTO remotes AS m (repository_id, connection_id, upstream_id, url, web_url, ssh_url, first_fetch, is_cloned,
+                                  ca_certificates, allow_private, interval_s, paused)
+        SELECT $1, connection_id, $3, $4, $5, $6, $7::text::jsonb, $7::text IS NULL,
+               ca_certificates, allow_private, interval_s, paused
+          FROM forges
+         WHERE connection_id = $2
+            ON CONFLICT (repository_id) DO UPDATE
+           SET connection_id = $2, upstream_id = $3, url = $4, web_url = $5, ssh_url = $6,
+               username = NULL, known_hosts = NULL,
+               first_fetch = coalesce(excluded.first_fetch, m.first_fetch), is_cloned = m.is_cloned AND excluded.is_cloned,
+               ca_certificates = excluded.ca_certificates, allow_private = excluded.allow_private,
+               interval_s = excluded.interval_s, paused = excluded.paused,
+               stopped = NULL, removal_hook_at = NULL, next_poll_at = now(), signals = m.signals + 1,
+               failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL";
     let first_fetch = first_fetch.map(|first| serde_json::json!(first).to_string());
     let ForgeRepository { id: upstream_id, clone_url, web_url, ssh_url, .. } = upstream;
     transaction
-        .execute(&sql, &[&id, &connection_id, upstream_id, &clone_url.as_str(), web_url, ssh_url, &first_fetch])
+        .execute(sql, &[&id, &connection_id, upstream_id, &clone_url.as_str(), web_url, ssh_url, &first_fetch])
         .await?;
     secrets::write(transaction, id, SecretKind::Credential, None).await?;
     resolve_alerts(transaction, id, None).await?;
@@ -144,15 +152,16 @@ pub async fn take_over_endpoints(transaction: &Transaction<'_>, id: Uuid) -> Res
 
 /// Stops polling a repository and resolves its alerts, unless another connection has taken it.
 pub async fn stop(client: &impl Sql, member: &Member, reason: Stopped) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "UPDATE remotes SET stopped = $3, stopped_at = now(), paused = true, {FORGET_FAILURES}
-          WHERE repository_id = $1 AND connection_id = $2"
-    );
+    let sql = "
+        UPDATE remotes
+           SET stopped = $3, stopped_at = now(), paused = true,
+               failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
+         WHERE repository_id = $1 AND connection_id = $2";
     resolve_alerts(client, member.repository_id, None).await?;
     if reason != Stopped::Hidden {
         crate::evidence::skip(client, member.repository_id).await?;
     }
-    client.execute(&sql, &[&member.repository_id, &member.connection_id, &<&str>::from(reason)]).await.map(drop)
+    client.execute(sql, &[&member.repository_id, &member.connection_id, &<&str>::from(reason)]).await.map(drop)
 }
 
 /// Marks a repository as gone, if it is hidden.
@@ -205,11 +214,12 @@ pub(super) async fn copy_settings(transaction: &Transaction<'_>, connection_id: 
 
 /// Forgets the failed polls that the connection's own failure explains, and makes them due.
 pub(super) async fn retry_failing(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "UPDATE remotes SET next_poll_at = now(), {FORGET_FAILURES}
-          WHERE connection_id = $1 AND problem <> 'refs_missing' AND NOT rate_limited"
-    );
-    client.execute(&sql, &[&connection_id]).await.map(drop)
+    let sql = "
+        UPDATE remotes
+           SET next_poll_at = now(),
+               failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
+         WHERE connection_id = $1 AND problem <> 'refs_missing' AND NOT rate_limited";
+    client.execute(sql, &[&connection_id]).await.map(drop)
 }
 
 /// Turns the repositories of a connection into paused remotes without a credential, and returns their ids.
@@ -218,10 +228,12 @@ pub(super) async fn release_all(
     connection_id: Uuid,
 ) -> Result<Vec<Uuid>, DatabaseError> {
     let released = Vec::from_iter(of(transaction, &[connection_id]).await?.iter().map(|member| member.repository_id));
-    let sql = format!(
-        "UPDATE remotes SET connection_id = NULL, stopped = NULL, paused = true, {FORGET_FAILURES} WHERE connection_id = $1"
-    );
-    transaction.execute(&sql, &[&connection_id]).await?;
+    let sql = "
+        UPDATE remotes
+           SET connection_id = NULL, stopped = NULL, paused = true,
+               failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
+         WHERE connection_id = $1";
+    transaction.execute(sql, &[&connection_id]).await?;
     for id in &released {
         resolve_alerts(transaction, *id, None).await?;
     }

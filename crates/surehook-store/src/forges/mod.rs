@@ -18,14 +18,9 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::identity::DEFAULT_PUBLIC_URL;
+use super::remotes::HOOKS_REJECTED_MAX;
 pub use super::remotes::secrets::SecretKind;
 use super::remotes::secrets::Table;
-use super::remotes::{HOOKS_REJECTED_MAX, LIVE};
-
-/// The columns of `forges AS f`.
-const COLUMNS: &str = "f.*, f.unfollowed::text AS unfollowed_json, now() AS as_of,
-    (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id) WHERE s.public_url IS NOT NULL
-      ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url";
 
 /// A forge connection.
 #[derive(Clone, Debug)]
@@ -90,13 +85,33 @@ impl Forge {
 }
 
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM forges AS f WHERE connection_id = $1");
-    client.query_opt(&sql, &[&id]).await?.as_ref().map(from_row).transpose()
+    let sql = "
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
+               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
+               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
+                 WHERE s.public_url IS NOT NULL
+                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url
+          FROM forges AS f
+         WHERE f.connection_id = $1";
+    client.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
 }
 
 pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM forges AS f WHERE name = $1");
-    client.query_opt(&sql, &[&name]).await?.as_ref().map(from_row).transpose()
+    let sql = "
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
+               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
+               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
+                 WHERE s.public_url IS NOT NULL
+                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url
+          FROM forges AS f
+         WHERE f.name = $1";
+    client.query_opt(sql, &[&name]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Like [`find`], and locks the connection until the transaction ends.
@@ -107,7 +122,18 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Forg
 
 /// All connections, by name.
 pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
-    client.query(&format!("SELECT {COLUMNS} FROM forges AS f ORDER BY name"), &[]).await?.iter().map(from_row).collect()
+    let sql = "
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
+               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
+               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
+                 WHERE s.public_url IS NOT NULL
+                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url
+          FROM forges AS f
+         ORDER BY f.name";
+    client.query(sql, &[]).await?.iter().map(from_row).collect()
 }
 
 /// `None` if it was discarded with a lost master key.
@@ -197,17 +223,32 @@ pub async fn repository_of(
     id: Uuid,
     upstream_id: i64,
 ) -> Result<Option<(Uuid, String)>, DatabaseError> {
-    let sql = format!("SELECT repository_id, r.name FROM {LIVE} AND m.connection_id = $1 AND m.upstream_id = $2");
-    let row = client.query_opt(&sql, &[&id, &upstream_id]).await?;
+    let sql = "
+        SELECT repository_id, r.name
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND m.connection_id = $1 AND m.upstream_id = $2";
+    let row = client.query_opt(sql, &[&id, &upstream_id]).await?;
     row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
 }
 
 /// The connection that follows a repository, and the repository's id in the forge.
 pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Option<(Forge, i64)>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS}, m.upstream_id FROM remotes AS m JOIN forges AS f USING (connection_id) WHERE m.repository_id = $1"
-    );
-    let row = client.query_opt(&sql, &[&repository_id]).await?;
+    let sql = "
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
+               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
+               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
+                 WHERE s.public_url IS NOT NULL
+                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url,
+               m.upstream_id
+          FROM remotes AS m
+          JOIN forges AS f USING (connection_id)
+         WHERE m.repository_id = $1";
+    let row = client.query_opt(sql, &[&repository_id]).await?;
     row.map(|row| Ok((from_row(&row)?, row.try_get("upstream_id")?))).transpose()
 }
 
@@ -225,6 +266,7 @@ pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> R
     client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
 }
 
+/// Reads a row of [`find`], [`find_by_name`], [`list`], [`of_repository`] or [`listings::claim`].
 fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
     let invalid = |column: &str| DatabaseError::Unsuitable(format!("invalid {column} in the table forges"));
     let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());

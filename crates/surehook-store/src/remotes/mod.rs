@@ -18,16 +18,6 @@ use super::forges::members::Stopped;
 use super::identity::DEFAULT_PUBLIC_URL;
 use super::repositories::{self, Repository};
 
-/// Remotes (`m`) with their repositories (`r`), except deleted ones.
-pub(super) const LIVE: &str =
-    "remotes AS m JOIN repositories AS r USING (repository_id) WHERE r.state IN ('active', 'unavailable', 'held')";
-const COLUMNS: &str = "m.*, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
-    r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at, now() AS as_of,
-    m.first_fetch::text AS first_fetch_json, (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
-    (SELECT public_url FROM storages WHERE storage_id = r.storage_id),
-    coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
-             (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server";
-
 /// This many consecutive rejected inbound webhooks are a problem. Fewer may be stray requests.
 pub(super) const HOOKS_REJECTED_MAX: i32 = 3;
 
@@ -71,8 +61,23 @@ pub struct Remote {
 }
 
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM {LIVE} AND repository_id = $1");
-    client.query_opt(&sql, &[&id]).await?.as_ref().map(from_row).transpose()
+    let sql = "
+        SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
+               r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
+               m.url, m.username, m.known_hosts, m.ca_certificates, m.allow_private, m.interval_s, m.paused,
+               m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
+               m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
+               m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,
+               now() AS as_of,
+               (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
+               (SELECT public_url FROM storages WHERE storage_id = r.storage_id) AS public_url,
+               coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
+                        (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND repository_id = $1";
+    client.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Like [`find`], and locks the remote until the transaction ends.
@@ -88,12 +93,26 @@ pub async fn page(
     after: &str,
     limit: i64,
 ) -> Result<Vec<Remote>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM {LIVE} AND name > $2
-            AND (NOT $1 OR (NOT paused AND (failures > 0 OR m.set_aside IS NOT NULL OR hooks_rejected >= {HOOKS_REJECTED_MAX})))
-          ORDER BY name LIMIT $3"
-    );
-    client.query(&sql, &[&only_failing, &after, &limit]).await?.iter().map(from_row).collect()
+    let sql = "
+        SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
+               r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
+               m.url, m.username, m.known_hosts, m.ca_certificates, m.allow_private, m.interval_s, m.paused,
+               m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
+               m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
+               m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,
+               now() AS as_of,
+               (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
+               (SELECT public_url FROM storages WHERE storage_id = r.storage_id) AS public_url,
+               coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
+                        (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND r.name > $2
+           AND (NOT $1 OR (NOT m.paused AND (m.failures > 0 OR m.set_aside IS NOT NULL OR m.hooks_rejected >= $4)))
+         ORDER BY r.name
+         LIMIT $3";
+    client.query(sql, &[&only_failing, &after, &limit, &HOOKS_REJECTED_MAX]).await?.iter().map(from_row).collect()
 }
 
 /// Whether a repository mirrors a remote.
@@ -151,6 +170,7 @@ pub(super) async fn resolve_alerts(
     alerts::resolve_named(client, &kinds, &id.to_string()).await.map(drop)
 }
 
+/// Reads a row of [`find`], [`page`] or [`polls::find_due`], which select the same columns.
 fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
     let invalid = |reason| DatabaseError::Unsuitable(format!("invalid URL in the table remotes: {reason}"));
     let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());

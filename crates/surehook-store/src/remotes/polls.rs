@@ -8,12 +8,13 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
-use super::{COLUMNS, HOOKS_REJECTED_MAX, LIVE, Remote, from_row, resolve_alerts};
+use super::{HOOKS_REJECTED_MAX, Remote, from_row, resolve_alerts};
 use crate::{alerts, forges};
 
 /// The host and any port in the URL of the remote `m`. Empty for a local path.
 const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
 /// Whether a remote of the storage `$1` is due. Signals cause at most one poll per second.
+/// [`list_due`] and [`find_due`] must agree on this rule, so they share it.
 const IS_DUE: &str = "storage_id = $1 AND NOT paused
     AND (next_poll_at <= now() OR ((signals > 0 OR (state = 'unavailable' AND failures = 0))
                                    AND NOT rate_limited AND last_poll_at < now() - interval '1 second'))";
@@ -33,10 +34,13 @@ pub struct Due {
 pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, DatabaseError> {
     let sql = format!(
         "SELECT repository_id, is_failing, {HOST} AS host FROM (
-             SELECT *, row_number() OVER (PARTITION BY coalesce(connection_id, repository_id), is_failing ORDER BY since) AS nth
+             SELECT repository_id, is_failing, url, since,
+                    row_number() OVER (PARTITION BY coalesce(connection_id, repository_id), is_failing ORDER BY since) AS nth
                FROM (SELECT repository_id, m.connection_id, m.url, failures > 0 AS is_failing,
                             CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since
-                       FROM {LIVE} AND {IS_DUE}) AS due) AS m
+                       FROM remotes AS m
+                       JOIN repositories AS r USING (repository_id)
+                      WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_DUE}) AS due) AS m
           WHERE nth <= {LISTED_MAX} ORDER BY since"
     );
     let rows = client.query(&sql, &[&storage_id]).await?;
@@ -45,7 +49,24 @@ pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, D
 
 /// A listed remote, unless it is no longer due.
 pub async fn find_due(client: &impl Sql, storage_id: Uuid, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM {LIVE} AND {IS_DUE} AND repository_id = $2");
+    let sql = format!(
+        "SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
+                r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
+                m.url, m.username, m.known_hosts, m.ca_certificates, m.allow_private, m.interval_s, m.paused,
+                m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
+                m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
+                m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,
+                now() AS as_of,
+                (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
+                (SELECT public_url FROM storages WHERE storage_id = r.storage_id) AS public_url,
+                coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
+                         (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server
+           FROM remotes AS m
+           JOIN repositories AS r USING (repository_id)
+          WHERE r.state IN ('active', 'unavailable', 'held')
+            AND {IS_DUE}
+            AND repository_id = $2"
+    );
     client.query_opt(&sql, &[&storage_id, &id]).await?.as_ref().map(from_row).transpose()
 }
 
@@ -150,12 +171,18 @@ pub async fn record(
 
 /// The lag leaves out first fetches, which queue up, and the polls of a forge whose failure has its own alert.
 pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
-    let sql = format!(
-        "SELECT count(*) AS followed, count(*) FILTER (WHERE paused) AS paused, count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
-                greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (WHERE NOT paused AND is_cloned AND NOT EXISTS (
-                    SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0))), 0)::bigint AS lag_s
-           FROM {LIVE} AND stopped IS NULL"
-    );
-    let row = client.query_one(&sql, &[]).await?;
+    let sql = "
+        SELECT count(*) AS followed,
+               count(*) FILTER (WHERE paused) AS paused,
+               count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
+               greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (
+                   WHERE NOT paused AND is_cloned
+                     AND NOT EXISTS (SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0)
+               )), 0)::bigint AS lag_s
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND stopped IS NULL";
+    let row = client.query_one(sql, &[]).await?;
     Ok(read_row!(row => RemoteGauges { followed, paused, failing, lag_s }))
 }
