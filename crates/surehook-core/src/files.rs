@@ -13,7 +13,7 @@ const LOW_INODES: u64 = 100_000;
 const FULL_BYTES: u64 = 16 << 20;
 const FULL_INODES: u64 = 32;
 /// A file can change twice within one tick of the file system's clock, so newer timestamps prove nothing.
-pub(crate) const TICK_MAX: Duration = Duration::from_millis(100);
+pub const TICK_MAX: Duration = Duration::from_millis(100);
 /// The same, for a file system that stores whole seconds.
 const COARSE_TICK_MAX: Duration = Duration::from_secs(2);
 

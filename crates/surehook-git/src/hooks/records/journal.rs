@@ -23,9 +23,9 @@ pub struct Attempt {
     pub is_committed: bool,
     pub is_push: bool,
     /// Its record shows that neither a push nor a forge made it.
-    pub(crate) is_direct: bool,
+    pub is_direct: bool,
     /// The index of its file, which one git process wrote.
-    pub(crate) process: usize,
+    pub process: usize,
 }
 
 /// The attempts of each ref.
