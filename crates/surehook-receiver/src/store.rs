@@ -136,7 +136,7 @@ const CLAIM: &str = "
         (SELECT repository_key, build_id, state FROM inbox_builds
           WHERE state IN ('queued', 'running') ORDER BY repository_key, build_id LIMIT 1)
         UNION ALL
-        SELECT following.* FROM heads CROSS JOIN LATERAL (
+        SELECT following.repository_key, following.build_id, following.state FROM heads CROSS JOIN LATERAL (
             SELECT b.repository_key, b.build_id, b.state FROM inbox_builds AS b
              WHERE b.state IN ('queued', 'running') AND b.repository_key > heads.repository_key
              ORDER BY b.repository_key, b.build_id LIMIT 1) AS following
@@ -311,10 +311,6 @@ pub struct Build {
     pub log: Option<PathBuf>,
 }
 
-const BUILD_COLUMNS: &str = "build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref, \
-     before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note, \
-     CASE WHEN pruned_at IS NULL THEN folder END AS folder";
-
 impl Build {
     fn read(row: &Row) -> Result<Self, DatabaseError> {
         let directory: Option<Vec<u8>> = row.try_get("folder")?;
@@ -338,16 +334,27 @@ pub async fn list(database: &Database, limit: i64) -> Result<Vec<Build>, Databas
 /// Like [`list`], for builds with a number below `before`.
 pub async fn list_before(database: &Database, before: i64, limit: i64) -> Result<Vec<Build>, DatabaseError> {
     let session = database.session().await?;
-    let statement =
-        format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id < $2 ORDER BY build_id DESC LIMIT $1");
-    session.query(&statement, &[&limit, &before]).await?.iter().map(Build::read).collect()
+    let statement = "
+        SELECT build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref,
+               before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note,
+               CASE WHEN pruned_at IS NULL THEN folder END AS folder
+          FROM inbox_builds
+         WHERE build_id < $2
+         ORDER BY build_id DESC
+         LIMIT $1";
+    session.query(statement, &[&limit, &before]).await?.iter().map(Build::read).collect()
 }
 
 /// One build by its number.
 pub async fn find(database: &Database, build_id: i64) -> Result<Option<Build>, DatabaseError> {
     let session = database.session().await?;
-    let statement = format!("SELECT {BUILD_COLUMNS} FROM inbox_builds WHERE build_id = $1");
-    session.query_opt(&statement, &[&build_id]).await?.as_ref().map(Build::read).transpose()
+    let statement = "
+        SELECT build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref,
+               before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note,
+               CASE WHEN pruned_at IS NULL THEN folder END AS folder
+          FROM inbox_builds
+         WHERE build_id = $1";
+    session.query_opt(statement, &[&build_id]).await?.as_ref().map(Build::read).transpose()
 }
 
 /// Runs an update that matches one build if it is still running.

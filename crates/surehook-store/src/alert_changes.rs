@@ -46,7 +46,7 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     let resolve = "
         UPDATE alerts SET resolved_at = greatest(now(), opened_at)
          WHERE resolved_at IS NULL AND (kind = ANY ($1) OR source = $4)
-           AND (kind, subject) NOT IN (SELECT * FROM unnest($2::text[], $3::text[]))";
+           AND (kind, subject) NOT IN (SELECT p.kind, p.subject FROM unnest($2::text[], $3::text[]) AS p (kind, subject))";
     client.execute(resolve, &[&owned, &kinds, &subjects, &source]).await.map(drop)
 }
 
@@ -85,7 +85,10 @@ pub async fn take_unsent(transaction: &impl Sql, mute: &[String]) -> Result<Vec<
               FROM unsent AS u WHERE u.alert_id = a.alert_id AND NOT (is_explained AND resolved_at IS NULL)
             RETURNING a.alert_id, kind, subject, name, details, opened_at, CASE told WHEN 'resolved' THEN resolved_at END AS resolved_at, told
         )
-        SELECT * FROM changed WHERE told <> 'muted' ORDER BY coalesce(resolved_at, opened_at), resolved_at";
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM changed
+         WHERE told <> 'muted'
+         ORDER BY coalesce(resolved_at, opened_at), resolved_at";
     let pairs = || Kind::ALL.iter().flat_map(|effect| effect.explained_by().iter().map(move |cause| (*effect, *cause)));
     let (effects, causes): (Vec<&str>, Vec<&str>) =
         pairs().map(|(effect, cause)| (effect.name(), cause.name())).unzip();
@@ -96,7 +99,11 @@ pub async fn take_unsent(transaction: &impl Sql, mute: &[String]) -> Result<Vec<
 
 /// The open alerts that are not muted, oldest first, each with whether its event has been enqueued.
 pub async fn list_unmuted(client: &impl Sql) -> Result<Vec<(Alert, bool)>, DatabaseError> {
-    let sql = "SELECT *, told IS NOT NULL AS is_enqueued FROM alerts
-                WHERE resolved_at IS NULL AND told IS DISTINCT FROM 'muted' ORDER BY opened_at LIMIT 1000";
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, told IS NOT NULL AS is_enqueued
+          FROM alerts
+         WHERE resolved_at IS NULL AND told IS DISTINCT FROM 'muted'
+         ORDER BY opened_at
+         LIMIT 1000";
     client.query(sql, &[]).await?.iter().map(|row| Ok((read_alert(row)?, row.try_get("is_enqueued")?))).collect()
 }

@@ -91,14 +91,22 @@ pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError>
 
 /// Like [`list_open`], without the alerts that these health checks opened.
 pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<Alert>, DatabaseError> {
-    let sql = "SELECT * FROM alerts WHERE resolved_at IS NULL AND coalesce(source, '') <> ALL ($1)
-                ORDER BY opened_at, kind, subject LIMIT 1000";
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE resolved_at IS NULL AND coalesce(source, '') <> ALL ($1)
+         ORDER BY opened_at, kind, subject
+         LIMIT 1000";
     database.session().await?.query(sql, &[&sources]).await?.iter().map(read_alert).collect()
 }
 
 /// Open and resolved alerts, newest first.
 pub async fn list_all(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
-    let sql = "SELECT * FROM alerts ORDER BY opened_at DESC, kind, subject LIMIT 1000";
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         ORDER BY opened_at DESC, kind, subject
+         LIMIT 1000";
     database.session().await?.query(sql, &[]).await?.iter().map(read_alert).collect()
 }
 
@@ -117,7 +125,12 @@ pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, D
 
 /// The alert with this id, or else the oldest open alert of this kind.
 pub async fn find(client: &impl Sql, id: Option<Uuid>, kind: Option<&str>) -> Result<Option<Alert>, DatabaseError> {
-    let sql = "SELECT * FROM alerts WHERE alert_id = $1 OR (kind = $2 AND resolved_at IS NULL) ORDER BY opened_at, subject LIMIT 1";
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE alert_id = $1 OR (kind = $2 AND resolved_at IS NULL)
+         ORDER BY opened_at, subject
+         LIMIT 1";
     client.query_opt(sql, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()
 }
 
@@ -130,16 +143,24 @@ pub async fn page(
     after: Option<(Timestamp, String, String)>,
     limit: i64,
 ) -> Result<Vec<Alert>, DatabaseError> {
-    let (filter, follows, order) =
-        if include_resolved { ("true", "<", "DESC") } else { ("resolved_at IS NULL", ">", "ASC") };
-    let sql = format!(
-        "SELECT * FROM alerts
-          WHERE {filter} AND ($1::timestamptz IS NULL OR opened_at {follows} $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
-            AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
-          ORDER BY opened_at {order}, kind, subject LIMIT $4"
-    );
+    let all = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE ($1::timestamptz IS NULL OR opened_at < $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
+           AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
+         ORDER BY opened_at DESC, kind, subject
+         LIMIT $4";
+    let open = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE resolved_at IS NULL
+           AND ($1::timestamptz IS NULL OR opened_at > $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
+           AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
+         ORDER BY opened_at, kind, subject
+         LIMIT $4";
+    let sql = if include_resolved { all } else { open };
     let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
-    client.query(&sql, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?.iter().map(read_alert).collect()
+    client.query(sql, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?.iter().map(read_alert).collect()
 }
 
 /// Tries to take the installation's monitor lock for this transaction. In the `public` schema it is the lock that version

@@ -34,7 +34,8 @@ pub async fn beat(
 ) -> Result<BuildCheck, DatabaseError> {
     let sql = format!(
         "WITH previous AS (
-             SELECT * FROM build_checks ORDER BY storage_id = $1 DESC, checked_at DESC LIMIT 1
+             SELECT feed_cursor, endpoint_ids, alive_at, checked_at FROM build_checks
+              ORDER BY storage_id = $1 DESC, checked_at DESC LIMIT 1
          ), postponed AS (
              UPDATE expected_builds AS b SET interruptions = b.interruptions + 1,
                     counted_from = CASE WHEN b.interruptions < {RESTARTS_MAX} THEN now() ELSE least(now(), b.counted_from + (now() - c.alive_at)) END
@@ -45,7 +46,8 @@ pub async fn beat(
          INSERT INTO build_checks (storage_id, feed_cursor, endpoint_ids, alive_at, checked_at)
          VALUES ($1, coalesce((SELECT feed_cursor FROM previous), $3), coalesce((SELECT endpoint_ids FROM previous), '{{}}'),
                  now(), coalesce((SELECT checked_at FROM previous), now()))
-             ON CONFLICT (storage_id) DO UPDATE SET alive_at = now() RETURNING *"
+             ON CONFLICT (storage_id) DO UPDATE SET alive_at = now()
+         RETURNING feed_cursor, endpoint_ids, alive_at, checked_at"
     );
     let row = database.session().await?.query_one(&sql, &[&storage_id, &was_interrupted, &first_cursor]).await?;
     Ok(read_row!(row => BuildCheck { feed_cursor, endpoint_ids, alive_at, checked_at }))

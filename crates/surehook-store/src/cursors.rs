@@ -14,9 +14,6 @@ pub const REF_NAME_BYTES_MAX: usize = 1_000;
 /// The longest wait for a lock in a capture's transaction.
 pub(super) const LOCK_TIMEOUT: &str = "10s";
 
-const SELECT_REFS: &str = "SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside
-                             FROM repository_refs WHERE repository_id = $1";
-
 /// A row of `repository_refs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefRow {
@@ -38,7 +35,11 @@ pub struct Advance<'a> {
 
 /// The cursors of a repository.
 pub async fn read_refs(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
-    from_rows(client.query(SELECT_REFS, &[&repository_id]).await?)
+    let sql = "
+        SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside
+          FROM repository_refs
+         WHERE repository_id = $1";
+    from_rows(client.query(sql, &[&repository_id]).await?)
 }
 
 /// The cursors of these refs.
@@ -47,7 +48,11 @@ pub async fn read_named_refs(
     repository_id: Uuid,
     names: &[Vec<u8>],
 ) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
-    from_rows(client.query(&format!("{SELECT_REFS} AND ref = ANY ($2)"), &[&repository_id, &names]).await?)
+    let sql = "
+        SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside
+          FROM repository_refs
+         WHERE repository_id = $1 AND ref = ANY ($2)";
+    from_rows(client.query(sql, &[&repository_id, &names]).await?)
 }
 
 fn from_rows(rows: Vec<Row>) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
@@ -122,7 +127,9 @@ pub async fn advance_refs(
     let rows = transaction
         .query(
             "INSERT INTO repository_refs AS r (repository_id, ref, value, seq, log_offset, log_line_hash, log_birth_hash)
-             SELECT $1, * FROM unnest($2::bytea[], $5::bytea[], $6::bigint[], $7::bigint[], $8::bytea[], $9::bytea[])
+             SELECT $1, ref, value, seq, log_offset, log_line_hash, log_birth_hash
+               FROM unnest($2::bytea[], $5::bytea[], $6::bigint[], $7::bigint[], $8::bytea[], $9::bytea[])
+                    AS n (ref, value, seq, log_offset, log_line_hash, log_birth_hash)
              ON CONFLICT (repository_id, ref) DO UPDATE
                 SET value = excluded.value, seq = excluded.seq, log_offset = excluded.log_offset,
                     log_line_hash = excluded.log_line_hash, log_birth_hash = excluded.log_birth_hash,

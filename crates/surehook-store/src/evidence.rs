@@ -72,7 +72,9 @@ pub async fn hold(client: &impl Sql, id: Uuid, refs: &BTreeMap<Vec<u8>, Cursor>)
     let (values, seqs): (Vec<&[u8]>, Vec<i64>) = refs.values().map(|at| (at.value.as_slice(), at.seq)).unzip();
     let (offsets, hashes, births) = positions(refs.values().map(|at| at.place.unwrap_or(Position::START)));
     let sql = "INSERT INTO repository_refs AS r (repository_id, hold, ref, value, seq, log_offset, log_line_hash, log_birth_hash)
-               SELECT $1, 'held', * FROM unnest($2::bytea[], $3::bytea[], $4::bigint[], $5::bigint[], $6::bytea[], $7::bytea[])
+               SELECT $1, 'held', ref, value, seq, log_offset, log_line_hash, log_birth_hash
+                 FROM unnest($2::bytea[], $3::bytea[], $4::bigint[], $5::bigint[], $6::bytea[], $7::bytea[])
+                      AS n (ref, value, seq, log_offset, log_line_hash, log_birth_hash)
                ON CONFLICT (repository_id, ref) DO UPDATE
                   SET hold = 'held', value = excluded.value, log_offset = excluded.log_offset,
                       log_line_hash = excluded.log_line_hash, log_birth_hash = excluded.log_birth_hash, updated_at = now()

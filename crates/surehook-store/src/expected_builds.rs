@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::{BuildTarget, Expectation, ExpectationState, History, Reports};
-use surehook_core::model::event::{EVENT_TYPE, PushEvent};
+use surehook_core::model::event::PushEvent;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
@@ -17,12 +17,6 @@ pub(super) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')"
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(super) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
-const SELECT: &str = "SELECT b.*, r.name AS repository,
-    EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
-    FROM expected_builds AS b JOIN repositories AS r USING (repository_id)";
-/// Whether a push is to the ref `$3` of the repository `$1`.
-const IS_TO_REF: &str =
-    "repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
 const OTHER_CONTEXTS_MAX: i64 = 3;
 const PAYLOADS_PER_READ: usize = 50;
 /// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
@@ -85,12 +79,14 @@ pub async fn targets(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Buil
 
 /// The history that the pushes to the same ref show, from this one up to the time `until`.
 pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) -> Result<History, DatabaseError> {
-    let sql = format!(
-        "SELECT event_id FROM surehook_push_events
-          WHERE event_type = '{EVENT_TYPE}' AND {IS_TO_REF} AND created_at BETWEEN $2 AND $4"
-    );
+    let sql = "
+        SELECT event_id
+          FROM surehook_push_events
+         WHERE event_type = 'RepositoryPushed'
+           AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)
+           AND created_at BETWEEN $2 AND $4";
     let name = push.ref_name.as_bytes();
-    let rows = Plan::Indexed.query(database, &sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
+    let rows = Plan::Indexed.query(database, sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
     let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
     let mut history = History::default();
     for event_ids in event_ids.chunks(PAYLOADS_PER_READ) {
@@ -102,13 +98,14 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
 }
 
 async fn payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Timestamp, PushEvent)>, DatabaseError> {
-    let sql = format!(
-        "SELECT e.event_id, e.created_at, e.payload FROM unnest($1::uuid[]) AS id,
-                LATERAL (SELECT event_id, event_type, created_at, payload FROM surehook_push_events WHERE event_id = id OFFSET 0) AS e
-          WHERE e.event_type = '{EVENT_TYPE}'"
-    );
+    let sql = "
+        SELECT e.event_id, e.created_at, e.payload
+          FROM unnest($1::uuid[]) AS id,
+               LATERAL (SELECT event_id, event_type, created_at, payload FROM surehook_push_events
+                         WHERE event_id = id OFFSET 0) AS e
+         WHERE e.event_type = 'RepositoryPushed'";
     let mut pushes = Vec::new();
-    for row in Plan::Indexed.query(database, &sql, &[&event_ids]).await? {
+    for row in Plan::Indexed.query(database, sql, &[&event_ids]).await? {
         // An application can publish anything under this type.
         let Ok(push) = serde_json::from_slice(row.try_get("payload")?) else { continue };
         pushes.push((row.try_get("event_id")?, row.try_get("created_at")?, push));
@@ -165,11 +162,18 @@ pub async fn to_examine(
                        AND status_id > s.status_id AND context = s.context OFFSET 0)
               UNION SELECT commit_sha FROM expected_builds WHERE forge_is_running AND forge_tried_at >= $2
          )
-         {SELECT}
+         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+                b.forge_read_at, b.forge_error, r.name AS repository,
+                EXISTS (SELECT FROM remotes AS m
+                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
+           FROM expected_builds AS b
+           JOIN repositories AS r USING (repository_id)
            JOIN unnest($4::uuid[], $5::integer[], $6::integer[], $7::timestamptz[]) AS d (endpoint_id, within_s, result_within_s, updated_at)
                 USING (endpoint_id)
           WHERE {IS_CHECKED_HERE} AND (
-                b.state = 'finished' AND (b.commit_sha = ANY (ARRAY(TABLE pending)) OR b.decided_by = ANY (ARRAY(TABLE pending)))
+                b.state = 'finished' AND (b.commit_sha = ANY (ARRAY(SELECT sha FROM pending))
+                                          OR b.decided_by = ANY (ARRAY(SELECT sha FROM pending)))
              OR {IS_OPEN}
             AND (greatest(b.counted_from, d.updated_at) >= $2
                  OR b.repository_id IN (SELECT repository_id FROM commit_statuses WHERE created_at >= $2)
@@ -195,27 +199,35 @@ pub async fn reports(
     let Some(first) = pushes.iter().min_by_key(|push| push.pushed_at) else { return Ok(Reports::default()) };
     let BuildTarget { repository_id, ref_name, pushed_at, .. } = *first;
     let shas: Vec<&str> = pushes.iter().flat_map(|push| [push.after_sha.as_str(), push.commit_sha.as_str()]).collect();
-    let own = "SELECT s.* FROM (SELECT DISTINCT unnest($3::text[]) AS sha) AS c,
-                      LATERAL (SELECT * FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
-                WHERE s.created_at >= $2 ORDER BY s.status_id";
+    let own = "
+        SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at, s.forge_key
+          FROM (SELECT DISTINCT unnest($3::text[]) AS sha) AS c,
+               LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key
+                          FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
+         WHERE s.created_at >= $2
+         ORDER BY s.status_id";
     let own = Plan::Indexed.query(database, own, &[repository_id, pushed_at, &shas]).await?;
     let mut reports =
         Reports { own: own.iter().map(statuses::from_row).collect::<Result<_, _>>()?, ..Reports::default() };
     if own.iter().any(|row| matches!(row.try_get::<_, Option<&str>>("forge_key"), Ok(Some(_)))) {
         reports.time_error = FORGE_TIME_ERROR;
     }
-    let later = format!(
-        "SELECT s.*, e.created_at AS pushed_at, e.padded_sequence
-           FROM (SELECT created_at, padded_sequence, payload FROM surehook_push_events
-                  WHERE event_type = '{EVENT_TYPE}' AND created_at >= $2 AND {IS_TO_REF}
-                    AND EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND created_at >= $2)
-                  ORDER BY created_at OFFSET 0) AS e,
-                LATERAL (SELECT DISTINCT unnest(surehook_push_commits(e.payload, 64)) AS sha) AS c,
-                LATERAL (SELECT * FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
-          WHERE s.created_at >= e.created_at ORDER BY e.created_at, s.status_id LIMIT $4"
-    );
+    let later = "
+        SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
+               e.created_at AS pushed_at, e.padded_sequence
+          FROM (SELECT created_at, padded_sequence, payload FROM surehook_push_events
+                 WHERE event_type = 'RepositoryPushed' AND created_at >= $2
+                   AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)
+                   AND EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND created_at >= $2)
+                 ORDER BY created_at OFFSET 0) AS e,
+               LATERAL (SELECT DISTINCT unnest(surehook_push_commits(e.payload, 64)) AS sha) AS c,
+               LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at
+                          FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
+         WHERE s.created_at >= e.created_at
+         ORDER BY e.created_at, s.status_id
+         LIMIT $4";
     let name = ref_name.as_bytes();
-    for row in Plan::Indexed.query(database, &later, &[repository_id, pushed_at, &name, &later_max]).await? {
+    for row in Plan::Indexed.query(database, later, &[repository_id, pushed_at, &name, &later_max]).await? {
         let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
         let order = (row.try_get("pushed_at")?, sequence.unwrap_or_default());
         reports.by_push.entry(order).or_default().push(statuses::from_row(&row)?);
@@ -248,33 +260,58 @@ pub async fn save(
 
 /// The builds that are expected of one push.
 pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<ExpectedBuild>, DatabaseError> {
-    let sql = format!("{SELECT} WHERE b.event_id = $1");
-    database.session().await?.query(&sql, &[&event_id]).await?.iter().map(from_row).collect()
+    let sql = "
+        SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+               b.forge_read_at, b.forge_error, r.name AS repository,
+               EXISTS (SELECT FROM remotes AS m
+                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
+          FROM expected_builds AS b
+          JOIN repositories AS r USING (repository_id)
+         WHERE b.event_id = $1";
+    database.session().await?.query(sql, &[&event_id]).await?.iter().map(from_row).collect()
 }
 
 /// Lists builds, most recently delivered first.
 pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec<ExpectedBuild>, DatabaseError> {
-    let sql = format!(
-        "{SELECT} WHERE b.endpoint_id = ANY ($1) AND ($2::text IS NULL OR b.state = $2)
-            AND ($3::timestamptz IS NULL OR b.delivered_at <= $3 AND (b.delivered_at, b.event_id, b.endpoint_id) < ($3, $4, $5))
-          ORDER BY b.delivered_at DESC, b.event_id DESC, b.endpoint_id DESC LIMIT $6"
-    );
+    let sql = "
+        SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+               b.forge_read_at, b.forge_error, r.name AS repository,
+               EXISTS (SELECT FROM remotes AS m
+                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
+          FROM expected_builds AS b
+          JOIN repositories AS r USING (repository_id)
+         WHERE b.endpoint_id = ANY ($1)
+           AND ($2::text IS NULL OR b.state = $2)
+           AND ($3::timestamptz IS NULL
+                OR b.delivered_at <= $3 AND (b.delivered_at, b.event_id, b.endpoint_id) < ($3, $4, $5))
+         ORDER BY b.delivered_at DESC, b.event_id DESC, b.endpoint_id DESC
+         LIMIT $6";
     let Filter { endpoint_ids, state, after } = filter;
     let state = state.map(<&str>::from);
     let at = after.map(|key| key.0);
     let event_id = after.map(|key| key.1);
     let endpoint_id = after.map(|key| key.2);
     let params: Params<'_> = &[&endpoint_ids, &state, &at, &event_id, &endpoint_id, &limit];
-    Plan::Custom.query(database, &sql, params).await?.iter().map(from_row).collect()
+    Plan::Custom.query(database, sql, params).await?.iter().map(from_row).collect()
 }
 
 /// Each endpoint's most recently delivered missing build, and the number of its missing builds.
 pub async fn newest_missing(database: &Database) -> Result<Vec<(ExpectedBuild, i64)>, DatabaseError> {
-    let sql = format!(
-        "SELECT DISTINCT ON (endpoint_id) *, count(*) OVER (PARTITION BY endpoint_id) AS total
-           FROM ({SELECT} WHERE b.state = 'missing') AS m ORDER BY endpoint_id, delivered_at DESC, sequence DESC"
-    );
-    let rows = database.session().await?.query(&sql, &[]).await?;
+    let sql = "
+        SELECT DISTINCT ON (b.endpoint_id)
+               b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+               b.forge_read_at, b.forge_error, r.name AS repository,
+               EXISTS (SELECT FROM remotes AS m
+                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge,
+               count(*) OVER (PARTITION BY b.endpoint_id) AS total
+          FROM expected_builds AS b
+          JOIN repositories AS r USING (repository_id)
+         WHERE b.state = 'missing'
+         ORDER BY b.endpoint_id, b.delivered_at DESC, b.sequence DESC";
+    let rows = database.session().await?.query(sql, &[]).await?;
     rows.iter().map(|row| Ok((from_row(row)?, row.try_get("total")?))).collect()
 }
 

@@ -65,7 +65,10 @@ pub async fn due(
     deadlines: &[BuildDeadline],
 ) -> Result<Vec<DueRead>, DatabaseError> {
     let sql = format!(
-        "SELECT b.*, r.name AS repository, true AS is_on_forge, m.connection_id, m.upstream_id, now() AS as_of,
+        "SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+                b.forge_read_at, b.forge_error, r.name AS repository,
+                true AS is_on_forge, m.connection_id, m.upstream_id, now() AS as_of,
                 {IS_UNDECIDED} AS is_deciding
            FROM {ON_FORGES}
           WHERE ({IS_OPEN} OR b.forge_is_running AND b.delivered_at > now() - interval '1 day'
@@ -174,7 +177,8 @@ pub async fn record_read(
 
 pub async fn record_failure(database: &Database, reads: &[DueRead], error: &ForgeError) -> Result<(), DatabaseError> {
     let sql = "UPDATE expected_builds SET forge_tried_at = clock_timestamp(), forge_problem = $3, forge_error = $4
-                WHERE (event_id, endpoint_id) IN (SELECT * FROM unnest($1::uuid[], $2::uuid[]))";
+                WHERE (event_id, endpoint_id) IN (
+                      SELECT n.event_id, n.endpoint_id FROM unnest($1::uuid[], $2::uuid[]) AS n (event_id, endpoint_id))";
     let problem = match error {
         ForgeError::Unreachable(_) => "unreachable",
         ForgeError::RateLimited(_) => "rate_limited",

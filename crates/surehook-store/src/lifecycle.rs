@@ -10,7 +10,7 @@ use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
-use super::repositories::{COLUMNS, Repository, from_row};
+use super::repositories::{Repository, from_row};
 
 /// A deleted repository that has not been purged.
 #[derive(Clone, Debug)]
@@ -40,8 +40,13 @@ pub enum Relocated {
 
 /// Locks a repository's row until the transaction ends, and returns it.
 pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Repository>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE");
-    transaction.query_opt(&sql, &[&id]).await?.as_ref().map(from_row).transpose()
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE repository_id = $1
+           FOR NO KEY UPDATE";
+    transaction.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Gives a locked repository a new location, and makes it active if it was deleted or detached.
@@ -110,11 +115,13 @@ pub async fn reset_cursors(
 
 /// Lists detached repositories that had this name or path: the best match first, then the most recent.
 pub async fn detached_like(database: &Database, at: &Location<'_>) -> Result<Vec<Repository>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM repositories WHERE state = 'detached' AND (name = $1 OR (storage_id, path) = ($2, $3))
-          ORDER BY (storage_id, path) = ($2, $3) DESC, name = $1 DESC, updated_at DESC"
-    );
-    let rows = database.session().await?.query(&sql, &[&at.name, &at.storage_id, &at.path]).await?;
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state = 'detached' AND (name = $1 OR (storage_id, path) = ($2, $3))
+         ORDER BY (storage_id, path) = ($2, $3) DESC, name = $1 DESC, updated_at DESC";
+    let rows = database.session().await?.query(sql, &[&at.name, &at.storage_id, &at.path]).await?;
     rows.iter().map(from_row).collect()
 }
 

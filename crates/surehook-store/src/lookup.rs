@@ -6,7 +6,7 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::repositories::{COLUMNS, Repository, from_row};
+use super::repositories::{Repository, from_row};
 
 /// The id of the repository that has this name, or else of the newest one that had it.
 pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uuid>, DatabaseError> {
@@ -49,19 +49,21 @@ pub async fn repositories_after(
     name: &str,
     limit: i64,
 ) -> Result<Vec<Repository>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM repositories
-          WHERE state NOT IN ('deleted', 'detached') AND name > $1
-            AND ($3::text IS NULL OR strpos(lower(name), lower($3)) > 0)
-            AND ($4::text IS NULL OR state = $4)
-            AND ($5::text IS NULL
-                 OR $5 = CASE WHEN repository_id IN (SELECT repository_id FROM remotes) THEN 'followed' ELSE origin END)
-            AND ($6::text IS NULL
-                 OR repository_id IN (SELECT repository_id FROM remotes JOIN forges AS f USING (connection_id) WHERE f.name = $6))
-          ORDER BY name LIMIT $2"
-    );
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state NOT IN ('deleted', 'detached') AND name > $1
+           AND ($3::text IS NULL OR strpos(lower(name), lower($3)) > 0)
+           AND ($4::text IS NULL OR state = $4)
+           AND ($5::text IS NULL
+                OR $5 = CASE WHEN repository_id IN (SELECT repository_id FROM remotes) THEN 'followed' ELSE origin END)
+           AND ($6::text IS NULL OR repository_id IN (
+                SELECT repository_id FROM remotes JOIN forges AS f USING (connection_id) WHERE f.name = $6))
+         ORDER BY name
+         LIMIT $2";
     let RepositoryFilter { search, state, origin, forge } = filter;
-    let rows = database.session().await?.query(&sql, &[&name, &limit, search, state, origin, forge]).await?;
+    let rows = database.session().await?.query(sql, &[&name, &limit, search, state, origin, forge]).await?;
     rows.iter().map(from_row).collect()
 }
 

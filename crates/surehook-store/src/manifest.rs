@@ -8,21 +8,23 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::identity::Overrides;
-use super::repositories::{COLUMNS, Repository, from_row};
+use super::repositories::{Repository, from_row};
 use super::repository_access::AccessSettings;
 
 /// The hosted repositories that follow no remote, with everything that an operator has set.
 pub async fn hosted(database: &Database) -> Result<Vec<(Repository, Overrides, AccessSettings)>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS}, web_url, clone_url, ssh_url, forge_id, public_read, protected_branches FROM repositories AS r
-          WHERE origin = 'hosted' AND state IN ('active', 'unavailable', 'held')
-            AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)"
-    );
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
+               web_url, clone_url, ssh_url, forge_id, public_read, protected_branches
+          FROM repositories AS r
+         WHERE origin = 'hosted' AND state IN ('active', 'unavailable', 'held')
+           AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)";
     let settings = |row: &Row| {
         let overrides = read_row!(row => Overrides { web_url, clone_url, ssh_url, forge_id });
         Ok((from_row(row)?, overrides, read_row!(row => AccessSettings { public_read, protected_branches })))
     };
-    database.session().await?.query(&sql, &[]).await?.iter().map(settings).collect()
+    database.session().await?.query(sql, &[]).await?.iter().map(settings).collect()
 }
 
 /// The remotes that belong to a forge connection, or that a removed one has left paused.

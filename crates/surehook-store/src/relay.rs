@@ -93,8 +93,9 @@ pub async fn start_runs(client: &impl Sql, is_forced: bool) -> Result<Vec<Run>, 
                AND ($1 OR o.connection_id IS NULL OR o.started_at <= now() - make_interval(secs => 5 * least(f.interval_s, 60)))
              ORDER BY f.connection_id
             ON CONFLICT (connection_id) DO UPDATE SET started_at = now()
-            RETURNING r.*)
-        SELECT s.*, f.created_at AS connected_at, f.last_hook_at, now() AS now
+            RETURNING r.connection_id, r.hook_id, r.repointed_at, r.listed_until, r.page_cursor, r.page_until)
+        SELECT s.connection_id, s.hook_id, s.repointed_at, s.listed_until, s.page_cursor, s.page_until,
+               f.created_at AS connected_at, f.last_hook_at, now() AS now
           FROM started AS s JOIN forges AS f USING (connection_id)";
     let read = |row: &tokio_postgres::Row| -> Result<Run, DatabaseError> {
         let position = read_row!(row => Position { hook_id, repointed_at, listed_until, page_cursor, page_until });

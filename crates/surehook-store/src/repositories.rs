@@ -161,9 +161,6 @@ pub enum Inserted {
     PathTaken,
 }
 
-pub(super) const COLUMNS: &str = "repository_id, name, storage_id, path, origin, state, state_reason, object_format, last_sequence, \
-     sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at";
-
 /// Records that this node serves this storage, unless another server is active for it. Idempotent.
 pub async fn register_storage(
     database: &Database,
@@ -243,11 +240,13 @@ pub async fn mark_detached(database: &Database, repository_id: Uuid) -> Result<S
 pub async fn forget_creating(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let creating = "SELECT repository_id FROM repositories WHERE repository_id = $1 AND state = 'creating'";
-    let refs = format!("DELETE FROM repository_refs WHERE repository_id IN ({creating} FOR UPDATE)");
-    transaction.execute(&refs, &[&repository_id]).await?;
-    let row = format!("DELETE FROM repositories WHERE repository_id IN ({creating})");
-    transaction.execute(&row, &[&repository_id]).await?;
+    let refs = "
+        DELETE FROM repository_refs
+         WHERE repository_id IN (
+               SELECT repository_id FROM repositories WHERE repository_id = $1 AND state = 'creating' FOR UPDATE)";
+    transaction.execute(refs, &[&repository_id]).await?;
+    let row = "DELETE FROM repositories WHERE repository_id = $1 AND state = 'creating'";
+    transaction.execute(row, &[&repository_id]).await?;
     transaction.commit().await
 }
 
@@ -378,31 +377,47 @@ pub async fn knows_storage(database: &Database, storage_id: Uuid) -> Result<bool
 /// The repository that has this name now.
 pub async fn find_by_name(database: &Database, name: &str) -> Result<Option<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!("SELECT {COLUMNS} FROM repositories WHERE name = $1 AND state NOT IN ('deleted', 'detached')");
-    session.query_opt(&sql, &[&name]).await?.as_ref().map(from_row).transpose()
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE name = $1 AND state NOT IN ('deleted', 'detached')";
+    session.query_opt(sql, &[&name]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Finds a repository in any state.
 pub async fn find_by_id(database: &Database, repository_id: Uuid) -> Result<Option<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!("SELECT {COLUMNS} FROM repositories WHERE repository_id = $1");
-    session.query_opt(&sql, &[&repository_id]).await?.as_ref().map(from_row).transpose()
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE repository_id = $1";
+    session.query_opt(sql, &[&repository_id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Lists repositories by name, except deleted and detached ones.
 pub async fn list(database: &Database) -> Result<Vec<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!("SELECT {COLUMNS} FROM repositories WHERE state NOT IN ('deleted', 'detached') ORDER BY name");
-    session.query(&sql, &[]).await?.iter().map(from_row).collect()
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state NOT IN ('deleted', 'detached')
+         ORDER BY name";
+    session.query(sql, &[]).await?.iter().map(from_row).collect()
 }
 
 /// Like [`list`], for one storage.
 pub async fn list_of_storage(database: &Database, storage_id: Uuid) -> Result<Vec<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!(
-        "SELECT {COLUMNS} FROM repositories WHERE storage_id = $1 AND state NOT IN ('deleted', 'detached') ORDER BY name"
-    );
-    session.query(&sql, &[&storage_id]).await?.iter().map(from_row).collect()
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE storage_id = $1 AND state NOT IN ('deleted', 'detached')
+         ORDER BY name";
+    session.query(sql, &[&storage_id]).await?.iter().map(from_row).collect()
 }
 
 /// Call this after each of many registrations, with their number so far. It analyzes `repositories` and the `related`

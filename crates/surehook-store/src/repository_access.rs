@@ -3,7 +3,7 @@
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::repositories::{self, COLUMNS, Repository};
+use super::repositories::{self, Repository};
 
 pub struct AccessSettings {
     pub public_read: bool,
@@ -18,11 +18,13 @@ pub async fn read(database: &Database, repository_id: Uuid) -> Result<AccessSett
 
 /// Like [`repositories::find_by_name`], and also returns whether the repository is a mirror.
 pub async fn find_by_name(database: &Database, name: &str) -> Result<Option<(Repository, bool)>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS}, EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
-           FROM repositories AS r WHERE name = $1 AND state NOT IN ('deleted', 'detached')"
-    );
-    let Some(row) = database.session().await?.query_opt(&sql, &[&name]).await? else { return Ok(None) };
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
+               EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
+          FROM repositories AS r
+         WHERE name = $1 AND state NOT IN ('deleted', 'detached')";
+    let Some(row) = database.session().await?.query_opt(sql, &[&name]).await? else { return Ok(None) };
     Ok(Some((repositories::from_row(&row)?, row.try_get("is_mirror")?)))
 }
 

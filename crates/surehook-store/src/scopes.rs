@@ -226,7 +226,8 @@ pub async fn without_branches(
     // `--ref` also selects the refs below a name, which come and go.
     let sql = format!(
         r"WITH {MATCHES},
-             e AS (SELECT * FROM json_to_recordset($2::text::json) AS e (id uuid, scope_ids bigint[], branches text[], changed_at timestamptz)),
+             e AS (SELECT id, scope_ids, branches, changed_at
+                     FROM json_to_recordset($2::text::json) AS e (id uuid, scope_ids bigint[], branches text[], changed_at timestamptz)),
              lost AS MATERIALIZED (
                  SELECT e.id, array_agg(DISTINCT s.repository_id) AS repository_ids, coalesce(max(f.updated_at), e.changed_at) AS since
                    FROM e CROSS JOIN unnest(e.scope_ids) AS scope_id JOIN matches AS s USING (scope_id)

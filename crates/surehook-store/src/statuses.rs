@@ -5,6 +5,7 @@ use std::str::FromStr;
 use surehook_core::model::event::EVENT_TYPE;
 use surehook_core::model::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -52,7 +53,7 @@ pub async fn repositories_named(
               WHERE t.token_id = $1 AND r.state NOT IN ('deleted', 'detached')
                 AND lower(right('/' || r.name, length($3::text) + 1) COLLATE \"C\") = '/' || $3
          )
-         SELECT c.repository_id, c.can_report, i.*,
+         SELECT c.repository_id, c.can_report, i.name, i.web_url, i.clone_url, i.ssh_url, i.forge_id, i.created_at,
                 coalesce((SELECT public_url FROM storages WHERE storage_id = c.storage_id), $2) AS server_url
            FROM named AS c, LATERAL ({}) AS i WHERE c.can_report OR c.can_read ORDER BY i.name",
         is_granted("token_status_grants"),
@@ -74,19 +75,19 @@ pub async fn insert(
     repository_id: Uuid,
     status: &NewStatus<'_>,
 ) -> Result<Option<CommitStatus>, DatabaseError> {
-    let sql = format!(
-        "INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator)
-         SELECT $1::uuid, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text
-           FROM (SELECT count(*) FILTER (WHERE lower(context) = lower($4)) AS same, count(DISTINCT lower(context)) AS contexts
-                   FROM commit_statuses WHERE repository_id = $1 AND sha = $2) AS stored
-          WHERE same < {PER_CONTEXT_MAX} AND (same > 0 OR contexts < {CONTEXTS_MAX})
-         RETURNING *"
-    );
+    let sql = "
+        INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator)
+        SELECT $1::uuid, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text
+          FROM (SELECT count(*) FILTER (WHERE lower(context) = lower($4)) AS same,
+                       count(DISTINCT lower(context)) AS contexts
+                  FROM commit_statuses WHERE repository_id = $1 AND sha = $2) AS stored
+         WHERE same < $8 AND (same > 0 OR contexts < $9)
+        RETURNING status_id, sha, state, context, description, target_url, creator, created_at";
     let NewStatus { sha, state, context, description, target_url, creator } = status;
     let state: &str = (*state).into();
-    let session = database.session().await?;
-    let row =
-        session.query_opt(&sql, &[&repository_id, sha, &state, context, description, target_url, creator]).await?;
+    let params: Params<'_> =
+        &[&repository_id, sha, &state, context, description, target_url, creator, &PER_CONTEXT_MAX, &CONTEXTS_MAX];
+    let row = database.session().await?.query_opt(sql, params).await?;
     row.as_ref().map(from_row).transpose()
 }
 
@@ -97,14 +98,23 @@ pub async fn page(
     sha: &str,
     (offset, limit): (i64, i64),
 ) -> Result<Vec<CommitStatus>, DatabaseError> {
-    let sql = "SELECT * FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY status_id DESC OFFSET $3 LIMIT $4";
+    let sql = "
+        SELECT status_id, sha, state, context, description, target_url, creator, created_at
+          FROM commit_statuses
+         WHERE repository_id = $1 AND sha = $2
+         ORDER BY status_id DESC
+        OFFSET $3 LIMIT $4";
     database.session().await?.query(sql, &[&repository_id, &sha, &offset, &limit]).await?.iter().map(from_row).collect()
 }
 
 /// The newest status of each of a commit's contexts, by context.
 pub async fn latest(database: &Database, repository_id: Uuid, sha: &str) -> Result<Vec<CommitStatus>, DatabaseError> {
-    let sql = "SELECT DISTINCT ON (lower(context)) * FROM commit_statuses WHERE repository_id = $1 AND sha = $2
-                ORDER BY lower(context), status_id DESC";
+    let sql = "
+        SELECT DISTINCT ON (lower(context))
+               status_id, sha, state, context, description, target_url, creator, created_at
+          FROM commit_statuses
+         WHERE repository_id = $1 AND sha = $2
+         ORDER BY lower(context), status_id DESC";
     database.session().await?.query(sql, &[&repository_id, &sha]).await?.iter().map(from_row).collect()
 }
 

@@ -14,8 +14,6 @@ const IS_LEGACY: &str =
 /// Whether the directory of the storage `s` is missing or was replaced.
 const IS_UNAVAILABLE: &str = "EXISTS (SELECT FROM alerts AS a
     WHERE a.kind = 'storage_unavailable' AND a.subject = s.storage_id::text AND a.resolved_at IS NULL)";
-/// Whether the repository `r` is followed.
-const IS_MIRROR: &str = "EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)";
 const LOST_REASON: &str = "its storage was lost; see surehook repo restore --help";
 
 /// A row of `storages`, with its contents.
@@ -47,7 +45,7 @@ async fn has_legacy_processes(database: &Database) -> Result<bool, DatabaseError
 pub async fn list(database: &Database) -> Result<Vec<StorageStatus>, DatabaseError> {
     let sql = format!(
         "SELECT s.storage_id, s.node, s.root, s.forgotten_at, {IS_LEASED} OR ($1 AND {IS_LEGACY}) AS has_server,
-                {IS_UNAVAILABLE} AS is_unavailable, c.*
+                {IS_UNAVAILABLE} AS is_unavailable, c.hosted, c.followed, c.imported
            FROM storages AS s, LATERAL (
                 SELECT count(*) FILTER (WHERE r.origin = 'hosted' AND m.url IS NULL) AS hosted, count(m.url) AS followed,
                        count(*) FILTER (WHERE r.origin = 'imported') AS imported
@@ -81,7 +79,8 @@ pub async fn adopt_mirrors(
          ), adopted AS (
              UPDATE repositories SET storage_id = $1 WHERE EXISTS (SELECT FROM unserved) AND repository_id = ANY (ARRAY(
                  SELECT repository_id FROM repositories AS r
-                  WHERE storage_id = ANY (ARRAY(SELECT storage_id FROM unserved)) AND {IS_MIRROR}
+                  WHERE storage_id = ANY (ARRAY(SELECT storage_id FROM unserved))
+                    AND EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
                     AND state NOT IN ('creating', 'deleting') AND repository_id <> ALL ($3)
                   LIMIT $4 FOR NO KEY UPDATE SKIP LOCKED))
              RETURNING repository_id, name
@@ -132,10 +131,12 @@ pub async fn assign(client: &impl Sql, repository_id: Uuid, storage_id: Uuid) ->
 
 /// The ids and paths of the followed repositories that have no place in `storage_id`: they are elsewhere, or deleted.
 pub async fn foreign_mirrors(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, Vec<u8>)>, DatabaseError> {
-    let sql = format!(
-        "SELECT repository_id, path FROM repositories AS r WHERE {IS_MIRROR} AND (storage_id <> $1 OR state = 'deleted')"
-    );
-    let rows = database.session().await?.query(&sql, &[&storage_id]).await?;
+    let sql = "
+        SELECT repository_id, path
+          FROM repositories AS r
+         WHERE EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
+           AND (storage_id <> $1 OR state = 'deleted')";
+    let rows = database.session().await?.query(sql, &[&storage_id]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
@@ -144,22 +145,30 @@ pub async fn foreign_mirrors(database: &Database, storage_id: Uuid) -> Result<Ve
 pub async fn forget(database: &Database, storage_id: Uuid) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let repositories = format!(
-        "UPDATE repositories AS r SET purge_after = NULL, state_reason = $2, updated_at = now(),
-                state = CASE WHEN origin = 'imported' THEN 'detached'
-                             WHEN state IN ('creating', 'deleting', 'deleted') THEN 'deleted' ELSE 'unavailable' END
-          WHERE storage_id = $1 AND (state NOT IN ('deleted', 'detached') OR purge_after IS NOT NULL)
-            AND (NOT {IS_MIRROR} OR state IN ('creating', 'deleting'))"
-    );
-    transaction.execute(&repositories, &[&storage_id, &LOST_REASON]).await?;
+    let repositories = "
+        UPDATE repositories AS r
+           SET purge_after = NULL, state_reason = $2, updated_at = now(),
+               state = CASE WHEN origin = 'imported' THEN 'detached'
+                            WHEN state IN ('creating', 'deleting', 'deleted') THEN 'deleted' ELSE 'unavailable' END
+         WHERE storage_id = $1
+           AND (state NOT IN ('deleted', 'detached') OR purge_after IS NOT NULL)
+           AND (NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
+                OR state IN ('creating', 'deleting'))";
+    transaction.execute(repositories, &[&storage_id, &LOST_REASON]).await?;
     super::remotes::remove_purged(&transaction).await?;
-    let alerts = format!(
-        "UPDATE alerts SET resolved_at = greatest(now(), opened_at) WHERE resolved_at IS NULL
-            AND (split_part(source, ':', 2) = $1::uuid::text OR split_part(subject, ':', 1) IN (
-                 SELECT $1::uuid::text UNION ALL SELECT watch_id::text FROM watches WHERE storage_id = $1::uuid
-                 UNION ALL SELECT repository_id::text FROM repositories AS r WHERE storage_id = $1::uuid AND NOT {IS_MIRROR}))"
-    );
-    transaction.execute(&alerts, &[&storage_id]).await?;
+    let alerts = "
+        UPDATE alerts
+           SET resolved_at = greatest(now(), opened_at)
+         WHERE resolved_at IS NULL
+           AND (split_part(source, ':', 2) = $1::uuid::text OR split_part(subject, ':', 1) IN (
+                SELECT $1::uuid::text
+                UNION ALL
+                SELECT watch_id::text FROM watches WHERE storage_id = $1::uuid
+                UNION ALL
+                SELECT repository_id::text FROM repositories AS r
+                 WHERE storage_id = $1::uuid
+                   AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)))";
+    transaction.execute(alerts, &[&storage_id]).await?;
     transaction.execute("DELETE FROM watches WHERE storage_id = $1", &[&storage_id]).await?;
     transaction.execute("UPDATE storages SET forgotten_at = now() WHERE storage_id = $1", &[&storage_id]).await?;
     transaction.commit().await
@@ -203,10 +212,12 @@ pub async fn retire_unused(database: &Database) -> Result<(), DatabaseError> {
 
 /// The names of the hosted repositories whose storage was forgotten.
 pub async fn lost_repositories(database: &Database) -> Result<Vec<String>, DatabaseError> {
-    let sql = format!(
-        "SELECT r.name FROM repositories AS r JOIN storages AS s USING (storage_id)
-          WHERE s.forgotten_at IS NOT NULL AND r.origin = 'hosted' AND r.state = 'unavailable' AND NOT {IS_MIRROR}
-          ORDER BY r.name"
-    );
-    database.session().await?.query(&sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    let sql = "
+        SELECT r.name
+          FROM repositories AS r
+          JOIN storages AS s USING (storage_id)
+         WHERE s.forgotten_at IS NOT NULL AND r.origin = 'hosted' AND r.state = 'unavailable'
+           AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
+         ORDER BY r.name";
+    database.session().await?.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

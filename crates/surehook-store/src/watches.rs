@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::alerts::{self, AlertKind};
-use super::repositories::{self, COLUMNS, NewRepository, Repository};
+use super::repositories::{self, NewRepository, Repository};
 
 /// A row of `watches`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -131,20 +131,19 @@ pub async fn delete(database: &Database, watch_id: Uuid) -> Result<(), DatabaseE
     transaction.commit().await
 }
 
-const SELECT_MEMBERS: &str = "SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
-                                     state = 'unavailable' AS is_unavailable FROM repositories";
-
 /// The imported repositories of a storage that belong to this watch, or to none.
 pub async fn members(
     database: &Database,
     storage_id: Uuid,
     watch_id: Option<Uuid>,
 ) -> Result<Vec<Member>, DatabaseError> {
-    let sql = format!(
-        "{SELECT_MEMBERS} WHERE watch_id IS NOT DISTINCT FROM $2 AND storage_id = $1 AND origin = 'imported'
-                            AND state NOT IN ('creating', 'deleted', 'detached')"
-    );
-    database.session().await?.query(&sql, &[&storage_id, &watch_id]).await?.iter().map(member_from_row).collect()
+    let sql = "
+        SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
+               state = 'unavailable' AS is_unavailable
+          FROM repositories
+         WHERE watch_id IS NOT DISTINCT FROM $2 AND storage_id = $1 AND origin = 'imported'
+           AND state NOT IN ('creating', 'deleted', 'detached')";
+    database.session().await?.query(sql, &[&storage_id, &watch_id]).await?.iter().map(member_from_row).collect()
 }
 
 /// A value that changes with the result of any call of [`members`] for this storage, but not with pushes.
@@ -157,14 +156,22 @@ pub async fn members_digest(database: &Database, storage_id: Uuid) -> Result<Str
 
 /// The repositories that were removed from a watch's directory, and those that are still in it.
 pub async fn all_members(database: &Database, watch_id: Uuid) -> Result<Vec<Member>, DatabaseError> {
-    let sql = format!("{SELECT_MEMBERS} WHERE watch_id = $1");
-    database.session().await?.query(&sql, &[&watch_id]).await?.iter().map(member_from_row).collect()
+    let sql = "
+        SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
+               state = 'unavailable' AS is_unavailable
+          FROM repositories
+         WHERE watch_id = $1";
+    database.session().await?.query(sql, &[&watch_id]).await?.iter().map(member_from_row).collect()
 }
 
 /// The last known location of an imported repository in any state.
 pub async fn location(database: &Database, repository_id: Uuid) -> Result<Option<Member>, DatabaseError> {
-    let sql = format!("{SELECT_MEMBERS} WHERE repository_id = $1 AND origin = 'imported'");
-    database.session().await?.query_opt(&sql, &[&repository_id]).await?.as_ref().map(member_from_row).transpose()
+    let sql = "
+        SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
+               state = 'unavailable' AS is_unavailable
+          FROM repositories
+         WHERE repository_id = $1 AND origin = 'imported'";
+    database.session().await?.query_opt(sql, &[&repository_id]).await?.as_ref().map(member_from_row).transpose()
 }
 
 /// The path of the watch that manages a repository.
@@ -181,14 +188,17 @@ pub async fn released(
     directory_id: i64,
     trust_path: bool,
 ) -> Result<Option<Repository>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM repositories
-          WHERE state = 'detached' AND watch_id IS NULL AND storage_id = $1 AND path = $2 AND object_format = $3
-            AND coalesce(directory_ids[1] = $4, $5) ORDER BY updated_at DESC LIMIT 1"
-    );
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state = 'detached' AND watch_id IS NULL AND storage_id = $1 AND path = $2 AND object_format = $3
+           AND coalesce(directory_ids[1] = $4, $5)
+         ORDER BY updated_at DESC
+         LIMIT 1";
     let session = database.session().await?;
     let row =
-        session.query_opt(&sql, &[&at.storage_id, &at.path, &at.object_format, &directory_id, &trust_path]).await?;
+        session.query_opt(sql, &[&at.storage_id, &at.path, &at.object_format, &directory_id, &trust_path]).await?;
     row.as_ref().map(repositories::from_row).transpose()
 }
 
@@ -232,11 +242,15 @@ pub async fn take_over_endpoints(
     renamed: &HashSet<Uuid>,
 ) -> Result<Vec<String>, DatabaseError> {
     // Each branch has its own index.
-    let sql = "SELECT repository_id FROM (
-                   SELECT * FROM repositories WHERE retired_from = $3
-                   UNION ALL SELECT * FROM repositories WHERE state = 'detached' AND path = $3
-                   UNION ALL SELECT * FROM repositories WHERE state = 'detached' AND name = $4 AND watch_id = $5) AS former
-                WHERE storage_id = $1 AND origin = 'imported' AND repository_id <> $2";
+    let sql = "
+        SELECT repository_id
+          FROM (SELECT repository_id, storage_id, origin FROM repositories WHERE retired_from = $3
+                UNION ALL
+                SELECT repository_id, storage_id, origin FROM repositories WHERE state = 'detached' AND path = $3
+                UNION ALL
+                SELECT repository_id, storage_id, origin FROM repositories
+                 WHERE state = 'detached' AND name = $4 AND watch_id = $5) AS former
+         WHERE storage_id = $1 AND origin = 'imported' AND repository_id <> $2";
     let rows = transaction.query(sql, &[&new.storage_id, &new.repository_id, &new.path, &new.name, &watch_id]).await?;
     let former = rows.iter().map(|row| row.try_get(0)).collect::<Result<HashSet<Uuid>, _>>()?;
     let replaced = Vec::from_iter(former.difference(renamed).map(Uuid::to_string));

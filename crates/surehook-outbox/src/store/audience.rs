@@ -50,7 +50,7 @@ const ENDPOINT_MATCHES: &str = "
         SELECT event_type, aggregate_id, aggregate_name, ordering_key, created_at, routes, false AS is_staged
           FROM outbox_events WHERE event_id = $1 AND created_at >= $2 ORDER BY created_at LIMIT 1
     ), event AS (
-        SELECT * FROM recorded
+        SELECT event_type, aggregate_id, aggregate_name, ordering_key, created_at, routes, is_staged FROM recorded
         UNION ALL
         SELECT event_type, aggregate_id, aggregate_name, ordering_key, staged_at, NULL, true FROM outbox_staged_events WHERE event_id = $1
         LIMIT 1

@@ -33,8 +33,9 @@ const FAILING: &str = "
       FROM endpoints AS e LEFT JOIN endpoint_successes AS s USING (endpoint_id)
      CROSS JOIN LATERAL (SELECT e.event_types IS NOT DISTINCT FROM ARRAY['surehook.alert'] AS is_for_alerts) AS x
       LEFT JOIN LATERAL (
-               SELECT * FROM (SELECT first_tried_at, last_error FROM outbox_lanes
-                               WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
+               SELECT first_tried_at, last_error
+                 FROM (SELECT first_tried_at, last_error FROM outbox_lanes
+                        WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
                 WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY first_tried_at LIMIT 1) AS lane ON true
       LEFT JOIN LATERAL (
                SELECT failed_at, last_status_code FROM outbox_dlq
@@ -65,8 +66,10 @@ pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Resu
     let sql = "
         SELECT e.id, coalesce((SELECT aggregate_id FROM outbox_deliveries WHERE lane_id = l.lane_id AND seq = l.last_seq LIMIT 1), l.ordering_key)
           FROM unnest($1::uuid[]) AS e (id) CROSS JOIN LATERAL (
-                   SELECT x.* FROM (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = e.id LIMIT 100) AS k
-                    CROSS JOIN LATERAL (SELECT * FROM outbox_lanes WHERE lane_id = k.lane_id ORDER BY turn DESC LIMIT 1) AS x
+                   SELECT x.lane_id, x.last_seq, x.ordering_key
+                     FROM (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = e.id LIMIT 100) AS k
+                    CROSS JOIN LATERAL (SELECT lane_id, last_seq, ordering_key, updated_at FROM outbox_lanes
+                                         WHERE lane_id = k.lane_id ORDER BY turn DESC LIMIT 1) AS x
                     WHERE x.last_seq > 0 ORDER BY x.updated_at DESC LIMIT 1) AS l";
     client.query(sql, &[&endpoint_ids]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

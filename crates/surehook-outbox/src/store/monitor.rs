@@ -186,7 +186,8 @@ const PROBLEMS: &str = concat!(
            format('endpoint %s has been unavailable since %s; deliveries wait until a probe succeeds%s', w.name,
                   to_char(min(o.opened_at) AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC',
                   (SELECT r.last FROM responses AS r WHERE r.endpoint_id = w.endpoint_id))
-      FROM (SELECT * FROM outbox_windows WHERE opened_at IS NOT NULL OFFSET 0) AS o
+      FROM (SELECT endpoint_id, worker_id, opened_at, updated_at FROM outbox_windows
+             WHERE opened_at IS NOT NULL OFFSET 0) AS o
       JOIN watched AS w ON w.endpoint_id = o.endpoint_id AND w.state = 'active'
       JOIN outbox_workers AS k ON k.worker_id = o.worker_id
      WHERE o.opened_at < clock_timestamp() - interval '60 seconds'
@@ -245,7 +246,9 @@ const BACKLOGS: &str = "
                outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m
          GROUP BY 1
     )
-    SELECT (coalesce(lanes.queued, 0) + coalesce(staged.events, 0))::bigint AS pending, lanes.*, failing.*, dead.*,
+    SELECT (coalesce(lanes.queued, 0) + coalesce(staged.events, 0))::bigint AS pending,
+           lanes.lanes_with_work, lanes.lanes_failing, lanes.lanes_blocked, lanes.next_try_at,
+           failing.last_error, failing.last_error_at, dead.last_dead_error, dead.last_dead_at,
            least(heads.since, staged.since) AS oldest_pending_at,
            (SELECT count(cause) FROM outbox_dlq WHERE endpoint_id = p.id AND state = 'dead') AS dead_letters,
            (SELECT count(*) FROM outbox_lanes WHERE endpoint_id = p.id AND held_since IS NOT NULL) AS lanes_held

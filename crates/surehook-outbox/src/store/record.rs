@@ -178,7 +178,9 @@ pub struct Written {
 macro_rules! record {
     ($causes:literal, $headers:literal) => { concat!("
     WITH said AS (
-        SELECT * FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::integer[], $6::integer[], $7::integer[], $8::boolean[],
+        SELECT lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
+               release, delay_ms, lease_ms
+          FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::integer[], $6::integer[], $7::integer[], $8::boolean[],
                       $9::timestamptz[], $10::text[], $11::boolean[], $12::bigint[], $24::bigint[])
             AS s (lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error, release, delay_ms, lease_ms)
     ), held AS MATERIALIZED (
@@ -202,7 +204,10 @@ macro_rules! record {
                                WHEN s.delay_ms < 0 THEN 'infinity'::timestamptz
                                ELSE clock_timestamp() + s.delay_ms * interval '1 millisecond' END,
                updated_at = clock_timestamp()
-          FROM (SELECT s.*, h.done_seq AS previous_seq, h.attempts AS tried, h.leased_until, h.place FROM held AS h JOIN said AS s ON s.lane_id = h.lane_id WHERE h.mine OFFSET 0) AS s
+          FROM (SELECT s.done_seq, s.attempts, s.strikes, s.unanswered, s.may_have_arrived, s.first_tried_at, s.last_error,
+                       s.release, s.delay_ms, s.lease_ms,
+                       h.done_seq AS previous_seq, h.attempts AS tried, h.leased_until, h.place
+                  FROM held AS h JOIN said AS s ON s.lane_id = h.lane_id WHERE h.mine OFFSET 0) AS s
          CROSS JOIN LATERAL (SELECT CASE WHEN s.leased_until < clock_timestamp() + s.lease_ms * interval '0.5 millisecond'
                                          THEN clock_timestamp() + s.lease_ms * interval '1 millisecond' ELSE s.leased_until END AS held_until) AS n
          WHERE l.ctid = s.place

@@ -65,7 +65,8 @@ pub(super) async fn claim(
 ) -> Result<Option<Report>, DatabaseError> {
     let sql = "
         WITH outstanding AS MATERIALIZED (
-            SELECT b.*, coalesce(b.commit_sha, b.after_sha) AS commit,
+            SELECT b.build_id, b.receiver_id, b.repository, b.state, b.exit_code, b.exit_signal, b.note,
+                   coalesce(b.commit_sha, b.after_sha) AS commit,
                    row_number() OVER (PARTITION BY b.repository, coalesce(b.commit_sha, b.after_sha) ORDER BY r.build_id) AS position
               FROM inbox_reports AS r CROSS JOIN LATERAL (
                    SELECT build_id, receiver_id, repository, commit_sha, after_sha, state, exit_code, exit_signal, note
@@ -73,7 +74,8 @@ pub(super) async fn claim(
              WHERE r.due_at IS NOT NULL AND r.reported_state IS DISTINCT FROM b.state
         ),
         taken AS MATERIALIZED (
-            SELECT o.* FROM outstanding AS o JOIN inbox_reports AS r USING (build_id)
+            SELECT o.build_id, o.repository, o.commit, o.state, o.exit_code, o.exit_signal, o.note
+              FROM outstanding AS o JOIN inbox_reports AS r USING (build_id)
              WHERE o.position = 1 AND r.due_at <= now() AND r.reported_state IS DISTINCT FROM o.state
                AND coalesce(o.receiver_id, $1) = $1
              ORDER BY r.due_at LIMIT 1 FOR UPDATE OF r SKIP LOCKED

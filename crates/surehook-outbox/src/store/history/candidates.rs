@@ -7,6 +7,7 @@ use crate::store::session::Params;
 use crate::store::{Database, DatabaseError, Plan};
 
 const KEY: &str = "d.created_at, d.lane_id, d.seq";
+const KEY_COLUMNS: [&str; 3] = ["created_at", "lane_id", "seq"];
 /// The delivery `d` follows the cursor (`$2` to `$4`) and is not older than `$5`.
 const IN_RANGE: &str =
     "d.created_at BETWEEN coalesce($5::timestamptz, '-infinity') AND coalesce($2::timestamptz, 'infinity')
@@ -60,7 +61,7 @@ impl Source {
             Self::DeadLetters => (Plan::Custom, [range, &[aggregate_ids, endpoint_id]].concat()),
         };
         let sql = format!(
-            "SELECT * FROM ({}) AS c ORDER BY created_at DESC, lane_id, seq DESC LIMIT $1",
+            "SELECT created_at, lane_id, seq FROM ({}) AS c ORDER BY created_at DESC, lane_id, seq DESC LIMIT $1",
             self.sql(selection)
         );
         let rows = plan.query(database, &sql, &params).await?;
@@ -74,26 +75,33 @@ impl Source {
             Self::Time => format!("{in_range} AND d.aggregate_id <> '' {newest}"),
             Self::Aggregates => merge_newest(
                 "SELECT DISTINCT unnest($6::text[]) AS id",
+                &["id"],
                 &format!(r#"{in_range} AND d.aggregate_id COLLATE "C" = s.id AND d.created_at >= low.at ORDER BY d.created_at DESC"#),
+                &KEY_COLUMNS,
             ),
             Self::Lanes => merge_newest(
                 &lane_ranges(selection),
+                &["lane_id", "after_seq", "last_seq"],
                 &format!(
                     "{in_range} AND d.lane_id = s.lane_id AND d.seq > s.after_seq AND d.seq <= s.last_seq AND {OF_AGGREGATES}
                      AND d.created_at >= low.at ORDER BY d.seq DESC"
                 ),
+                &KEY_COLUMNS,
             ),
             Self::Events => format!(
                 "SELECT {KEY} FROM (SELECT DISTINCT unnest($7::uuid[]) AS id) AS e,
-                        LATERAL (SELECT * FROM outbox_deliveries WHERE event_id = e.id OFFSET 0) AS d
+                        LATERAL (SELECT created_at, lane_id, seq, aggregate_id FROM outbox_deliveries
+                                  WHERE event_id = e.id OFFSET 0) AS d
                   WHERE {IN_RANGE} AND {OF_AGGREGATES}"
             ),
             Self::DeadLetters => format!(
-                "SELECT {KEY} FROM (SELECT queued_at AS created_at, * FROM outbox_dlq WHERE state = 'dead') AS d
+                "SELECT {KEY}
+                   FROM (SELECT queued_at AS created_at, lane_id, seq, aggregate_id, endpoint_id FROM outbox_dlq
+                          WHERE state = 'dead') AS d
                   WHERE {IN_RANGE} AND {OF_AGGREGATES} AND ($7::uuid IS NULL OR d.endpoint_id = $7) {newest}"
             ),
             Self::Skips => format!(
-                "SELECT DISTINCT c.* FROM outbox_attempts AS a,
+                "SELECT DISTINCT c.created_at, c.lane_id, c.seq FROM outbox_attempts AS a,
                         LATERAL ({in_range} AND d.lane_id = a.lane_id AND d.seq = a.seq AND {OF_AGGREGATES} LIMIT 1) AS c
                   WHERE a.ends = 'skipped'"
             ),
@@ -141,7 +149,9 @@ fn lane_ranges(selection: &DeliverySelection) -> String {
     };
     format!(
         "SELECT l.lane_id, {after_seq} AS after_seq, {last_seq} AS last_seq
-           FROM ({}) AS k, LATERAL (SELECT * FROM outbox_lanes WHERE lane_id = k.lane_id ORDER BY turn DESC LIMIT 1) AS l
+           FROM ({}) AS k,
+                LATERAL (SELECT lane_id, ordering_key, done_seq, last_seq FROM outbox_lanes
+                          WHERE lane_id = k.lane_id ORDER BY turn DESC LIMIT 1) AS l
           WHERE $6::text[] IS NULL OR l.ordering_key = ANY ($6)
              OR l.ordering_key <> (SELECT d.aggregate_id FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id LIMIT 1)
              OR (SELECT true FROM outbox_events AS e WHERE e.ordering_key = l.ordering_key AND e.ordering_key <> e.aggregate_id LIMIT 1)",

@@ -81,7 +81,8 @@ async fn matching(
 ) -> Result<Vec<Delivery>, DatabaseError> {
     let sql = format!(
         "SELECT {COLUMNS} FROM (
-             SELECT k.* FROM unnest($1::timestamptz[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS k (created_at, lane_id, seq, n)
+             SELECT k.created_at, k.lane_id, k.seq, k.n
+               FROM unnest($1::timestamptz[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS k (created_at, lane_id, seq, n)
               WHERE (SELECT ($4::uuid IS NULL OR l.endpoint_id = $4)
                             AND CASE $5::text WHEN 'pending' THEN k.seq > l.done_seq WHEN 'published' THEN k.seq <= l.done_seq
                                 WHEN 'cancelled' THEN l.endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM endpoints WHERE state = 'removed'))
@@ -89,7 +90,10 @@ async fn matching(
                        FROM outbox_lanes AS l WHERE l.lane_id = k.lane_id ORDER BY l.turn DESC LIMIT 1)
               ORDER BY n OFFSET 0) AS k,
              LATERAL (SELECT delivery_id FROM outbox_deliveries WHERE lane_id = k.lane_id AND seq = k.seq AND created_at = k.created_at LIMIT 1) AS d,
-             LATERAL (SELECT * FROM outbox_status AS v
+             LATERAL (SELECT delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name,
+                             endpoint_id, endpoint_name, webhook_url, status, attempts, last_error, created_at,
+                             published_at, next_attempt_at, is_head, replay, lane_id, seq
+                        FROM outbox_status AS v
                        WHERE v.delivery_id = d.delivery_id AND v.created_at = k.created_at AND ($5 IS NULL OR v.status = $5) OFFSET 0) AS s
           WHERE s.lane_id = k.lane_id AND s.seq = k.seq
           ORDER BY k.n LIMIT $6"

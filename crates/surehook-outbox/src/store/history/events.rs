@@ -50,7 +50,9 @@ pub async fn event_keys(database: &Database, selection: &EventSelection) -> Resu
     };
     let sql = merge_newest(
         "SELECT DISTINCT unnest($5::text[]) AS id",
+        &["id"],
         &format!("{in_range} AND e.aggregate_id = s.id AND e.created_at >= low.at ORDER BY e.created_at DESC"),
+        &["created_at", "event_id"],
     );
     page_of(database, selection, &sql, &[aggregate_ids]).await
 }
@@ -101,7 +103,8 @@ pub async fn events(database: &Database, keys: &[EventKey]) -> Result<Vec<Event>
                       octet_length(e.payload) AS payload_bytes,
                       (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = e.event_id AND NOT d.replay) AS deliveries
                  FROM unnest($1::timestamptz[], $2::uuid[]) WITH ORDINALITY AS k (at, id, n),
-                      LATERAL (SELECT * FROM outbox_events WHERE event_id = k.id AND created_at = k.at LIMIT 1) AS e
+                      LATERAL (SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, created_at, payload
+                                 FROM outbox_events WHERE event_id = k.id AND created_at = k.at LIMIT 1) AS e
                 ORDER BY k.n";
     let times = column(keys, |key| key.0);
     let ids = column(keys, |key| key.1);
@@ -113,7 +116,7 @@ pub async fn count_statuses(
     database: &Database,
     event_ids: &[Uuid],
 ) -> Result<Vec<(Uuid, DeliveryStatus, i64)>, DatabaseError> {
-    let sql = "SELECT e.id, s.* FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS e,
+    let sql = "SELECT e.id, s.status, s.count FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS e,
                       LATERAL (SELECT status, count(*) FROM outbox_status WHERE event_id = e.id GROUP BY status) AS s";
     let rows = Plan::Indexed.query(database, sql, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
@@ -126,7 +129,7 @@ async fn page_of(
     source: &str,
     params: Params<'_>,
 ) -> Result<Vec<EventKey>, DatabaseError> {
-    let sql = format!("SELECT * FROM ({source}) AS c ORDER BY created_at DESC, event_id LIMIT $1");
+    let sql = format!("SELECT created_at, event_id FROM ({source}) AS c ORDER BY created_at DESC, event_id LIMIT $1");
     let (at, event_id) = selection.after.unzip();
     let range: Params<'_> = &[&selection.limit, &at, &event_id, &selection.since];
     let key = |row: &Row| Ok((row.try_get(0)?, row.try_get(1)?));

@@ -70,11 +70,14 @@ const FEED: &str = "
            a.lane_id, a.seq, a.created_at, a.delivery_id, l.endpoint_id, d.event_id, d.aggregate_id, d.webhook_name,
            (SELECT name FROM endpoints WHERE endpoint_id = l.endpoint_id) AS endpoint_name,
            (SELECT aggregate_name FROM outbox_events WHERE event_id = d.event_id AND created_at = d.event_created_at) AS aggregate_name
-      FROM (SELECT * FROM outbox_attempts
+      FROM (SELECT attempt, outcome, ends, status_code, error, started_at, duration_ms, worker,
+                   lane_id, seq, created_at, delivery_id
+              FROM outbox_attempts
              WHERE created_at >= $1 AND created_at < $5 AND duration_ms >= 0 AND (created_at, lane_id, seq, attempt) > ($1, $2, $3, $4)
              ORDER BY created_at, lane_id, seq, attempt OFFSET 0) AS a
      CROSS JOIN LATERAL (SELECT lane_id, endpoint_id FROM outbox_lanes WHERE lane_id = a.lane_id ORDER BY turn DESC LIMIT 1) AS l
-      LEFT JOIN LATERAL (SELECT * FROM outbox_deliveries WHERE lane_id = l.lane_id AND seq = a.seq LIMIT 1) AS d ON true
+      LEFT JOIN LATERAL (SELECT event_id, event_created_at, aggregate_id, webhook_name FROM outbox_deliveries
+                          WHERE lane_id = l.lane_id AND seq = a.seq LIMIT 1) AS d ON true
      WHERE ($6::uuid IS NULL OR l.endpoint_id = $6) AND ($7::text[] IS NULL OR d.aggregate_id = ANY ($7))
      ORDER BY a.created_at, a.lane_id, a.seq, a.attempt LIMIT $8";
 

@@ -125,7 +125,7 @@ async fn held_lane(
 /// because events whose ordering key is their aggregate id use a different index.
 const FILL: &str = concat!(
     "WITH chosen AS MATERIALIZED (
-        SELECT e.* FROM (
+        SELECT e.event_id, e.created_at, e.place, e.position_in_call, e.event_type, e.aggregate_id, e.ordering_key FROM (
             (SELECT e.event_id, e.created_at, e.ctid AS place, e.position_in_call, e.event_type, e.aggregate_id, e.ordering_key FROM outbox_events AS e
               WHERE e.aggregate_id = $3::text AND e.ordering_key = e.aggregate_id
                 AND e.created_at >= $4::timestamptz AND e.created_at < coalesce($5::timestamptz, 'infinity') AND ",

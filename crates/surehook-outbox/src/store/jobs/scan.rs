@@ -50,7 +50,8 @@ pub(super) struct Page {
 macro_rules! next_events {
     ($key:literal) => {
         concat!(
-            "(SELECT e.* FROM outbox_events AS e WHERE ",
+            "(SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, e.ordering_key, e.payload
+                FROM outbox_events AS e WHERE ",
             $key,
             " AND e.created_at >= $3::timestamptz AND (e.created_at, e.position_in_call, e.event_id) > ($3, $4::integer, $5::uuid) AND ",
             fragments::wanted!(),

@@ -60,7 +60,7 @@ BEGIN
     SELECT min(name) INTO mismatch FROM (VALUES
 {rows}
     ) AS known (name, text_hash, is_included)
-    {join} JOIN (SELECT * FROM surehook_migrations WHERE component = {component}) AS applied USING (name)
+    {join} JOIN (SELECT name, text_hash FROM surehook_migrations WHERE component = {component}) AS applied USING (name)
     WHERE applied.text_hash IS DISTINCT FROM known.text_hash AND NOT (applied.text_hash IS NULL AND known.is_included);
     IF mismatch IS NOT NULL THEN
         RAISE 'this script does not match the database: migration % is missing, changed or newer', mismatch

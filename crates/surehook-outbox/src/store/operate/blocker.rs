@@ -12,7 +12,8 @@ pub(super) const IS_LOCKED: &str = "CASE WHEN l.xmax <> '0'::xid AND age(l.xmax)
 /// The row's `xmax` is the locker. If that is a released savepoint, PostgreSQL does not show its parent, so the nearest older
 /// transaction that has written lanes is taken.
 const BLOCKER: &str = "
-    locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
+    locks AS MATERIALIZED (
+        SELECT locktype, database, relation, transactionid, virtualtransaction, pid, mode FROM pg_locks WHERE granted)
     SELECT t.pid, p.gid, nullif(a.application_name, '') AS application_name, coalesce(a.usename, p.owner)::text AS role, a.state,
            coalesce(a.xact_start, p.prepared) AS since, t.transactionid = locker.xid OR count(*) OVER () = 1 AS is_certain
       FROM locker

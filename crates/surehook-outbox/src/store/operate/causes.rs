@@ -29,9 +29,10 @@ pub struct CauseCount {
 /// Counts the dead letters in the state `dead`, largest group first.
 pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, DatabaseError> {
     // With equalities, the planner could scan all dead letters by time to find the newest of a group.
-    let sql = "SELECT g.*, newest.delivery_id, newest.failed_at, newest.endpoint_name
+    let sql = "SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id, newest.failed_at, newest.endpoint_name
                  FROM (SELECT endpoint_id, cause, count(*) AS letters FROM outbox_dlq WHERE state = 'dead' GROUP BY 1, 2) AS g,
-                      LATERAL (SELECT * FROM outbox_dlq WHERE cause = g.cause AND endpoint_id BETWEEN g.endpoint_id AND g.endpoint_id AND state = 'dead'
+                      LATERAL (SELECT delivery_id, failed_at, endpoint_name FROM outbox_dlq
+                                WHERE cause = g.cause AND endpoint_id BETWEEN g.endpoint_id AND g.endpoint_id AND state = 'dead'
                                 ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS newest
                 ORDER BY letters DESC, endpoint_name, g.endpoint_id, g.cause";
     let group = |row: &Row| {
@@ -63,8 +64,9 @@ pub async fn last_failures(
     database: &Database,
     delivery_ids: &[Uuid],
 ) -> Result<HashMap<Uuid, Failure>, DatabaseError> {
-    let sql = "SELECT id, latest.* FROM unnest($1::uuid[]) AS id, LATERAL (
-               (SELECT outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error), a.status_code, a.error, 1 AS rank
+    let sql = "SELECT id, latest.cause, latest.status_code, latest.error FROM unnest($1::uuid[]) AS id, LATERAL (
+               (SELECT outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error) AS cause,
+                       a.status_code, a.error, 1 AS rank
                   FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
                  WHERE d.delivery_id = id AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
                  ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1)

@@ -111,7 +111,9 @@ pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Atte
     let session = database.session().await?;
     let rows = session
         .query(
-            "SELECT * FROM (
+            "SELECT attempt, outcome, ends, status_code, error, response_body, started_at, duration_ms,
+                    worker, lane_id, seq
+               FROM (
                  SELECT a.attempt, a.outcome, a.ends, a.status_code, a.error, a.response_body, a.started_at, a.duration_ms,
                         a.worker, a.lane_id, a.seq, a.created_at
                    FROM outbox_deliveries AS entry JOIN outbox_attempts AS a ON a.lane_id = entry.lane_id AND a.seq = entry.seq

@@ -61,7 +61,10 @@ pub async fn show_event(database: &Database, event_id: Uuid) -> Result<Option<(E
 
 /// Returns the payloads of those events that still exist, in no particular order.
 pub async fn event_payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<u8>)>, DatabaseError> {
-    let sql = "SELECT event_id, payload FROM unnest($1::uuid[]) AS id, LATERAL (SELECT * FROM outbox_events WHERE event_id = id LIMIT 1) AS e";
+    let sql = "
+        SELECT event_id, payload
+          FROM unnest($1::uuid[]) AS id,
+               LATERAL (SELECT event_id, payload FROM outbox_events WHERE event_id = id LIMIT 1) AS e";
     let rows = Plan::Indexed.query(database, sql, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

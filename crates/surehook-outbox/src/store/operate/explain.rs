@@ -103,10 +103,16 @@ pub async fn summaries(database: &Database, delivery_ids: &[Uuid]) -> Result<Vec
                   WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS head_delivery_id,
                 CASE WHEN {IS_LOCKED} THEN l.xmax::text END AS locker, clock_timestamp() AS as_of
            FROM pg_snapshot_xmax(pg_current_snapshot()) AS recent, unnest($1::uuid[]) AS id,
-                LATERAL (SELECT * FROM outbox_status WHERE delivery_id = id ORDER BY created_at DESC, seq DESC LIMIT 1) AS s,
-                LATERAL (SELECT xmax, * FROM outbox_lanes WHERE lane_id = s.lane_id OFFSET 0) AS l
+                LATERAL (SELECT delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name,
+                                endpoint_id, endpoint_name, webhook_url, status, attempts, last_error, created_at,
+                                published_at, next_attempt_at, is_head, replay, lane_id, seq
+                           FROM outbox_status WHERE delivery_id = id ORDER BY created_at DESC, seq DESC LIMIT 1) AS s,
+                LATERAL (SELECT xmax, lane_id, endpoint_id, done_seq, ready_at, owner, leased_until,
+                                attempts, strikes, last_error
+                           FROM outbox_lanes WHERE lane_id = s.lane_id OFFSET 0) AS l
                 LEFT JOIN outbox_workers AS w ON w.worker_id = l.owner,
-                LATERAL (SELECT * FROM endpoints WHERE endpoint_id = l.endpoint_id OFFSET 0) AS ep"
+                LATERAL (SELECT format, state, state_reason, max_attempts FROM endpoints
+                          WHERE endpoint_id = l.endpoint_id OFFSET 0) AS ep"
     );
     let summary = |row: &Row| Ok(read_row!(row => Summary { format, locker; facts: explanation(row)? }));
     Plan::Indexed.query(database, &sql, &[&delivery_ids]).await?.iter().map(summary).collect()

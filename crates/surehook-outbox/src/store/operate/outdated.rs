@@ -15,7 +15,7 @@ const PAGE: usize = 20;
 /// The endpoint's deliveries of the newest pushes to the ref of event `$2`, through the server's index
 /// `outbox_events_by_repository_ref`. That index cuts long names, so the subjects must still be compared.
 const OF_SAME_REF: &str = r#"
-    SELECT d.* FROM outbox_events AS e CROSS JOIN LATERAL (
+    SELECT d.delivery_id, d.event_id, d.event_created_at FROM outbox_events AS e CROSS JOIN LATERAL (
            SELECT d.delivery_id, d.event_id, d.event_created_at FROM outbox_deliveries AS d
             WHERE d.event_id = e.event_id AND d.created_at >= e.created_at
               AND (SELECT true FROM outbox_lane_keys AS k
@@ -102,7 +102,7 @@ impl Topic {
                                                WHERE mine.delivery_id = $3 AND mine.lane_id = l.lane_id AND NOT mine.replay))
                     AND d.event_created_at >= $4
                   ORDER BY d.seq DESC LIMIT $6)
-                 SELECT * FROM newest AS n
+                 SELECT n.delivery_id, n.event_id, n.event_created_at FROM newest AS n
                   WHERE (SELECT q.state FROM outbox_dlq AS q WHERE q.delivery_id = n.delivery_id) IS DISTINCT FROM 'dead'
                   ORDER BY n.seq DESC",
                 &[

@@ -16,7 +16,8 @@ const LOCK_TRIES: (u32, Duration) = (5, Duration::from_millis(200));
 
 /// The dead letters that can still be replayed.
 const OPEN_LETTERS: &str = "
-    (SELECT q.* FROM outbox_dlq AS q JOIN endpoints AS p ON p.endpoint_id = q.endpoint_id
+    (SELECT q.delivery_id, q.event_id, q.event_created_at, q.webhook_name, q.format, q.lane_id, q.seq
+       FROM outbox_dlq AS q JOIN endpoints AS p ON p.endpoint_id = q.endpoint_id
       WHERE q.state IN ('dead', 'replaying') AND p.state <> 'removed')";
 
 /// The result of [`compact`].
@@ -80,6 +81,7 @@ fn needed_rows(Partition { parent, name, week: PartitionRange { starts_at, ends_
             "(lane_id, seq) IN (SELECT d.lane_id, d.seq FROM outbox_deliveries AS d WHERE d.created_at < '{ends_at}')"
         ),
     };
+    // The copy must keep the columns that a newer release has added. These rows are never sent to the client.
     format!("SELECT * FROM {name} WHERE {condition}")
 }
 

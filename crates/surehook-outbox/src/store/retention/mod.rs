@@ -145,7 +145,8 @@ pub async fn read_status(session: &Session) -> Result<RetentionStatus, DatabaseE
                         (SELECT max(now() - n.leaving_since) FROM outbox_partition_notes AS n))))::float8 AS lag_s,
                     r.published_days, r.succeeded_at, r.error,
                     (SELECT count(DISTINCT starts_at) FROM outbox_retention_pins) AS weeks_pinned
-               FROM (SELECT *, greatest(coalesce(published_days, 30), 7) * interval '1 day' AS kept FROM outbox_retention) AS r",
+               FROM (SELECT published_days, succeeded_at, error,
+                            greatest(coalesce(published_days, 30), 7) * interval '1 day' AS kept FROM outbox_retention) AS r",
             &[],
         )
         .await?;

@@ -207,7 +207,9 @@ pub async fn save(session: &mut Session, pins: &Pins) -> Result<(), DatabaseErro
     transaction
         .execute(
             "INSERT INTO outbox_retention_pins (starts_at, ends_at, why, endpoint_id, found)
-             SELECT * FROM unnest($1::timestamptz[], $2::timestamptz[], $3::text[], $4::uuid[], $5::bigint[])",
+             SELECT starts_at, ends_at, why, endpoint_id, found
+               FROM unnest($1::timestamptz[], $2::timestamptz[], $3::text[], $4::uuid[], $5::bigint[])
+                    AS pin (starts_at, ends_at, why, endpoint_id, found)",
             &[
                 &column(&pins, |pin| pin.week.starts_at),
                 &column(&pins, |pin| pin.week.ends_at),

@@ -22,7 +22,10 @@ use crate::model::retry::Head;
 use crate::model::target::Target;
 
 const FAN_OUT: &str = "
-    SELECT *, pg_postmaster_start_time() AS server
+    SELECT outcome, events, last_id, has_unclaimed, needs_router,
+           lane_id, endpoint_id, epoch, done_seq, last_seq, others,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
+           pg_postmaster_start_time() AS server
       FROM outbox_fan_out_staged(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
                                  $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 
