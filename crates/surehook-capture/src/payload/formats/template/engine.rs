@@ -6,11 +6,14 @@ use std::sync::Arc;
 use minijinja::{Environment, UndefinedBehavior};
 use serde::{Deserialize, Serialize};
 
+use super::markup::{self, Origins, rewrite};
 use super::output::{Output, Syntax};
 use super::{Context, data, filters};
 
 /// Instructions per rendering: enough to loop over every file of the largest payload.
 const FUEL: u64 = 500_000;
+/// A template that tracks its own text runs more instructions for the same work.
+const TRACKING_FUEL: u64 = 2 * FUEL;
 /// An error can quote a value.
 const ERROR_BYTES_MAX: usize = 1000;
 
@@ -51,18 +54,31 @@ impl Job<'_> {
     fn render(&self, syntax: &Syntax, context: &Context) -> Result<String, String> {
         let (variables, numbers) = data::read(context).map_err(|error| format!("cannot read the payload: {error}"))?;
         let values = Arc::new(filters::Values::new(numbers, &self.source));
-        let mut output = Output::new(syntax.clone(), Arc::clone(&values));
+        let origins = Arc::new(Origins::default());
+        let mut output = Output::new(syntax.clone(), Arc::clone(&values), Arc::clone(&origins));
+        // In any other syntax, `| safe` has never had an effect.
+        let has_markup = matches!(syntax, Syntax::Json | Syntax::Url);
+        let tracking_source = has_markup.then(|| rewrite::with_tracking(&self.source)).flatten();
+        let is_tracking = tracking_source.is_some();
         let mut environment = Environment::new();
-        environment.set_fuel(Some(FUEL));
+        environment.set_fuel(Some(if is_tracking { TRACKING_FUEL } else { FUEL }));
         environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
         filters::install(&mut environment, syntax, &values);
+        if is_tracking {
+            markup::filters::install(&mut environment, syntax, &values, &origins);
+        }
         environment.set_formatter(move |out, _, value| {
+            // The final output takes the current value at any write. A block that is being captured leaves it.
             values.set_current(Some(value.clone()));
-            let written = out.write_str(&values.text(value));
-            values.set_current(None);
-            Ok(written?)
+            out.write_str("")?;
+            if values.set_current(None).is_some() {
+                let with_holes = is_tracking.then(|| origins.capture(value)).flatten();
+                out.write_str(&with_holes.unwrap_or_else(|| values.text(value)))?;
+            }
+            Ok(())
         });
-        let template = environment.template_from_named_str(&self.name, &self.source).map_err(describe)?;
+        let source = tracking_source.as_deref().unwrap_or(&self.source);
+        let template = environment.template_from_named_str(&self.name, source).map_err(describe)?;
         template.render_captured_to(variables, &mut output).map_err(describe)?;
         Ok(output.finish())
     }

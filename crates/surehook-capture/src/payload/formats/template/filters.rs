@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use minijinja::value::{Kwargs, StringInput, ValueKind};
+use minijinja::value::{Kwargs, Rest, StringInput, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters as builtin};
 use parking_lot::Mutex;
 
@@ -43,7 +43,7 @@ impl Values {
         value.is_safe() && self.encoded.as_ref().is_none_or(|encoded| encoded.lock().contains(text))
     }
 
-    fn mark_encoded(&self, text: String) -> Value {
+    pub(super) fn mark_encoded(&self, text: String) -> Value {
         if let Some(encoded) = &self.encoded {
             encoded.lock().insert(text.clone());
         }
@@ -94,16 +94,38 @@ pub(super) fn install(environment: &mut Environment<'_>, syntax: &Syntax, shared
     let values = Arc::clone(shared);
     environment
         .add_filter("string", move |state: &State, value: &Value| builtin::string(state, &values.spelled(value)));
-    let values = Arc::clone(shared);
-    let join = move |state: &State, items: &Value, joiner: Option<StringInput<'_>>| -> Result<Value, Error> {
-        builtin::join(state, &items.try_iter()?.map(|item| values.spelled(&item)).collect::<Value>(), joiner)
-    };
-    environment.add_filter("join", join);
+    let join = join(shared);
+    environment.add_filter("join", move |state: &State, arguments: Rest<Value>| join.call(state, &arguments));
+    environment.add_filter("trim", trim);
+    environment.add_filter("split", |value: &Value, separator: Option<Arc<str>>, splits_max: Option<i64>| {
+        builtin::split(&without_json_quoting(value), separator, splits_max)
+    });
     // Jinja has `split` only as a method, and MiniJinja only as a filter.
     environment.set_unknown_method_callback(|state, value, method, arguments| match method {
         "split" => state.apply_filter(method, &[std::slice::from_ref(value), arguments].concat()),
         _ => Err(ErrorKind::UnknownMethod.into()),
     });
+}
+
+/// The filter `join`, as a callable value.
+pub(super) fn join(values: &Arc<Values>) -> Value {
+    let values = Arc::clone(values);
+    Value::from_function(move |state: &State, items: &Value, joiner: Option<StringInput<'_>>| -> Result<Value, Error> {
+        builtin::join(state, &items.try_iter()?.map(|item| values.spelled(&item)).collect::<Value>(), joiner)
+    })
+}
+
+pub(super) fn trim(state: &State, value: &Value, characters: Option<Value>) -> Result<Value, Error> {
+    let arguments = match characters {
+        Some(characters) => vec![without_json_quoting(value), characters],
+        None => vec![value.clone()],
+    };
+    Value::from_function(builtin::trim).call(state, &arguments)
+}
+
+/// A string from `tojson` as plain text, for a filter that can remove its quotes. The rest would count as JSON.
+fn without_json_quoting(value: &Value) -> Value {
+    value.as_str().filter(|text| value.is_safe() && text.starts_with('"')).map_or_else(|| value.clone(), Value::from)
 }
 
 /// Jinja's `truncate`, with its defaults. Lengths count characters.

@@ -3,8 +3,11 @@
 mod data;
 mod engine;
 mod filters;
+mod markup;
 mod output;
 pub mod sandbox;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -147,7 +150,7 @@ impl Template {
         }
     }
 
-    fn check_content_type(&self) -> Result<(), String> {
+    pub(crate) fn check_content_type(&self) -> Result<(), String> {
         let Some(content_type) = &self.content_type else { return Ok(()) };
         if !content_type.contains('/') || http::HeaderValue::from_str(content_type).is_err() {
             return Err(format!("{content_type:?} is not a media type such as text/plain"));

@@ -4,9 +4,11 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use minijinja::Value;
+use minijinja::value::ValueKind;
 use serde::{Deserialize, Serialize};
 
 use super::filters::Values;
+use super::markup::{Markup, Origins};
 use crate::payload::formats::url_encode;
 
 const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -41,13 +43,14 @@ enum Position {
 pub(super) struct Output {
     syntax: Syntax,
     values: Arc<Values>,
+    origins: Arc<Origins>,
     bytes: Vec<u8>,
     position: Position,
 }
 
 impl Output {
-    pub(super) fn new(syntax: Syntax, values: Arc<Values>) -> Self {
-        Self { syntax, values, bytes: Vec::new(), position: Position::Outside }
+    pub(super) fn new(syntax: Syntax, values: Arc<Values>, origins: Arc<Origins>) -> Self {
+        Self { syntax, values, origins, bytes: Vec::new(), position: Position::Outside }
     }
 
     pub(super) fn finish(self) -> String {
@@ -57,10 +60,13 @@ impl Output {
     }
 
     fn append_value(&mut self, value: &Value) -> io::Result<()> {
+        if let Some(markup) = self.origins.safe_markup(value).and_then(|markup| self.render_markup(&markup)) {
+            return self.append(markup.as_bytes());
+        }
         let text = self.values.text(value);
         let escaped = match &self.syntax {
             Syntax::Json => self.escape_json(value, text)?,
-            Syntax::Url if self.values.is_encoded(value) => url_encode(&text).replace("%25", "%"),
+            Syntax::Url if self.values.is_encoded(value) => url_encode_once(&text),
             Syntax::Url => url_encode(&text),
             Syntax::Xml => return text.chars().try_for_each(|character| self.append_xml(character)),
             Syntax::Multipart(delimiter) if text.contains(delimiter.as_str()) => {
@@ -73,6 +79,32 @@ impl Output {
             Syntax::Multipart(_) | Syntax::Text => text,
         };
         self.append(escaped.as_bytes())
+    }
+
+    /// Renders text that the template has marked as safe: its own text is markup, and each value is escaped. `None` if
+    /// all of it is to be escaped like one value.
+    fn render_markup(&self, markup: &Markup) -> Option<String> {
+        let is_url = self.syntax == Syntax::Url;
+        if !is_url && (self.position != Position::Outside || self.is_only_text(markup)) {
+            return None;
+        }
+        let mut output = Self::new(self.syntax.clone(), Arc::clone(&self.values), Arc::clone(&self.origins));
+        for (own, value) in markup.parts() {
+            let own = if is_url { url_encode_once(own) } else { own.to_owned() };
+            output.append(own.as_bytes()).ok()?;
+            if let Some(value) = value {
+                output.append_value(value).ok()?;
+            }
+        }
+        Some(output.finish()).filter(|rendered| is_url || check_json(rendered).is_ok())
+    }
+
+    /// Whether a block only prints text. It is then a string that includes its whitespace, and `none` is empty.
+    fn is_only_text(&self, markup: &Markup) -> bool {
+        let is_text = |value: &Value| {
+            matches!(value.kind(), ValueKind::String | ValueKind::None) && !self.values.is_encoded(value)
+        };
+        !markup.has_own_text() && markup.parts().filter_map(|(_, value)| value).any(is_text)
     }
 
     fn escape_json(&self, value: &Value, text: String) -> io::Result<String> {
@@ -182,6 +214,11 @@ impl Write for Output {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Percent-encodes text, but leaves what is already encoded.
+fn url_encode_once(text: &str) -> String {
+    url_encode(text).replace("%25", "%")
 }
 
 pub(super) fn check_json(text: &str) -> serde_json::Result<()> {
