@@ -1,9 +1,14 @@
 //! Applies the hook records to the updates that a read of the refs found, and picks out the refs that appeared in bulk
-//! without a push. Blocking and read-only.
+//! without a push. Blocking and read-only; the decision itself, [`find_unproven`], is pure.
+//!
+//! [`surehook_core::model::unproven`] compares this with the other places that decide whether a ref was pushed.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+#[cfg(test)]
+mod tests;
 
+use std::collections::{BTreeMap, HashSet};
+
+use surehook_core::model::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
 use surehook_git::scope::RefScope;
 use surehook_store::cursors::REF_NAME_BYTES_MAX;
@@ -15,9 +20,6 @@ use super::recorded::{Pending, Unmoved};
 use super::refs::{self, RefState, is_ref_name, ref_path};
 use super::snapshot::{Found, log_path};
 use super::transitions::{Cursor, Evidence};
-
-/// The most refs that are sent as created when they appear together without evidence of a push.
-pub(super) const UNPROVEN_REFS_MAX: usize = 10;
 
 /// New refs whose creation awaits an operator.
 #[derive(Default)]
@@ -74,39 +76,56 @@ pub(super) fn recorded_names(records: &Records) -> impl Iterator<Item = &[u8]> {
     records.names().filter(|name| name.len() <= REF_NAME_BYTES_MAX && is_ref_name(name))
 }
 
-/// Takes out the new refs that commands other than a push created in bulk, such as a fetch or a conversion script, and
-/// those that appeared in bulk in packed-refs, which no push writes.
+/// Takes out the creations of the refs that appeared in bulk without a push.
 pub(super) fn take_unproven(
     request: &PrepareRequest<'_>,
     chains: &mut Chains,
     records: &Records,
     progress: &Progress,
 ) -> Held {
+    let loose = chains.keys().filter(|name| ref_path(request.git_dir, name).is_file()).cloned().collect();
+    let names = find_unproven(chains, records, &loose, &progress.released);
+    hold(names, chains, request.cursors)
+}
+
+/// The new refs that commands other than a push created in bulk, such as a fetch or a conversion script, and those that
+/// appeared in bulk in packed-refs, which no push writes. The refs in `loose` have a file of their own.
+fn find_unproven(
+    chains: &Chains,
+    records: &Records,
+    loose: &HashSet<Vec<u8>>,
+    released: &HashSet<Vec<u8>>,
+) -> Vec<Vec<u8>> {
     let mut names = Vec::new();
     let mut packed = Vec::new();
-    for (name, steps) in chains.iter().filter(|(name, _)| !progress.released.contains(*name)) {
+    for (name, steps) in chains.iter().filter(|(name, _)| !released.contains(*name)) {
         match steps.first().filter(|first| first.transition.before.is_null()) {
             Some(Step { attempt: Some(attempt), .. }) if records.is_bulk(attempt, UNPROVEN_REFS_MAX) => {
                 names.push(name.clone());
             }
-            Some(step) if is_only_packed(request.git_dir, name, step) => packed.push(name.clone()),
+            Some(Step { attempt: None, transition, .. })
+                if transition.evidence == Evidence::Unexplained && !loose.contains(name) =>
+            {
+                packed.push(name.clone());
+            }
             _ => {}
         }
     }
     if packed.len() > UNPROVEN_REFS_MAX {
         names.append(&mut packed);
     }
+    names
+}
+
+/// Replaces the creation of each ref by a cursor at its first value. Its later updates remain.
+fn hold(names: Vec<Vec<u8>>, chains: &mut Chains, cursors: &BTreeMap<Vec<u8>, Cursor>) -> Held {
     let mut held = Held::default();
     for name in names {
         let Some(steps) = chains.get_mut(&name) else { continue };
         let Step { transition, attempt, .. } = steps.remove(0);
-        let seq = request.cursors.get(&name).map_or(0, |cursor| cursor.seq);
+        let seq = cursors.get(&name).map_or(0, |cursor| cursor.seq);
         held.record_times_ns.extend(attempt.map(|attempt| (name.clone(), attempt.time_ns)));
         held.cursors.insert(name, Cursor { value: transition.after, place: Some(transition.place), seq });
     }
     held
-}
-
-fn is_only_packed(git_dir: &Path, name: &[u8], step: &Step) -> bool {
-    step.attempt.is_none() && step.transition.evidence == Evidence::Unexplained && !ref_path(git_dir, name).is_file()
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_core::config::urls;
+use surehook_core::model::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
 use surehook_outbox::store::Sql;
 use surehook_store::identity;
 use surehook_store::repositories::Origin;
 
 use super::capturer::CaptureError;
-use super::evidence::UNPROVEN_REFS_MAX;
 use super::run::Run;
 
 const POLL_EVERY: Duration = Duration::from_millis(100);

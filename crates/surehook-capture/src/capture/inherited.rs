@@ -12,7 +12,7 @@ use surehook_core::model::cursor::Cursor;
 use surehook_git::hooks::records::{Attempt, Records};
 use surehook_git::scope::RefScope;
 
-use super::arrival::{Arrival, Verdict};
+use super::arrival::{Arrival, ArrivalVerdict};
 use super::evidence::{Held, recorded_names};
 use super::reflog::{Log, Position, Update};
 use super::refs::open_file;
@@ -59,7 +59,7 @@ impl Inherited {
         let verdicts = arrival.as_ref().map(|arrival| arrival.judge(&unknown, &records)).unwrap_or_default();
         for name in recorded_names(&records).filter(|name| scope.includes(name)) {
             let is_sent =
-                !cursors.contains_key(name) && matches!(verdicts.get(name), None | Some(Verdict::SendFrom(_)));
+                !cursors.contains_key(name) && matches!(verdicts.get(name), None | Some(ArrivalVerdict::SendFrom(_)));
             let is_inherited =
                 |attempt: &&Attempt| !is_sent || arrival.as_ref().is_none_or(|arrival| !arrival.is_own_push(attempt));
             let last = records.attempts(name).iter().take_while(is_inherited).last();
@@ -67,9 +67,11 @@ impl Inherited {
         }
         for (name, (value, position)) in unknown {
             match verdicts.get(&name) {
-                Some(Verdict::SendFrom(cursor)) => cursors.extend(cursor.map(|cursor| (name, cursor))),
-                Some(Verdict::Hold) => held.cursors.extend([(name, Cursor { value, place: Some(position), seq: 0 })]),
-                Some(Verdict::Inherited) | None => cursors.extend([(name, (value, position))]),
+                Some(ArrivalVerdict::SendFrom(cursor)) => cursors.extend(cursor.map(|cursor| (name, cursor))),
+                Some(ArrivalVerdict::Hold) => {
+                    held.cursors.extend([(name, Cursor { value, place: Some(position), seq: 0 })]);
+                }
+                Some(ArrivalVerdict::Inherited) | None => cursors.extend([(name, (value, position))]),
             }
         }
         Ok((cursors, held))

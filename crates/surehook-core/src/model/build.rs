@@ -1,5 +1,8 @@
 //! Decides which commit statuses cover a push, and when its build is missing. Pure.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use globset::{GlobBuilder, GlobMatcher};

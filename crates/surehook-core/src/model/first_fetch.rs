@@ -1,10 +1,16 @@
 //! Decides which refs of a repository that a forge connection found were pushed, and which it brought along. Pure.
+//!
+//! [`unproven`](super::unproven) compares this with the other places that decide whether a ref was pushed.
+
+#[cfg(test)]
+mod tests;
 
 use gix::ObjectId;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::forge::ForgeRepository;
+use super::unproven::UNPROVEN_REFS_MAX;
 
 /// A repository can take this long after its creation time to appear in listings.
 const LISTING_DELAY: SignedDuration = SignedDuration::from_secs(5);
@@ -12,8 +18,6 @@ const LISTING_DELAY: SignedDuration = SignedDuration::from_secs(5);
 const LISTING_DELAY_MAX: SignedDuration = SignedDuration::from_secs(120);
 /// Unless the repository may be an import, a ref that is this much older than it still belongs to an ordinary first push.
 const FIRST_PUSH_AGE_MAX_S: i64 = 24 * 3600;
-/// More tags and old branches than this in a first push are taken for history.
-const PUSHED_HISTORY_MAX: usize = 10;
 
 /// How a repository came to be listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,7 +135,7 @@ impl FirstFetch {
         let history = verdicts.iter_mut().zip(refs);
         let history: Vec<_> =
             history.filter(|(sent, found)| **sent == Verdict::Creation && may_be_history(found)).collect();
-        if history.len() > PUSHED_HISTORY_MAX {
+        if history.len() > UNPROVEN_REFS_MAX {
             history.into_iter().for_each(|(sent, _)| *sent = Verdict::Hold);
         }
         verdicts

@@ -1,22 +1,21 @@
-//! Reads the records that `record.sh` writes around each ref update. Blocking.
+//! Interprets the records that `record.sh` writes around each ref update. Pure; `files` reads them.
 //!
 //! A record is a series of `\0key=value` fields, from `stage` to `updates`. A `committed` field follows once the
 //! updates have succeeded. A missing or damaged record never drops an event that the refs and reflogs show.
 
+mod files;
 mod journal;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
-use std::fs::{self, File};
-use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
-use jiff::Timestamp;
-use rustix::fs::{Mode, OFlags};
 
+pub use self::files::{ARRIVAL_FILE, RecordFile, directory};
 pub use self::journal::Attempt;
 use self::journal::Journal;
 
@@ -30,13 +29,9 @@ const SCRIPT_PAUSE_NS_MAX: u64 = 2_000_000_000;
 const BULK_NS_MAX: u64 = 60_000_000_000;
 /// A push whose deletions are not confirmed after this time is taken to be rejected.
 const CONFIRMATION_NS_MAX: u64 = 20_000_000_000;
-/// The most bytes read from the records of one repository.
-const BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Records in one file that are further apart than this come from different processes with the same id.
 const SAME_PROCESS_NS_MAX: u64 = 2_000_000_000;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
-/// Not a record: its modification time is when the repository was moved into its watch.
-pub const ARRIVAL_FILE: &str = "arrived";
 
 /// The environment of one hook run. Unknown values are empty.
 #[derive(Debug, Default)]
@@ -93,35 +88,17 @@ pub struct Records {
     pub expired: Vec<PathBuf>,
 }
 
-/// The directory that holds a repository's records.
-pub fn directory(git_dir: &Path) -> PathBuf {
-    git_dir.join("surehook-pushes")
-}
-
 impl Records {
-    /// Skips whatever is unreadable.
-    #[expect(clippy::disallowed_methods, reason = "a record's age is measured by the clock that its hook read")]
-    pub fn read(git_dir: &Path) -> Self {
-        let mut records = Self::default();
-        let mut bytes_left = BYTES_MAX;
-        let directory = directory(git_dir);
-        // Expiry must not delete files outside the repository.
-        if directory.is_symlink() {
-            return records;
-        }
-        records.read_ns = i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        let mut files: Vec<_> = entries.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?))).collect();
-        files.sort_by_key(|(_, file)| (file.mtime(), file.mtime_nsec()));
-        for (path, file) in files.into_iter().filter(|(path, file)| file.is_file() && !path.ends_with(ARRIVAL_FILE)) {
-            let bytes = read_up_to(&path, bytes_left).unwrap_or_default();
-            bytes_left -= bytes.len() as u64;
-            records.parse(&bytes, file.mtime().saturating_mul(NANOS_PER_SECOND).saturating_add(file.mtime_nsec()));
-            if file.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age < RUNNING)) {
+    /// Takes the files in the order of their last writes, and the Unix time at which their read began.
+    pub fn of_files(files: impl IntoIterator<Item = RecordFile>, read_ns: i64) -> Self {
+        let mut records = Self { read_ns, ..Self::default() };
+        for file in files {
+            records.parse(&file.bytes, file.modified_ns);
+            if file.age.is_some_and(|age| age < RUNNING) {
                 records.recent_creations.extend(records.unpushed_creations.last());
             }
-            if file.modified().is_ok_and(|time| time.elapsed().is_ok_and(|age| age > KEEP)) {
-                records.expired.push(path);
+            if file.age.is_some_and(|age| age > KEEP) {
+                records.expired.push(file.path);
             }
         }
         records.journal.0.values_mut().for_each(|attempts| attempts.sort_by_key(|attempt| attempt.time_ns));
@@ -297,66 +274,4 @@ fn parse_update(line: &[u8]) -> Option<(ObjectId, Target)> {
     let before = ObjectId::from_hex(words.next()?).ok()?;
     let after = ObjectId::from_hex(words.next()?).ok()?;
     Some((before, (words.next()?.to_vec(), after)))
-}
-
-fn read_up_to(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let mut bytes = Vec::new();
-    File::from(rustix::fs::open(path, flags, Mode::empty())?).take(bytes_max).read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_update_is_attributed_to_the_push_that_made_it() {
-        let after = ObjectId::from_bytes_or_panic(&[1; 20]);
-        let mut records = Records::default();
-        for (seconds, fields) in [
-            (10, "received\0pusher=first\0option=a=b"),
-            (10, "prepared\0pusher=first"),
-            (20, "received\0pusher=second\0option=rejected"),
-            (21, "received\0option=truncated\0stage=received\0pusher=second"),
-            (21, "prepared\0pusher=second"),
-            (22, "received\0pusher=rejected"),
-        ] {
-            records.parse(
-                format!("\0stage={fields}\0updates=junk\n{:040} {after} refs/tags/v", 0).as_bytes(),
-                seconds * NANOS_PER_SECOND,
-            );
-        }
-        let find = |seconds| {
-            let found = records.find(b"refs/tags/v", after, seconds).unwrap();
-            (found.record.pusher.as_str(), found.options.concat())
-        };
-        assert_eq!(find(Some(11)), ("first", b"a=b".to_vec()));
-        assert_eq!(find(Some(20)), ("second", Vec::new()));
-        assert_eq!(find(None), ("second", Vec::new()));
-        assert!(records.find(b"refs/tags/other", after, None).is_none());
-    }
-
-    #[test]
-    fn separate_commands_are_bulk_only_if_they_directly_create_many_refs_within_a_minute() {
-        let zero = ObjectId::null(gix::hash::Kind::Sha1);
-        let after = ObjectId::from_bytes_or_panic(&[1; 20]);
-        for (case, field, creations, expected) in [
-            ("a script", "", [("a", 0), ("b", 30), ("c", 60), ("d", 100)], [true, true, true, false]),
-            ("too slow", "", [("a", 0), ("b", 31), ("c", 62), ("d", 93)], [false; 4]),
-            ("two refs", "", [("a", 0), ("a", 1), ("a", 2), ("b", 3)], [false; 4]),
-            ("a forge", "forge=1", [("a", 0), ("b", 1), ("c", 2), ("d", 3)], [false; 4]),
-            ("pushes", "push=1", [("a", 0), ("b", 1), ("c", 2), ("d", 3)], [false; 4]),
-        ] {
-            let mut records = Records::default();
-            for (name, seconds) in creations {
-                let update = format!("{zero} {after} refs/tags/{name}");
-                let text = format!("\0stage=prepared\0time={seconds}\0{field}\0updates={update}\0committed={update}");
-                records.parse(text.as_bytes(), 0);
-            }
-            records.direct_creations_ns = records.journal.direct_creations_ns();
-            let first = |name: &str| records.attempts(format!("refs/tags/{name}").as_bytes())[0];
-            assert_eq!(creations.map(|(name, _)| records.is_bulk(&first(name), 2)), expected, "{case}");
-        }
-    }
 }
