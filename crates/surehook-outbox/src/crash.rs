@@ -4,21 +4,6 @@
 //! A test arms a point by creating a file of that name in the watched directory. The first process to reach the point
 //! renames the file to `NAME.reached`, writes its pid to it, and waits until it is deleted. If the file contains
 //! `panic`, the first caller panics instead; with `panic always`, every caller does.
-//!
-//! The same directory controls the periodic loops, through [`interval`].
-
-/// Waits for `default` between two iterations of the loop `name`.
-///
-/// With crash points enabled, the file `NAME.interval_ms` overrides the duration, and the file `NAME.wake` ends the
-/// wait. That file is renamed to `NAME.running`, which is deleted once the iteration has finished.
-pub async fn interval(name: &'static str, default: std::time::Duration) {
-    #[cfg(feature = "crash-points")]
-    if let Some(directory) = armed::DIRECTORY.get() {
-        return armed::controlled_interval(&directory.join(name), default).await;
-    }
-    let _ = name;
-    tokio::time::sleep(default).await;
-}
 
 /// Marks the step `name`. Returns immediately unless a test has armed it.
 #[cfg(not(feature = "crash-points"))]
@@ -39,9 +24,9 @@ pub use armed::{is_watched, point, watch};
 mod armed {
     use std::path::{Path, PathBuf};
     use std::sync::OnceLock;
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
-    pub(super) static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
+    static DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
     /// Enables the crash points that are armed in `directory`.
     pub fn watch(directory: PathBuf) {
@@ -77,16 +62,6 @@ mod armed {
             tokio::task::block_in_place(|| wait(&reached));
         } else {
             wait(&reached);
-        }
-    }
-
-    pub(super) async fn controlled_interval(path: &Path, default: Duration) {
-        let [interval_ms, wake, running] = ["interval_ms", "wake", "running"].map(|end| path.with_extension(end));
-        let injected = || std::fs::read_to_string(&interval_ms).ok()?.parse().ok().map(Duration::from_millis);
-        let _ = std::fs::remove_file(&running);
-        let started = Instant::now();
-        while std::fs::rename(&wake, &running).is_err() && started.elapsed() < injected().unwrap_or(default) {
-            tokio::time::sleep(Duration::from_millis(25)).await;
         }
     }
 

@@ -1,17 +1,18 @@
 //! Calls the heartbeat URL while every loop is making progress, so that an external monitor notices a dead process.
 
+use std::io;
 use std::time::Duration;
 
+use http::StatusCode;
 use jiff::Timestamp;
 use serde_json::json;
 use surehook_core::config::file::AlertsConfig;
 use surehook_core::telemetry::metrics::Metrics;
-use surehook_outbox::crash;
 use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::internal::generate_secret;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::model::target::NATIVE;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::loops::LoopHealth;
@@ -20,21 +21,45 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A process that crashes soon after every start must not look alive.
 const FIRST_DELAY: Duration = Duration::from_secs(10);
 
-pub async fn run(config: AlertsConfig, loops: LoopHealth, metrics: Metrics, stop: CancellationToken) {
-    // The sender signs every request, but only the URL authenticates a heartbeat.
-    let Ok(secret) = generate_secret() else { return };
-    let url = config.heartbeat_url.0;
-    let to = Direct { url, secret, format: NATIVE.into(), allow_private: true, timeout: SEND_TIMEOUT };
-    let sender = Sender::new();
-    let every = Duration::from_secs(config.heartbeat_every_s);
-    let repeat = async {
-        crash::interval("heartbeat_url", every.min(FIRST_DELAY)).await;
-        loop {
-            metrics.observe_heartbeat(beat(&sender, &to, &loops).await);
-            crash::interval("heartbeat_url", every).await;
+/// Sends or skips one heartbeat in each iteration.
+pub struct HeartbeatTask {
+    url: String,
+    every: Duration,
+    loops: LoopHealth,
+    metrics: Metrics,
+    /// Created at the first heartbeat.
+    sender: Option<Sender>,
+}
+
+impl HeartbeatTask {
+    pub fn new(config: &AlertsConfig, loops: LoopHealth, metrics: Metrics) -> Self {
+        let every = Duration::from_secs(config.heartbeat_every_s);
+        Self { url: config.heartbeat_url.0.clone(), every, loops, metrics, sender: None }
+    }
+}
+
+impl PeriodicTask for HeartbeatTask {
+    type Error = io::Error;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            first_delay: Some(self.every.min(FIRST_DELAY)),
+            // The external monitor reports a missing heartbeat.
+            on_failure: OnFailure::LogOnly,
+            ..TaskSpec::new("heartbeat_url", self.every, "cannot prepare the heartbeat")
         }
-    };
-    stop.run_until_cancelled(repeat).await;
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> io::Result<NextRun> {
+        // The sender signs every request, but only the URL authenticates a heartbeat.
+        let secret = generate_secret().map_err(|error| io::Error::other(error.to_string()))?;
+        let url = self.url.clone();
+        let to = Direct { url, secret, format: NATIVE.into(), allow_private: true, timeout: SEND_TIMEOUT };
+        let sender = self.sender.get_or_insert_with(Sender::new);
+        let result = beat(sender, &to, &self.loops).await;
+        self.metrics.observe_heartbeat(result);
+        Ok(NextRun::AfterInterval)
+    }
 }
 
 /// Returns the result's label in the metric.
@@ -47,11 +72,11 @@ async fn beat(sender: &Sender, to: &Direct, loops: &LoopHealth) -> &'static str 
     let body = json!({ "event_type": "surehook.heartbeat", "name": surehook_core::config::node_name() }).to_string();
     #[expect(clippy::disallowed_methods, reason = "only the unused signature has this time")]
     let now = Timestamp::now();
-    let Some(error) = sender.send_direct(to, Uuid::new_v4(), body.into_bytes(), now).await.error else {
-        return "accepted";
-    };
-    // A redirect's destination usually repeats the secret path.
-    let error = error.split(" (Location").next().unwrap_or_default();
+    let sent = sender.send_direct(to, Uuid::new_v4(), body.into_bytes(), now).await;
+    let Some(error) = sent.error else { return "accepted" };
+    // The error of a redirect names its destination, which usually repeats the secret path.
+    let redirect = sent.status_code.and_then(|code| StatusCode::from_u16(code).ok()).filter(StatusCode::is_redirection);
+    let error = redirect.map_or(error, |status| format!("HTTP {status}"));
     tracing::warn!(error, "cannot send the heartbeat; check alerts.heartbeat_url");
     "failed"
 }

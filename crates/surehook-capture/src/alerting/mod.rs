@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use surehook_core::config::file::AlertsConfig;
 pub use surehook_core::model::runbook;
-use surehook_outbox::internal::LogThrottle;
+use surehook_outbox::internal::periodic::{
+    LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec, run_unsupervised,
+};
 use surehook_outbox::supervision::liveness::LoopLiveness;
-use surehook_outbox::{Database, Wake, crash};
+use surehook_outbox::{Database, DatabaseError, Wake};
 use tokio_util::sync::CancellationToken;
 
 use self::monitor::WatchSettings;
@@ -27,45 +29,42 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let origin = Origin { node, runbook_url: config.runbook_url.clone(), public_url: String::new() };
-    run_as(origin, database, wake, config, beat, |_| (), stop).await;
+    let task = AlertingTask { origin, database, wake, config, beat };
+    run_unsupervised(task, LoopProgress::default(), stop).await;
 }
 
-/// Like [`run`], with links to the dashboard. `record` is called with whether each check succeeded.
-pub async fn run_as(
-    origin: Origin,
-    database: Database,
-    wake: Wake,
-    config: AlertsConfig,
-    beat: LoopLiveness,
-    record: impl Fn(bool),
-    stop: CancellationToken,
-) {
-    let mut failures = LogThrottle::default();
-    let settings = WatchSettings {
-        oldest_pending_s: config.oldest_pending_s,
-        worker_stuck_s: config.worker_stuck_s,
-        drift_quiet_s: config.drift_quiet_s,
-        mute: config.mute,
-    };
-    let every = Duration::from_secs(config.every_s.max(1));
-    while !stop.is_cancelled() {
-        beat.beat();
-        let result = monitor::watch(&database, &settings, |alert| render(alert, &origin)).await;
-        record(result.is_ok());
-        match result {
-            Ok(watched) => {
-                failures.reset();
-                if watched.told > 0 {
-                    wake.wake();
-                }
-            }
-            Err(error) if failures.record_failure() => {
-                let error = &error as &dyn std::error::Error;
-                tracing::warn!(error, failures = failures.failures(), "cannot check for alerts; retrying");
-            }
-            Err(_) => {}
+/// Runs the monitor at intervals.
+pub struct AlertingTask {
+    pub origin: Origin,
+    pub database: Database,
+    pub wake: Wake,
+    pub config: AlertsConfig,
+    pub beat: LoopLiveness,
+}
+
+impl PeriodicTask for AlertingTask {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        let every = Duration::from_secs(self.config.every_s.max(1));
+        TaskSpec {
+            on_stall: OnStall::ExportIterationAge(self.beat.clone()),
+            on_stop: OnStop::Finish,
+            ..TaskSpec::new("alerting", every, "cannot check for alerts")
         }
-        beat.mark_idle();
-        stop.run_until_cancelled(crash::interval("alerting", every)).await;
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let settings = WatchSettings {
+            oldest_pending_s: self.config.oldest_pending_s,
+            worker_stuck_s: self.config.worker_stuck_s,
+            drift_quiet_s: self.config.drift_quiet_s,
+            mute: self.config.mute.clone(),
+        };
+        let watched = monitor::watch(&self.database, &settings, |alert| render(alert, &self.origin)).await?;
+        if watched.told > 0 {
+            self.wake.wake();
+        }
+        Ok(NextRun::AfterInterval)
     }
 }

@@ -8,7 +8,7 @@ use crate::model::endpoint::{Endpoint, Scope, subscriber_name};
 use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::Database;
-use crate::store::endpoint_rows::{self, EndpointError};
+use crate::store::endpoint_rows::{self, EndpointError, SaveError};
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
 /// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.
@@ -89,10 +89,12 @@ impl EndpointBuilder {
         let endpoint = match endpoint_rows::find(&transaction, name).await {
             // `find` also matches ids, hence the comparison of names.
             Ok(stored) if stored.name == *name && subscriber_name(&stored.settings.url) == subscriber_name(url) => {
-                endpoint_rows::update(&transaction, name, change).await
+                endpoint_rows::update(&transaction, name, change).await.map_err(SaveError::released)
             }
             Ok(_) => Err(EndpointError::NameTaken(name.clone())),
-            Err(EndpointError::NotFound(_)) => endpoint_rows::add(&transaction, name, NATIVE, change).await,
+            Err(EndpointError::NotFound(_)) => {
+                endpoint_rows::add(&transaction, name, NATIVE, change).await.map_err(SaveError::released)
+            }
             Err(error) => Err(error),
         }?;
         transaction.commit().await?;

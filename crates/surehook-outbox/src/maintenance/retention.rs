@@ -16,6 +16,8 @@ use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
 use crate::store::retention::{self, Horizons, LeaseOutcome, Partition, PartitionRange};
 use crate::store::{Database, DatabaseError, Session};
+use crate::supervision::loops::LoopProgress;
+use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
 /// How long rows are kept, and how often retention runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,8 @@ const DEAD_LETTERS_PAGE: i64 = 1_000;
 const BETWEEN_PAGES: Duration = Duration::from_millis(10);
 /// How long one compaction can take before the loop counts as stalled.
 const COMPACTION_MAX: Duration = Duration::from_secs(1_800);
+/// How often a wait reports progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// How often a run renews its lease.
 const RENEW_EVERY: Duration = Duration::from_secs(30);
 
@@ -72,19 +76,47 @@ pub async fn run(
     stop: CancellationToken,
     progress: impl Fn() + Send + Sync,
 ) {
-    while !stop.is_cancelled() {
-        progress();
-        let wait = match run_once(&database, settings, &stop, &progress).await {
-            Ok(summary) => {
-                report(&summary);
-                if summary.busy.is_empty() { settings.every } else { settings.every.min(RETRY_AFTER) }
-            }
-            Err(error) => {
-                tracing::warn!(error = %error_chain(&error), "retention failed; retrying");
-                settings.every.min(RETRY_AFTER)
-            }
-        };
-        pause(wait, &stop, &progress).await;
+    let task = RetentionTask { database, settings, stop: stop.clone(), progress };
+    run_unsupervised(task, LoopProgress::default(), stop).await;
+}
+
+struct RetentionTask<Progress> {
+    database: Database,
+    settings: RetentionSettings,
+    stop: CancellationToken,
+    progress: Progress,
+}
+
+impl<Progress: Fn() + Send + Sync> PeriodicTask for RetentionTask<Progress> {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            retry_after: self.settings.every.min(RETRY_AFTER),
+            // A failed run is recorded in the database, where a health check finds it.
+            on_failure: OnFailure::LogOnly,
+            // A run ends early by itself, and then releases its lease.
+            on_stop: OnStop::Finish,
+            ..TaskSpec::new("retention", self.settings.every, "retention failed")
+        }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        (self.progress)();
+        let summary = run_once(&self.database, self.settings, &self.stop, &self.progress).await?;
+        report(&summary);
+        if summary.busy.is_empty() {
+            return Ok(NextRun::AfterInterval);
+        }
+        Ok(NextRun::After(self.settings.every.min(RETRY_AFTER)))
+    }
+
+    /// Never completes. The caller of [`run`] cannot tell a wait from a stall, so the wait reports progress too.
+    async fn wake_up(&mut self) {
+        loop {
+            (self.progress)();
+            tokio::time::sleep(PROGRESS_EVERY).await;
+        }
     }
 }
 
@@ -94,7 +126,7 @@ async fn pause(wait: Duration, stop: &CancellationToken, progress: &impl Fn()) {
     while !stop.is_cancelled() && Instant::now() < until {
         progress();
         tokio::select! {
-            () = tokio::time::sleep(until.saturating_duration_since(Instant::now()).min(Duration::from_secs(10))) => {}
+            () = tokio::time::sleep(until.saturating_duration_since(Instant::now()).min(PROGRESS_EVERY)) => {}
             () = stop.cancelled() => {}
         }
     }

@@ -5,23 +5,36 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::crash;
-use crate::error::error_chain;
 use crate::store::{Database, DatabaseError, concurrency, maintenance, repeats};
 use crate::supervision::loops::LoopProgress;
+use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
 /// How often it runs.
 const EVERY: Duration = Duration::from_secs(60);
 
 /// Sweeps every minute until stopped. A failure is logged and retried.
 pub async fn run(database: Database, progress: LoopProgress, stop: CancellationToken) {
-    while !stop.is_cancelled() {
-        progress.mark_busy();
-        if let Err(error) = sweep(&database).await {
-            tracing::warn!(error = %error_chain(&error), "the sweep failed; retrying in a minute");
+    run_unsupervised(Sweep { database }, progress, stop).await;
+}
+
+struct Sweep {
+    database: Database,
+}
+
+impl PeriodicTask for Sweep {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            on_failure: OnFailure::LogOnly,
+            on_stop: OnStop::Finish,
+            ..TaskSpec::new("sweep", EVERY, "the sweep failed")
         }
-        progress.mark_idle();
-        stop.run_until_cancelled(crash::interval("sweep", EVERY)).await;
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        sweep(&self.database).await?;
+        Ok(NextRun::AfterInterval)
     }
 }
 

@@ -98,8 +98,17 @@ pub type LoopObserver = Arc<dyn Fn(&'static str) + Send + Sync>;
 #[derive(Clone, Default)]
 pub struct Loops {
     observer: Option<LoopObserver>,
-    /// The loops that are currently down, with the cause.
-    down: Arc<Mutex<BTreeMap<&'static str, String>>>,
+    /// The parts that are currently down, with the cause.
+    down: Arc<Mutex<BTreeMap<LoopPart, String>>>,
+    /// The task for which this clone reports. Empty if it reports for whole loops.
+    task: &'static str,
+}
+
+/// A loop, or one of several tasks that share its name.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LoopPart {
+    name: &'static str,
+    task: &'static str,
 }
 
 impl std::fmt::Debug for Loops {
@@ -111,18 +120,25 @@ impl std::fmt::Debug for Loops {
 impl Loops {
     /// Creates a supervisor that reports restarts to `observer`.
     pub fn new(observer: LoopObserver) -> Self {
-        Self { observer: Some(observer), down: Arc::default() }
+        Self { observer: Some(observer), ..Self::default() }
     }
 
     /// The loops that are currently down, with the cause, sorted by name.
     pub fn down(&self) -> Vec<(&'static str, String)> {
-        self.down.lock().iter().map(|(name, fault)| (*name, fault.clone())).collect()
+        let mut down: Vec<_> = self.down.lock().iter().map(|(part, fault)| (part.name, fault.clone())).collect();
+        down.dedup_by_key(|(name, _)| *name);
+        down
+    }
+
+    /// A clone for one task, which does not mark the other tasks of its loop as running.
+    pub(crate) fn for_task(&self, task: &'static str) -> Self {
+        Self { task, ..self.clone() }
     }
 
     /// Reports a loop that failed and will be restarted.
     pub(crate) fn report_failure(&self, name: &'static str, fault: &Fault) {
         tracing::error!(loop_name = name, %fault, "background loop failed; restarting it (this is a bug; please report it)");
-        self.down.lock().insert(name, fault.to_string());
+        self.mark_down(name, fault.to_string());
         if let Some(observer) = &self.observer {
             observer(name);
         }
@@ -130,12 +146,12 @@ impl Loops {
 
     /// Marks a loop as down.
     pub(crate) fn mark_down(&self, name: &'static str, cause: String) {
-        self.down.lock().insert(name, cause);
+        self.down.lock().insert(LoopPart { name, task: self.task }, cause);
     }
 
     /// Marks a loop as running.
     pub(crate) fn mark_running(&self, name: &'static str) {
-        self.down.lock().remove(name);
+        self.down.lock().remove(&LoopPart { name, task: self.task });
     }
 
     /// Runs the future that `begin` returns, and restarts it if it panics, returns, or spends more than `still_after`
@@ -164,7 +180,7 @@ impl Loops {
                 }
                 tokio::select! {
                     ended = task.join_next() => break ended.and_then(Result::ok).unwrap_or(Fault::Ended),
-                    () = tokio::time::sleep(CHECK_EVERY) => {
+                    () = tokio::time::sleep(CHECK_EVERY), if still_after.is_some() => {
                         let busy_for = progress.busy_for();
                         if still_after.is_some_and(|limit| busy_for > limit) && !stop.is_cancelled() {
                             break Fault::StandsStill(busy_for);

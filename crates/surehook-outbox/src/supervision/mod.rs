@@ -1,5 +1,6 @@
-//! Restarts background loops that fail, and reports those that stall.
+//! Runs periodic tasks, restarts background loops that fail, and reports those that stall.
 
 pub mod liveness;
 pub(crate) mod log_throttle;
 pub mod loops;
+pub(crate) mod periodic;

@@ -12,8 +12,6 @@ use uuid::Uuid;
 use super::{Forge, Unfollowed, from_row, members};
 
 pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
-/// Each this many repositories add one interval between listings, which bounds the requests per hour at any size.
-const REPOSITORIES_PER_INTERVAL: i32 = 200;
 
 /// The right to list a connection, with its state when the listing started.
 pub struct Claim {
@@ -68,20 +66,20 @@ impl Claim {
 
     /// Ends the claim, and schedules the next listing. If the forge has recovered, its failed polls are retried at once.
     pub async fn record_success(&self, database: &Database, result: &Listed) -> Result<(), DatabaseError> {
-        let sql = format!(
-            "UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
-                    last_success_at = $3, listed_at = $4, listed = $5, missing = $6, unfollowed = $7::text::jsonb,
-                    failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL,
-                    next_listing_at = now() + make_interval(secs => interval_s) * (1 + greatest($5 - 1, 0) / {REPOSITORIES_PER_INTERVAL})
-              WHERE claim_id = $1"
-        );
+        let sql = "
+            UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
+                   last_success_at = $3, listed_at = $4, listed = $5, missing = $6, unfollowed = $7::text::jsonb,
+                   failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL,
+                   next_listing_at = now() + make_interval(secs => $8)
+             WHERE claim_id = $1";
         let Self { forge, claim_id } = self;
         let Listed { listed_at, listed, missing, unfollowed } = result;
         let unfollowed = serde_json::json!(unfollowed).to_string();
+        let wait_s = forge.schedule().after_listing(*listed).as_secs_f64();
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         transaction
-            .execute(&sql, &[claim_id, &forge.signals, &forge.as_of, listed_at, listed, missing, &unfollowed])
+            .execute(sql, &[claim_id, &forge.signals, &forge.as_of, listed_at, listed, missing, &unfollowed, &wait_s])
             .await?;
         if forge.failures > 0 {
             members::retry_failing(&transaction, forge.connection_id).await?;
@@ -109,7 +107,7 @@ impl Claim {
         let alert_s = alert_after.as_secs_f64();
         let session = database.session().await?;
         session
-            .execute(sql, &[&self.claim_id, &self.forge.signals, &problem, &error.message, &retry_s, &alert_s])
+            .execute(sql, &[&self.claim_id, &self.forge.signals, &problem, &error.to_string(), &retry_s, &alert_s])
             .await
             .map(drop)
     }

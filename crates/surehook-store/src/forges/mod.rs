@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
 use surehook_core::model::remote::PollError;
+use surehook_core::model::schedule::PollSchedule;
 use surehook_forge::Client;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
@@ -75,6 +76,11 @@ pub enum Unfollowed {
 }
 
 impl Forge {
+    /// The schedule of its listings.
+    pub fn schedule(&self) -> PollSchedule {
+        PollSchedule::new(self.settings.interval_s, self.failures)
+    }
+
     /// The API client with the stored token, which the whole process shares. The inner error: there is no token.
     pub async fn client(&self, sql: &impl Sql) -> Result<Result<Client, ForgeError>, DatabaseError> {
         Ok(match secret(sql, self.connection_id, SecretKind::Credential).await? {
@@ -281,7 +287,7 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
         }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
         unfollowed: serde_json::from_str(row.try_get("unfollowed_json")?).map_err(|_| invalid("unfollowed"))?,
-        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { problem, message, is_rate_limited: false }),
+        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError::recorded(problem, message)),
         hook_error: if are_hooks_rejected { row.try_get("last_hook_error")? } else { None },
     }))
 }

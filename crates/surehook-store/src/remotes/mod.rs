@@ -189,7 +189,7 @@ fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
             url: RemoteUrl::parse(row.try_get("url")?).map_err(invalid)?,
         }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
-        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { problem, message, is_rate_limited }),
+        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError { is_rate_limited, ..PollError::recorded(problem, message) }),
         hook_error: if are_hooks_rejected { row.try_get("last_hook_error")? } else { None },
     }))
 }

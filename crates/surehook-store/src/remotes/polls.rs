@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::model::schedule::{Jitter, PollSchedule};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
@@ -124,7 +125,7 @@ pub async fn record(
                failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
                last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
                next_poll_at = coalesce(
-                   now() + make_interval(secs => $5::float8 * (1 + random()) / 2),
+                   now() + make_interval(secs => $5::float8),
                    date_bin(make_interval(secs => interval_s), now() + make_interval(secs => interval_s),
                             to_timestamp(hashtext(m.repository_id::text) / 1000.0)))
           FROM repositories AS r
@@ -132,10 +133,12 @@ pub async fn record(
         RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
     let id = polled.repository.repository_id;
     let name = &polled.repository.name;
-    let interval = Duration::from_secs(polled.settings.interval_s.unsigned_abs().into());
-    let backoff = error.and_then(|error| error.backoff(interval, polled.failures.unsigned_abs() + 1));
+    let schedule = PollSchedule::new(polled.settings.interval_s, polled.failures);
+    // The first byte of a version 4 UUID is random.
+    let backoff =
+        error.and_then(|error| schedule.after_failure(error, Jitter::from_random(Uuid::new_v4().as_bytes()[0])));
     let backoff_s = backoff.map(|wait| wait.as_secs_f64());
-    let (problem, message) = error.map(|error| (error.problem.as_str(), error.message.as_str())).unzip();
+    let (problem, message) = error.map(|error| (error.problem.as_str(), error.to_string())).unzip();
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);

@@ -1,49 +1,68 @@
-//! The loop that checks build deadlines, and reads statuses from forges. A health check notices if either stops.
+//! The tasks that check build deadlines, and read statuses from forges. They are separate, so that a slow forge delays
+//! no other deadline. A health check notices if either keeps failing.
 
 use std::time::Duration;
 
 use surehook_app::expectations::{Checker, read_forges};
-use surehook_outbox::internal::LogThrottle;
-use surehook_outbox::supervision::loops::LoopProgress;
-use surehook_outbox::{crash, error_chain};
-use tokio_util::sync::CancellationToken;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
+use surehook_outbox::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::loops::StorageContext;
 
 const EVERY: Duration = Duration::from_secs(2);
+/// An iteration starts no read after ten seconds, but one read can take many pages of a slow forge.
+const READS_OVERDUE_AFTER: Duration = Duration::from_secs(1800);
 
-pub(super) async fn run(mut checker: Checker, progress: LoopProgress, stop: CancellationToken) {
-    let (database, storage_id) = checker.scope();
-    // Separate, so that a slow forge delays no other deadline.
-    let read = async {
-        let mut failures = LogThrottle::default();
-        loop {
-            match read_forges(&database, storage_id).await {
-                Ok(()) => failures.reset(),
-                Err(error) if failures.record_failure() => {
-                    tracing::warn!(error = %error_chain(&error), "cannot store statuses from forges; retrying");
-                }
-                Err(_) => {}
-            }
-            crash::interval("forge_statuses", EVERY).await;
+pub(super) struct DeadlineChecks {
+    checker: Checker,
+}
+
+pub(super) struct ForgeStatusReads {
+    database: Database,
+    storage_id: Uuid,
+}
+
+impl DeadlineChecks {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        let retention_days = context.config.retention.published_days;
+        Self { checker: Checker::new(context.database.clone(), context.storage.storage_id, retention_days) }
+    }
+}
+
+impl PeriodicTask for DeadlineChecks {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec { on_failure: OnFailure::LogOnly, ..TaskSpec::new("builds", EVERY, "cannot check build deadlines") }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        self.checker.run_once().await?;
+        Ok(NextRun::AfterInterval)
+    }
+}
+
+impl ForgeStatusReads {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self { database: context.database.clone(), storage_id: context.storage.storage_id }
+    }
+}
+
+impl PeriodicTask for ForgeStatusReads {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "builds",
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(READS_OVERDUE_AFTER),
+            ..TaskSpec::new("forge_statuses", EVERY, "cannot store statuses from forges")
         }
-    };
-    let check = async {
-        let mut failures = LogThrottle::default();
-        loop {
-            progress.mark_busy();
-            match checker.run_once().await {
-                Ok(()) => failures.reset(),
-                Err(error) if failures.record_failure() => {
-                    tracing::warn!(error = %error_chain(&error), "cannot check build deadlines; retrying");
-                }
-                Err(_) => {}
-            }
-            progress.mark_idle();
-            crash::interval("builds", EVERY).await;
-        }
-    };
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = read => {}
-        () = check => {}
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        read_forges(&self.database, self.storage_id).await?;
+        Ok(NextRun::AfterInterval)
     }
 }

@@ -2,19 +2,24 @@
 //! Also adopts the repositories that no server polls, and takes over some from servers that poll more.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_capture::repository::remote::{PollMode, Poller, Synced};
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
+use surehook_outbox::internal::periodic::{
+    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
+};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::remotes::polls::{self, Due};
 use surehook_store::remotes::{self, Remote};
 use surehook_store::storages;
 use tokio::task::{Id, JoinSet};
-use tokio::time::{sleep, sleep_until};
-use tokio_util::sync::CancellationToken;
+use tokio::time::sleep;
 use uuid::Uuid;
+
+use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
 /// The interval between checks for due polls, which also bounds the delay after an inbound webhook.
 const TICK: Duration = Duration::from_millis(500);
@@ -26,13 +31,18 @@ const SLOTS_PER_FREE_SLOT: usize = 3;
 const BALANCE_EVERY: Duration = Duration::from_secs(2);
 const BALANCE_RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// The polling loop of one storage.
-#[derive(Clone)]
+/// Starts the polls of one storage, each in a subtask. Interrupted polls remain due.
 pub(super) struct Follower {
-    pub(super) database: Database,
-    pub(super) poller: Poller,
-    pub(super) metrics: Metrics,
-    pub(super) polls_max: usize,
+    database: Database,
+    poller: Poller,
+    metrics: Metrics,
+    polls_max: usize,
+    running: Running,
+    sharing: Sharing,
+    /// Before this time, a finished poll only frees a slot for a remote that is already waiting.
+    tick_at: Instant,
+    has_finished_poll: bool,
+    has_failed: bool,
 }
 
 /// The polls in flight, and those that wait for a slot.
@@ -71,62 +81,93 @@ struct Sharing {
     taking: Option<Id>,
 }
 
-impl Follower {
-    /// Polls until stopped. Interrupted polls remain due.
-    pub(super) async fn run(self, stop: CancellationToken) {
-        let mut running = Running::default();
-        let now = Instant::now();
-        let mut sharing = Sharing { connected_at: now, checked_at: now, balance_at: now, taking: None };
-        stop.run_until_cancelled(async {
-            let mut tick_at = now;
-            loop {
-                let is_tick = tick_at <= Instant::now();
-                if let Err(error) = self.schedule(&mut running, &mut sharing, is_tick).await {
-                    tracing::warn!(error = &error as &dyn std::error::Error, "cannot schedule polls; retrying");
-                    sleep(RETRY_AFTER).await;
-                }
-                if is_tick {
-                    tick_at = Instant::now() + TICK;
-                }
-                tokio::select! {
-                    Some(finished) = running.tasks.join_next_with_id() => {
-                        // After a panic, the supervisor restarts the loop with a backoff.
-                        let Ok((task, has_succeeded)) = finished else { return };
-                        if sharing.taking.take_if(|taking| *taking == task).is_some() {
-                            let wait = if has_succeeded { Duration::ZERO } else { BALANCE_RETRY_AFTER };
-                            sharing.balance_at = Instant::now() + wait;
-                        }
-                        running.remotes.remove(&task);
-                    }
-                    () = sleep_until(tick_at.into()) => {}
-                }
-            }
-        })
-        .await;
-        running.tasks.shutdown().await;
+impl PeriodicTask for Follower {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            retry_after: RETRY_AFTER,
+            // A health check reports polls that are overdue.
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(DISPATCH_OVERDUE_AFTER),
+            ..TaskSpec::new("follow", TICK, "cannot schedule polls")
+        }
     }
 
-    async fn schedule(&self, running: &mut Running, sharing: &mut Sharing, is_tick: bool) -> Result<(), DatabaseError> {
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let is_tick = !self.has_finished_poll || self.tick_at <= Instant::now();
+        self.has_finished_poll = false;
+        let scheduled = self.schedule(is_tick).await;
+        self.has_failed = scheduled.is_err();
+        scheduled?;
+        if is_tick {
+            self.tick_at = Instant::now() + TICK;
+        }
+        Ok(NextRun::After(self.tick_at.saturating_duration_since(Instant::now())))
+    }
+
+    async fn wake_up(&mut self) {
+        // The full wait after an error is the gap that delays adoption.
+        let joined = if self.has_failed { None } else { self.running.tasks.join_next_with_id().await };
+        let Some((task, has_succeeded)) = joined.and_then(resume_panic) else { return std::future::pending().await };
+        if self.sharing.taking.take_if(|taking| *taking == task).is_some() {
+            let wait = if has_succeeded { Duration::ZERO } else { BALANCE_RETRY_AFTER };
+            self.sharing.balance_at = Instant::now() + wait;
+        }
+        self.running.remotes.remove(&task);
+        self.has_finished_poll = true;
+    }
+
+    async fn finish(&mut self) {
+        self.running.tasks.shutdown().await;
+    }
+}
+
+impl Follower {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        let poller = Poller {
+            storage: context.storage.clone(),
+            capturer: Arc::clone(&context.capturer),
+            preemption: context.preemption.clone(),
+            alert_after: Duration::from_secs(context.config.follow.alert_after_s),
+        };
+        let now = Instant::now();
+        Self {
+            database: context.database.clone(),
+            poller,
+            metrics: context.metrics.clone(),
+            polls_max: context.config.follow.polls_max,
+            running: Running::default(),
+            sharing: Sharing { connected_at: now, checked_at: now, balance_at: now, taking: None },
+            tick_at: now,
+            has_finished_poll: false,
+            has_failed: false,
+        }
+    }
+
+    async fn schedule(&mut self, is_tick: bool) -> Result<(), DatabaseError> {
         // The scan reports an unavailable storage, and the other servers then adopt its repositories.
         if self.poller.storage.check().is_err() {
             return Ok(());
         }
         if is_tick {
+            let sharing = &mut self.sharing;
             if sharing.checked_at.elapsed() > ADOPT_AFTER {
                 sharing.connected_at = Instant::now();
             }
             sharing.checked_at = Instant::now();
             if sharing.connected_at.elapsed() >= ADOPT_AFTER {
-                self.share(running, sharing).await?;
+                self.share().await?;
             }
             let session = self.database.session().await?;
-            running.waiting = polls::list_due(&session, self.poller.storage.storage_id).await?.into();
+            self.running.waiting = polls::list_due(&session, self.poller.storage.storage_id).await?.into();
         }
-        self.start_due(running).await
+        self.start_due().await
     }
 
     /// Adopts as many repositories as there are free slots. If there are none to adopt, starts to take one from a busier server.
-    async fn share(&self, running: &mut Running, sharing: &mut Sharing) -> Result<(), DatabaseError> {
+    async fn share(&mut self) -> Result<(), DatabaseError> {
+        let Self { running, sharing, .. } = self;
         let ids = running.ids();
         let storage_id = self.poller.storage.storage_id;
         let free = self.polls_max.saturating_sub(ids.len());
@@ -143,14 +184,15 @@ impl Follower {
         if let Some(id) = surplus.filter(|id| free > 0 && !ids.contains(id))
             && let Some(remote) = remotes::find(&self.database.session().await?, id).await?
         {
-            let task = running.tasks.spawn(self.clone().poll(remote)).id();
+            let task = running.tasks.spawn(poll(self.poller.clone(), self.metrics.clone(), remote)).id();
             running.remotes.insert(task, Due { repository_id: id, is_failing: false, host: String::new() });
             sharing.taking = Some(task);
         }
         Ok(())
     }
 
-    async fn start_due(&self, running: &mut Running) -> Result<(), DatabaseError> {
+    async fn start_due(&mut self) -> Result<(), DatabaseError> {
+        let running = &mut self.running;
         while running.remotes.len() < self.polls_max {
             let ids = running.ids();
             let busy = running.busy_hosts(self.polls_max - running.remotes.len());
@@ -165,39 +207,36 @@ impl Follower {
             let session = self.database.session().await?;
             if let Some(remote) = polls::find_due(&session, self.poller.storage.storage_id, due.repository_id).await? {
                 let due = Due { is_failing: remote.failures > 0, ..due };
-                running.remotes.insert(running.tasks.spawn(self.clone().poll(remote)).id(), due);
+                let task = running.tasks.spawn(poll(self.poller.clone(), self.metrics.clone(), remote)).id();
+                running.remotes.insert(task, due);
             }
         }
         Ok(())
     }
+}
 
-    /// Returns whether the poll succeeded.
-    async fn poll(self, remote: Remote) -> bool {
-        let repository = &remote.repository.name;
-        let mode = if remote.signals > 0 { PollMode::Fetch } else { PollMode::Check };
-        let result = match self.poller.poll(&remote, mode).await {
-            Ok(Ok(Synced { updated: 0, deleted: 0, .. })) => PollResult::Unchanged,
-            Ok(Ok(Synced { updated, deleted, .. })) => {
-                tracing::info!(repository, updated, deleted, "fetched from the remote");
-                PollResult::Changed
-            }
-            Ok(Err(error)) => {
-                tracing::warn!(repository, %error, failures = remote.failures + 1, "poll failed; will retry");
-                PollResult::Failed
-            }
-            Err(error) => {
-                tracing::warn!(
-                    repository,
-                    error = &error as &dyn std::error::Error,
-                    "cannot record a poll; will retry"
-                );
-                // The remote is still due, and would be polled again at once.
-                sleep(RETRY_AFTER).await;
-                PollResult::Failed
-            }
-        };
-        let has_succeeded = !matches!(result, PollResult::Failed);
-        self.metrics.observe_poll(result);
-        has_succeeded
-    }
+/// Returns whether the poll succeeded.
+async fn poll(poller: Poller, metrics: Metrics, remote: Remote) -> bool {
+    let repository = &remote.repository.name;
+    let mode = if remote.signals > 0 { PollMode::Fetch } else { PollMode::Check };
+    let result = match poller.poll(&remote, mode).await {
+        Ok(Ok(Synced { updated: 0, deleted: 0, .. })) => PollResult::Unchanged,
+        Ok(Ok(Synced { updated, deleted, .. })) => {
+            tracing::info!(repository, updated, deleted, "fetched from the remote");
+            PollResult::Changed
+        }
+        Ok(Err(error)) => {
+            tracing::warn!(repository, %error, failures = remote.failures + 1, "poll failed; will retry");
+            PollResult::Failed
+        }
+        Err(error) => {
+            tracing::warn!(repository, error = &error as &dyn std::error::Error, "cannot record a poll; will retry");
+            // The remote is still due, and would be polled again at once.
+            sleep(RETRY_AFTER).await;
+            PollResult::Failed
+        }
+    };
+    let has_succeeded = !matches!(result, PollResult::Failed);
+    metrics.observe_poll(result);
+    has_succeeded
 }

@@ -1,56 +1,77 @@
-//! The loop that lists the repositories of forge connections when they are due. The schedule is in the database.
+//! The task that lists the repositories of forge connections when they are due. The schedule is in the database.
 
 use std::time::{Duration, Instant};
 
 use surehook_app::App;
 use surehook_app::forges::listing;
-use surehook_outbox::internal::LogThrottle;
-use surehook_outbox::{DatabaseError, error_chain};
+use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::periodic::{
+    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
+};
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
+
+use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
 /// The interval between checks for due listings.
 const TICK: Duration = Duration::from_millis(500);
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
-/// Runs until stopped. Each connection has its own task, so a hung forge delays no other. Interrupted listings remain due.
-pub(super) async fn run(app: App, alert_after: Duration, stop: CancellationToken) {
-    let mut running = JoinSet::new();
-    let mut failures = LogThrottle::default();
-    let mut cleaned_at = Instant::now();
-    stop.run_until_cancelled(async {
-        loop {
-            let mut started = start_due(&app, alert_after, &mut running).await;
-            if started.is_ok() && cleaned_at.elapsed() > CLEAN_EVERY {
-                started = listing::drop_unused_clients(&app).await;
-                cleaned_at = Instant::now();
-            }
-            match started {
-                Ok(()) => failures.reset(),
-                Err(error) if failures.record_failure() => {
-                    tracing::warn!(error = %error_chain(&error), "cannot schedule forge listings; retrying");
-                }
-                Err(_) => {}
-            }
-            tokio::select! {
-                // After a panic, the supervisor restarts the loop with a backoff.
-                Some(finished) = running.join_next() => if finished.is_err() { return },
-                () = tokio::time::sleep(TICK) => {}
-            }
-        }
-    })
-    .await;
-    running.shutdown().await;
+/// Starts a subtask for each listing, so that a hung forge delays no other. Interrupted listings remain due.
+pub(super) struct ForgeListings {
+    app: App,
+    alert_after: Duration,
+    running: JoinSet<()>,
+    cleaned_at: Instant,
 }
 
-async fn start_due(app: &App, alert_after: Duration, running: &mut JoinSet<()>) -> Result<(), DatabaseError> {
-    while let Some(claim) = listing::claim_due(app).await? {
-        let app = app.clone();
-        running.spawn(async move {
-            if let Err(error) = listing::run(&app, &claim, false, alert_after).await {
-                tracing::warn!(forge = claim.forge.name, %error, "listing failed; will retry");
-            }
-        });
+impl ForgeListings {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self {
+            app: context.app.clone(),
+            alert_after: Duration::from_secs(context.config.follow.alert_after_s),
+            running: JoinSet::new(),
+            cleaned_at: Instant::now(),
+        }
     }
-    Ok(())
+}
+
+impl PeriodicTask for ForgeListings {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            // A health check reports listings that are overdue.
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(DISPATCH_OVERDUE_AFTER),
+            ..TaskSpec::new("forges", TICK, "cannot schedule forge listings")
+        }
+    }
+
+    async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        while let Some(claim) = listing::claim_due(&self.app).await? {
+            // With many connections, another one can always be due.
+            progress.mark_busy();
+            let app = self.app.clone();
+            let alert_after = self.alert_after;
+            self.running.spawn(async move {
+                if let Err(error) = listing::run(&app, &claim, false, alert_after).await {
+                    tracing::warn!(forge = claim.forge.name, %error, "listing failed; will retry");
+                }
+            });
+        }
+        if self.cleaned_at.elapsed() > CLEAN_EVERY {
+            self.cleaned_at = Instant::now();
+            listing::drop_unused_clients(&self.app).await?;
+        }
+        Ok(NextRun::AfterInterval)
+    }
+
+    async fn wake_up(&mut self) {
+        let Some(joined) = self.running.join_next().await else { return std::future::pending().await };
+        resume_panic(joined);
+    }
+
+    async fn finish(&mut self) {
+        self.running.shutdown().await;
+    }
 }

@@ -1,49 +1,49 @@
-//! The loop that runs the health checks.
+//! The task that runs the health checks.
 
 use std::time::Duration;
 
 use surehook_app::App;
 use surehook_app::doctor::monitor::Monitor;
 use surehook_capture::alerting::loops::LoopHealth;
-use surehook_outbox::internal::LogThrottle;
-use surehook_outbox::supervision::loops::LoopProgress;
-use surehook_outbox::{DatabaseError, crash, error_chain};
-use tokio_util::sync::CancellationToken;
+use surehook_core::config::file::Config;
+use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 
 /// The checks run once in this many intervals of the alerting loop.
 const ALERT_INTERVALS: u32 = 3;
 /// The alerts of a process expire unless it renews them within three minutes.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(
-    app: App,
-    alert_interval: Duration,
+pub(super) struct HealthChecks {
+    monitor: Monitor,
+    every: Duration,
     loops: LoopHealth,
-    progress: LoopProgress,
-    stop: CancellationToken,
-) {
-    let every = alert_interval.saturating_mul(ALERT_INTERVALS).min(INTERVAL_MAX);
-    let mut monitor = Monitor::new(app);
-    let mut failures = LogThrottle::default();
-    let repeat = async {
-        // The first interval lets the other loops catch up after a start.
-        let mut result: Result<(), DatabaseError> = Ok(());
-        loop {
-            loops.record("health", result.is_ok());
-            match result {
-                Ok(()) => failures.reset(),
-                Err(error) if failures.record_failure() => {
-                    tracing::warn!(error = %error_chain(&error), "cannot run the health checks; retrying");
-                }
-                Err(_) => {}
-            }
-            progress.mark_idle();
+}
+
+impl HealthChecks {
+    pub(super) fn new(app: App, config: &Config, loops: LoopHealth) -> Self {
+        let alert_interval = Duration::from_secs(config.alerts.every_s.max(1));
+        let every = alert_interval.saturating_mul(ALERT_INTERVALS).min(INTERVAL_MAX);
+        Self { monitor: Monitor::new(app), every, loops }
+    }
+}
+
+impl PeriodicTask for HealthChecks {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            // The other loops first catch up after a start.
+            first_delay: Some(self.every),
             // An early retry keeps one failure from counting as a loop that keeps failing.
-            crash::interval("health", if failures.failures() > 0 { every / ALERT_INTERVALS } else { every }).await;
-            progress.mark_busy();
-            result = monitor.run_once().await;
-            loops.record_failing_checks(monitor.failing());
+            retry_after: self.every / ALERT_INTERVALS,
+            ..TaskSpec::new("health", self.every, "cannot run the health checks")
         }
-    };
-    stop.run_until_cancelled(repeat).await;
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let result = self.monitor.run_once().await;
+        self.loops.record_failing_checks(self.monitor.failing());
+        result.map(|()| NextRun::AfterInterval)
+    }
 }

@@ -5,20 +5,25 @@
 //! limits captures to a fifth of a CPU per repository.
 
 use std::collections::{HashMap, HashSet};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hook_socket::{HookSocket, parse_notification, socket_path};
-use surehook_capture::repository::hosted::Storage;
 use surehook_outbox::Database;
+use surehook_outbox::internal::periodic::{
+    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
+};
 use surehook_store::repositories::{self, Origin};
 use tokio::net::UnixDatagram;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
+
+use super::loops::{DISPATCH_OVERDUE_AFTER, RETRY_AFTER, StorageContext};
 
 /// A notification holds only a repository id.
 const MESSAGE_BYTES_MAX: usize = 64;
@@ -30,31 +35,38 @@ const COOLDOWN_MIN: Duration = Duration::from_millis(20);
 /// An unknown id reloads the repository list at most this often.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Binds the socket and listens until stopped. If binding fails, the server relies on the scan.
-pub(super) async fn run(storage: Storage, capturer: Arc<Capturer>, database: Database, stop: CancellationToken) {
-    let path = socket_path(&storage.root, storage.storage_id);
-    let bound = HookSocket::bind(&path).and_then(|binding| Ok((UnixDatagram::from_std(binding.socket()?)?, binding)));
-    match bound {
-        Ok((socket, binding)) => {
-            tracing::info!(path = %binding.path().display(), "listening for hook notifications from imported repositories");
-            let storage_id = storage.storage_id;
-            let known = HashSet::new();
-            Listener { binding, database, storage_id, capturer, known, reloaded_at: None }.run(socket, stop).await;
-        }
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "cannot bind the hook socket; only the scan captures imported repositories");
-            stop.cancelled().await;
-        }
-    }
-}
-
-struct Listener {
-    binding: HookSocket,
+/// Handles one notification or finished capture in each iteration. It is safe to cancel, because the next start finds
+/// any uncommitted updates.
+pub(super) struct HookListener {
+    path: PathBuf,
     database: Database,
     storage_id: Uuid,
     capturer: Arc<Capturer>,
+    socket: SocketState,
+    /// The event that ended the wait.
+    event: Option<HookEvent>,
     known: HashSet<Uuid>,
     reloaded_at: Option<Instant>,
+    busy: HashMap<Uuid, Notified>,
+    running: JoinSet<Uuid>,
+    slots: Arc<Semaphore>,
+}
+
+enum SocketState {
+    Unbound,
+    Listening {
+        socket: UnixDatagram,
+        _binding: HookSocket,
+    },
+    /// Binding has failed, so the server relies on the scan.
+    Unavailable,
+}
+
+enum HookEvent {
+    /// The repository that a message names, unless the message is malformed.
+    Received(io::Result<Option<Uuid>>),
+    /// A repository's capture and cooldown have ended.
+    Captured(Uuid),
 }
 
 /// Whether another notification arrived during a repository's capture or cooldown.
@@ -64,39 +76,110 @@ enum Notified {
     Again,
 }
 
-impl Listener {
-    async fn run(mut self, socket: UnixDatagram, stop: CancellationToken) {
-        let mut busy: HashMap<Uuid, Notified> = HashMap::new();
-        let mut running: JoinSet<Uuid> = JoinSet::new();
-        let slots = Arc::new(Semaphore::new(CAPTURES_MAX));
-        let mut bytes = [0; MESSAGE_BYTES_MAX];
-        loop {
-            let begin = tokio::select! {
-                received = socket.recv(&mut bytes) => match received {
-                    Ok(length) => self.repository_of(&bytes[..length]).await,
-                    Err(error) => {
-                        tracing::warn!(path = %self.binding.path().display(), %error, "cannot read from the hook socket");
-                        return;
-                    }
-                },
-                Some(Ok(id)) = running.join_next() => busy.remove(&id).filter(|notified| *notified == Notified::Again).map(|_| id),
-                () = stop.cancelled() => break,
-            };
-            let Some(id) = begin else { continue };
-            if let Some(notified) = busy.get_mut(&id) {
-                *notified = Notified::Again;
-                continue;
-            }
-            busy.insert(id, Notified::Once);
-            running.spawn(capture(Arc::clone(&self.capturer), id, Arc::clone(&slots)));
+impl PeriodicTask for HookListener {
+    type Error = io::Error;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "doorbell",
+            retry_after: RETRY_AFTER,
+            // The scan still captures every push.
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(DISPATCH_OVERDUE_AFTER),
+            // Only events give this task work.
+            ..TaskSpec::new("hook_socket", Duration::MAX, "cannot read from the hook socket")
         }
-        // Cancelling is safe: the next start finds any uncommitted updates.
-        running.shutdown().await;
     }
 
-    /// The imported repository that a notification names.
-    async fn repository_of(&mut self, message: &[u8]) -> Option<Uuid> {
-        let id = parse_notification(message)?;
+    async fn run_once(&mut self, _: &LoopProgress) -> io::Result<NextRun> {
+        if matches!(self.socket, SocketState::Unbound) {
+            self.socket = self.bind();
+        }
+        match self.event.take() {
+            Some(HookEvent::Received(Ok(Some(id)))) => {
+                let is_imported = self.is_imported(id).await;
+                if is_imported {
+                    self.request_capture(id);
+                }
+            }
+            Some(HookEvent::Received(Err(error))) => {
+                self.socket = SocketState::Unbound;
+                return Err(error);
+            }
+            Some(HookEvent::Captured(id)) => {
+                let notified = self.busy.remove(&id);
+                if notified == Some(Notified::Again) {
+                    self.request_capture(id);
+                }
+            }
+            Some(HookEvent::Received(Ok(None))) | None => {}
+        }
+        Ok(NextRun::AfterInterval)
+    }
+
+    async fn wake_up(&mut self) {
+        let SocketState::Listening { socket, .. } = &self.socket else { return std::future::pending().await };
+        let mut bytes = [0; MESSAGE_BYTES_MAX];
+        self.event = tokio::select! {
+            received = socket.recv(&mut bytes) => {
+                Some(HookEvent::Received(received.map(|length| parse_notification(&bytes[..length]))))
+            }
+            Some(joined) = self.running.join_next() => resume_panic(joined).map(HookEvent::Captured),
+        };
+    }
+
+    async fn finish(&mut self) {
+        self.running.shutdown().await;
+    }
+}
+
+impl HookListener {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        let storage_id = context.storage.storage_id;
+        Self {
+            path: socket_path(&context.storage.root, storage_id),
+            database: context.database.clone(),
+            storage_id,
+            capturer: Arc::clone(&context.capturer),
+            socket: SocketState::Unbound,
+            event: None,
+            known: HashSet::new(),
+            reloaded_at: None,
+            busy: HashMap::new(),
+            running: JoinSet::new(),
+            slots: Arc::new(Semaphore::new(CAPTURES_MAX)),
+        }
+    }
+
+    fn bind(&self) -> SocketState {
+        let listen = |binding: HookSocket| {
+            let socket = UnixDatagram::from_std(binding.socket()?)?;
+            Ok(SocketState::Listening { socket, _binding: binding })
+        };
+        let path = self.path.display();
+        match HookSocket::bind(&self.path).and_then(listen) {
+            Ok(listening) => {
+                tracing::info!(%path, "listening for hook notifications from imported repositories");
+                listening
+            }
+            Err(error) => {
+                tracing::warn!(%path, %error, "cannot bind the hook socket; only the scan captures imported repositories");
+                SocketState::Unavailable
+            }
+        }
+    }
+
+    /// Starts a capture, or repeats the one that is running.
+    fn request_capture(&mut self, id: Uuid) {
+        if let Some(notified) = self.busy.get_mut(&id) {
+            *notified = Notified::Again;
+            return;
+        }
+        self.busy.insert(id, Notified::Once);
+        self.running.spawn(capture(Arc::clone(&self.capturer), id, Arc::clone(&self.slots)));
+    }
+
+    async fn is_imported(&mut self, id: Uuid) -> bool {
         if !self.known.contains(&id) && self.reloaded_at.is_none_or(|at| at.elapsed() >= RELOAD_INTERVAL) {
             self.reloaded_at = Some(Instant::now());
             match repositories::list_of_storage(&self.database, self.storage_id).await {
@@ -110,7 +193,7 @@ impl Listener {
                 }
             }
         }
-        self.known.contains(&id).then_some(id)
+        self.known.contains(&id)
     }
 }
 

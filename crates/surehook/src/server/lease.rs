@@ -13,14 +13,14 @@ use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
 use surehook_capture::repository::hosted::Storage;
-use surehook_outbox::internal::LogThrottle;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::leases::{self, Candidate, Lease, TERM_S, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::loops::Supervisor;
+use super::loops::StorageContext;
 
 const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 const RENEW_EVERY: Duration = Duration::from_secs(2);
@@ -30,6 +30,8 @@ const STANDBY_HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Every lease has expired after a database outage. A standby gives the active server this long to renew its own.
 const OUTAGE_GRACE: Duration = Duration::from_secs(TERM_S as u64);
+/// A takeover completes interrupted repository operations, which can erase large directories.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1800);
 
 /// Keeps one server's lease.
 pub(super) struct Keeper {
@@ -83,31 +85,17 @@ impl Keeper {
         Ok(keeper)
     }
 
-    /// Calls `start_loops` whenever the server becomes active. Those loops stop when it loses the lease.
-    pub(super) fn start(
-        self,
-        supervisor: &Supervisor,
-        start_loops: impl Fn(&Supervisor) + Send + Sync + 'static,
-    ) -> Arc<Self> {
-        let loops = supervisor.health.loops.clone();
-        let supervisor = supervisor.clone();
-        let begin_term = Arc::new(move || {
-            let stop = supervisor.stop.child_token();
-            start_loops(&Supervisor { stop: stop.clone(), ..supervisor.clone() });
-            stop.drop_guard()
-        });
+    /// Starts the tasks of `context` whenever the server becomes active. They stop when it loses the lease, or with
+    /// `runner`. The lease itself is renewed until [`Self::stop`].
+    pub(super) fn start(self, runner: &Runner, context: StorageContext) -> Arc<Self> {
         let keeper = Arc::new(self);
-        let kept = Arc::clone(&keeper);
-        keeper.task.spawn(async move {
-            let begin = |_| {
-                let keeper = Arc::clone(&kept);
-                let begin_term = Arc::clone(&begin_term);
-                async move {
-                    keeper.stop.run_until_cancelled(keeper.run(&*begin_term)).await;
-                }
-            };
-            loops.keep("lease", None, kept.stop.clone(), begin).await;
-        });
+        let new_task = {
+            let keeper = Arc::clone(&keeper);
+            let runner = runner.clone();
+            let context = Arc::new(context);
+            move || LeaseTask::new(Arc::clone(&keeper), runner.clone(), Arc::clone(&context))
+        };
+        keeper.task.spawn(runner.until(keeper.stop.clone()).run(new_task));
         keeper
     }
 
@@ -119,55 +107,6 @@ impl Keeper {
         self.lease.set_epoch(None);
         if !matches!(timeout(ATTEMPT_TIMEOUT, self.lease.release(&self.database)).await, Ok(Ok(()))) {
             tracing::debug!("cannot release the storage's lease; it expires instead");
-        }
-    }
-
-    async fn run(&self, begin_term: &(impl Fn() -> DropGuard + Sync)) {
-        let storage_id = self.storage.storage_id;
-        loop {
-            if self.lease.is_active() {
-                let _term = begin_term();
-                self.renew_until_lost().await;
-                self.lease.set_epoch(None);
-                tracing::warn!(%storage_id, "lost the storage's lease to another server; standing by");
-            }
-            self.wait_until_active().await;
-            tracing::info!(%storage_id, epoch = self.lease.epoch(), "took over as the active server of the storage");
-        }
-    }
-
-    async fn renew_until_lost(&self) {
-        let mut failures = LogThrottle::default();
-        let mut wait = RENEW_EVERY;
-        loop {
-            sleep(wait).await;
-            wait = match attempt(self.lease.renew(&self.database), &mut failures).await {
-                Some(true) => RENEW_EVERY,
-                Some(false) => return,
-                None => POLL_EVERY,
-            };
-        }
-    }
-
-    async fn wait_until_active(&self) {
-        let mut failures = LogThrottle::default();
-        let mut heartbeat_at = Instant::now();
-        let mut grace_ends_at = Instant::now();
-        loop {
-            let takeover = if Instant::now() < grace_ends_at { Takeover::None } else { Takeover::Expired };
-            let poll = async {
-                if heartbeat_at <= Instant::now() {
-                    self.lease.stand_by(&self.database, &self.candidate.node).await?;
-                    heartbeat_at = Instant::now() + STANDBY_HEARTBEAT_EVERY;
-                }
-                self.lease.acquire(&self.database, &self.candidate, takeover).await
-            };
-            match attempt(poll, &mut failures).await {
-                Some(Some(epoch)) => return self.activate(epoch).await,
-                Some(None) => {}
-                None => grace_ends_at = Instant::now() + OUTAGE_GRACE,
-            }
-            sleep(POLL_EVERY).await;
         }
     }
 
@@ -191,20 +130,95 @@ impl Keeper {
     }
 }
 
-/// Runs a query with a timeout, and logs its failure.
-async fn attempt<T>(query: impl Future<Output = Result<T, DatabaseError>>, failures: &mut LogThrottle) -> Option<T> {
-    let error = match timeout(ATTEMPT_TIMEOUT, query).await {
-        Ok(Ok(value)) => {
-            failures.reset();
-            return Some(value);
+/// Renews the lease while the server is active, and tries to acquire it while the server stands by.
+struct LeaseTask {
+    keeper: Arc<Keeper>,
+    runner: Runner,
+    context: Arc<StorageContext>,
+    /// Stops the storage's tasks when it is dropped.
+    term: Option<DropGuard>,
+    heartbeat_at: Instant,
+    grace_ends_at: Instant,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LeaseError {
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+    #[error("the database did not respond")]
+    TimedOut,
+}
+
+impl PeriodicTask for LeaseTask {
+    type Error = LeaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            retry_after: POLL_EVERY,
+            // A health check reports a storage whose lease has expired.
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(OVERDUE_AFTER),
+            ..TaskSpec::new("lease", RENEW_EVERY, "cannot check the storage's lease")
         }
-        Ok(Err(error)) => error_chain(&error),
-        Err(_) => "the database did not respond".to_owned(),
-    };
-    if failures.record_failure() {
-        tracing::warn!(error, "cannot check the storage's lease; retrying");
     }
-    None
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, LeaseError> {
+        if self.term.is_some() {
+            return self.renew().await;
+        }
+        if !self.keeper.lease.is_active() && !self.try_take_over().await? {
+            return Ok(NextRun::After(POLL_EVERY));
+        }
+        let stop = self.runner.child_token();
+        self.term = Some(stop.clone().drop_guard());
+        self.context.start_tasks(&self.runner.until(stop));
+        Ok(NextRun::AfterInterval)
+    }
+}
+
+impl LeaseTask {
+    fn new(keeper: Arc<Keeper>, runner: Runner, context: Arc<StorageContext>) -> Self {
+        let now = Instant::now();
+        Self { keeper, runner, context, term: None, heartbeat_at: now, grace_ends_at: now }
+    }
+
+    async fn renew(&mut self) -> Result<NextRun, LeaseError> {
+        let Keeper { lease, database, storage, .. } = &*self.keeper;
+        if with_timeout(lease.renew(database)).await? {
+            return Ok(NextRun::AfterInterval);
+        }
+        lease.set_epoch(None);
+        tracing::warn!(storage_id = %storage.storage_id, "lost the storage's lease to another server; standing by");
+        self.term = None;
+        self.heartbeat_at = Instant::now();
+        self.grace_ends_at = Instant::now();
+        Ok(NextRun::Now)
+    }
+
+    /// Returns whether the server has become active.
+    async fn try_take_over(&mut self) -> Result<bool, LeaseError> {
+        let Keeper { lease, database, storage, candidate, .. } = &*self.keeper;
+        let takeover = if Instant::now() < self.grace_ends_at { Takeover::None } else { Takeover::Expired };
+        let poll = async {
+            if self.heartbeat_at <= Instant::now() {
+                lease.stand_by(database, &candidate.node).await?;
+                self.heartbeat_at = Instant::now() + STANDBY_HEARTBEAT_EVERY;
+            }
+            lease.acquire(database, candidate, takeover).await
+        };
+        let acquired = with_timeout(poll).await;
+        if acquired.is_err() {
+            self.grace_ends_at = Instant::now() + OUTAGE_GRACE;
+        }
+        let Some(epoch) = acquired? else { return Ok(false) };
+        self.keeper.activate(epoch).await;
+        tracing::info!(storage_id = %storage.storage_id, epoch, "took over as the active server of the storage");
+        Ok(true)
+    }
+}
+
+async fn with_timeout<T>(query: impl Future<Output = Result<T, DatabaseError>>) -> Result<T, LeaseError> {
+    Ok(timeout(ATTEMPT_TIMEOUT, query).await.map_err(|_| LeaseError::TimedOut)??)
 }
 
 /// The prefix that makes a process id unique among all machines and containers.

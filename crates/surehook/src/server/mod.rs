@@ -35,14 +35,12 @@ use surehook_capture::alerting::loops::LoopHealth;
 use surehook_capture::alerting::watchdog::{Role, Watchdog};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::payload::facts::Limits;
-use surehook_capture::payload::subject::subject_of;
 use surehook_capture::repository::hosted::{HostingError, Storage};
-use surehook_capture::repository::maintenance::{Maintenance, Preemption};
+use surehook_capture::repository::maintenance::Preemption;
 use surehook_core::config::file::Config;
 use surehook_core::model::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::{Git, GitError, GitSettings};
-use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::{Listener, WorkerParts};
 use surehook_outbox::{
     Database, DatabaseError, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings,
@@ -56,10 +54,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::drift::Drift;
+use self::health::HealthChecks;
 use self::lease::Keeper;
 use self::listeners::Listeners;
-use self::loops::Supervisor;
-use self::scan::Scan;
+use self::loops::{ProcessContext, StorageContext};
 pub use self::watchdog::WatchdogSettings;
 use self::watchdog::WatchdogThread;
 
@@ -123,7 +121,9 @@ struct Engine {
     workers: WorkerHandle,
     wake: Wake,
     metrics: Metrics,
-    supervisor: Supervisor,
+    loops: LoopHealth,
+    /// The requests of the API and the dashboard, and a watchdog that has no thread of its own.
+    tasks: TaskTracker,
     liveness: Liveness,
     problems: LocalProblems,
     /// A worker has none.
@@ -141,11 +141,12 @@ impl Engine {
         config: &Config,
         watchdog: Option<WatchdogSettings>,
     ) -> Result<Self, ServeError> {
+        #[cfg(feature = "crash-points")]
+        enable_loop_control();
         let liveness = Liveness::default();
         let problems = LocalProblems::default();
         let metrics = Metrics::new(liveness.clone())?;
         let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
-        let node = surehook_core::config::process_name();
         let observed = metrics.clone();
         let settings = WorkerSettings {
             poll: Duration::from_millis(config.worker.poll_ms),
@@ -155,7 +156,7 @@ impl Engine {
             window_start: config.worker.window_start,
             grace: config.grace(),
             still_after: Duration::from_secs(config.worker.still_after_s),
-            node: node.clone(),
+            node: surehook_core::config::process_name(),
             observer: Some(Arc::new(move |seen| observed.observe(seen))),
             subscribers: Subscribers::default(),
             pulse: liveness.clone(),
@@ -173,34 +174,38 @@ impl Engine {
             listener: config.worker.notify.then_some(listener),
         }
         .start(WorkerBuilder::new(database.clone(), settings, config.retention()));
-        let health = LoopHealth::new(loops, liveness.clone(), config);
-        let supervisor = Supervisor { health, tasks: TaskTracker::new(), stop: CancellationToken::new() };
-        let observed = metrics.clone();
-        let job_settings = JobSettings {
-            subject_of,
-            node,
-            observer: Some(Arc::new(move |kind, done, skipped| observed.observe_job(kind, done, skipped))),
+        let loops = LoopHealth::new(loops, liveness.clone(), config);
+        let context = ProcessContext {
+            config: config.clone(),
+            database: database.clone(),
+            wake: wake.clone(),
+            metrics: metrics.clone(),
+            loops: loops.clone(),
+            alerting_beat: liveness.of("watch"),
+            runtime_beat: liveness.of("runtime"),
         };
-        supervisor.start_monitoring(database, config, &wake, &metrics);
-        supervisor.start_jobs(database, &wake, job_settings);
-        let beat = liveness.of("runtime");
-        supervisor.tasks.spawn(watchdog::runtime_heartbeat(beat, supervisor.stop.clone()));
-        let role = if storage.is_some() { Role::Serve } else { Role::Worker };
-        let config = config.clone();
-        let database = database.clone();
-        let loops = supervisor.health.clone();
+        Arc::new(context).start_tasks(&loops.runner);
         let basic = Watchdog {
-            config,
-            role,
+            config: config.clone(),
+            role: if storage.is_some() { Role::Serve } else { Role::Worker },
             to: None,
-            database,
-            loops,
+            database: database.clone(),
+            loops: loops.clone(),
             problems: problems.clone(),
             counts: metrics.watchdog(),
         };
-        let watchdog = watchdog::start(basic, watchdog, &supervisor).map_err(ServeError::Watchdog)?;
+        let tasks = TaskTracker::new();
+        let watchdog =
+            watchdog::start(basic, watchdog, &tasks, loops.runner.child_token()).map_err(ServeError::Watchdog)?;
         let ready = Arc::new(AtomicBool::new(false));
-        Ok(Self { workers, wake, metrics, supervisor, liveness, problems, storage, keeper: None, watchdog, ready })
+        Ok(Self { workers, wake, metrics, loops, tasks, liveness, problems, storage, keeper: None, watchdog, ready })
+    }
+
+    fn start_health_checks(&self, database: &Database, config: &Config) {
+        let app = self.app(database, self.storage.as_ref());
+        let config = config.clone();
+        let loops = self.loops.clone();
+        self.loops.runner.start(move || HealthChecks::new(app.clone(), &config, loops.clone()));
     }
 
     fn lease(&self) -> Option<Lease> {
@@ -220,7 +225,7 @@ impl Engine {
         Health {
             database: database.clone(),
             metrics: self.metrics.clone(),
-            loops: self.supervisor.health.clone(),
+            loops: self.loops.clone(),
             storage: self.storage.as_ref().map(|storage| (storage.storage_id, storage.root.clone())),
             lease: self.lease(),
             problems: self.problems.clone(),
@@ -231,10 +236,10 @@ impl Engine {
 
     async fn stop(&self, now: bool) {
         self.ready.store(false, Ordering::SeqCst);
-        self.supervisor.stop.cancel();
-        self.supervisor.tasks.close();
+        self.loops.runner.begin_stop();
+        self.tasks.close();
         let workers = async { if now { self.workers.stop_now().await } else { self.workers.stop().await } };
-        tokio::join!(workers, self.supervisor.tasks.wait());
+        tokio::join!(workers, self.loops.runner.stop(), self.tasks.wait());
         if let Some(watchdog) = &self.watchdog {
             watchdog.join().await;
         }
@@ -275,22 +280,21 @@ impl Server {
         );
         let backend = Arc::new(backend);
         let service = GitService::reporting_to(engine.problems.clone(), git.clone(), backend, git_settings(&config));
-        let beat = engine.liveness.of("scan");
-        let problems = engine.problems.clone();
-        let scan = Scan { capturer, storage: storage.clone(), database: database.clone(), drift, beat, problems };
-        let settings = config.clone();
-        let metrics = engine.metrics.clone();
-        let app = App::new(database.clone()).with_lease(Some(keeper.lease.clone())).with_storage(storage.clone());
-        engine.keeper = Some(keeper.start(&engine.supervisor, move |term| {
-            let Scan { database, storage, .. } = &scan;
-            let maintenance = maintenance(database, storage, &settings, &metrics, git.clone(), preemption.clone());
-            term.start_following(&settings, &scan, preemption.clone(), &metrics);
-            term.start_listings(app.clone(), &settings);
-            term.start_recovery(app.clone(), &settings);
-            term.start_build_checks(database, storage.storage_id, &settings);
-            term.start_storage(&settings, scan.clone(), maintenance);
-        }));
-        engine.supervisor.start_health(engine.app(&database, Some(&storage)), &config);
+        let context = StorageContext {
+            config: config.clone(),
+            database: database.clone(),
+            storage: storage.clone(),
+            app: App::new(database.clone()).with_lease(Some(keeper.lease.clone())).with_storage(storage.clone()),
+            git,
+            capturer,
+            preemption,
+            drift,
+            metrics: engine.metrics.clone(),
+            problems: engine.problems.clone(),
+            scan_beat: engine.liveness.of("scan"),
+        };
+        engine.keeper = Some(keeper.start(&engine.loops.runner, context));
+        engine.start_health_checks(&database, &config);
         let router = web::router(&database, Some(&storage), &config, &engine).merge(service.router());
         let server = Self::listen(listeners, database, engine, Some(service), router, &config);
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
@@ -307,7 +311,7 @@ impl Server {
         store::prepare(&database).await?;
         let listeners = Listeners::bind(listen, &config).await?;
         let engine = Engine::start(&database, None, &config, watchdog)?;
-        engine.supervisor.start_health(engine.app(&database, None), &config);
+        engine.start_health_checks(&database, &config);
         let router = listen.map(|_| web::router(&database, None, &config, &engine)).unwrap_or_default();
         let server = Self::listen(listeners, database, engine, None, router, &config);
         tracing::info!(workers = config.worker.count, "delivering");
@@ -376,23 +380,13 @@ impl Server {
     }
 }
 
-fn maintenance(
-    database: &Database,
-    storage: &Storage,
-    config: &Config,
-    metrics: &Metrics,
-    git: Git,
-    preemption: Preemption,
-) -> Maintenance {
-    let observed = metrics.clone();
-    Maintenance {
-        database: database.clone(),
-        storage_id: storage.storage_id,
-        storage_root: storage.root.clone(),
-        git,
-        config: config.upkeep.clone(),
-        give_way: preemption,
-        observer: Arc::new(move |task, ended| observed.observe_upkeep(task, ended)),
+/// Lets the test that started this process step its periodic tasks.
+#[cfg(feature = "crash-points")]
+fn enable_loop_control() {
+    if let Some(directory) = surehook_core::config::loop_control()
+        && let Err(error) = surehook_outbox::internal::periodic::remote_control::listen(&directory)
+    {
+        tracing::error!(%error, "cannot listen for the test's loop control");
     }
 }
 

@@ -1,48 +1,82 @@
-//! The loop that recovers missed webhooks from GitHub, notices outages for the other forges, and deletes the expired ids of inbound webhooks.
+//! The tasks that recover missed webhooks from GitHub, and notice outages for the other forges. They are separate,
+//! because a hung GitHub is not an outage of this server.
 
 use std::time::Duration;
 
-use surehook_app::App;
 use surehook_app::forges::recovery;
-use surehook_outbox::crash;
-use surehook_outbox::internal::LogThrottle;
-use tokio_util::sync::CancellationToken;
+use surehook_app::{App, AppError};
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+
+use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
 
 const EVERY: Duration = Duration::from_secs(5);
+/// A run reads many pages and makes many requests, so it is reported late and never aborted.
+const OVERDUE_AFTER_TIMEOUTS: u32 = 10;
 
-pub(super) async fn run(app: App, retention_days: u16, record: impl Fn(bool), stop: CancellationToken) {
-    let repeat = async {
-        // Webhooks may have been missed before a start, or while the database was unavailable.
-        let mut failures = LogThrottle::default();
-        let mut is_forced = true;
-        loop {
-            let recovered = recovery::run_due(&app, is_forced).await;
-            let removed = recovery::remove_expired(&app, retention_days).await;
-            // A run that keeps failing must not repeat its requests at every iteration.
-            is_forced = removed.is_err();
-            let result = recovered.and(removed);
-            record(result.is_ok());
-            match result {
-                Ok(()) => failures.reset(),
-                Err(error) if failures.record_failure() => tracing::warn!(%error, "cannot recover webhooks; retrying"),
-                Err(_) => {}
-            }
-            crash::interval("recovery", EVERY).await;
+/// Requests missed webhooks, and deletes the expired ids of inbound ones.
+pub(super) struct WebhookRecovery {
+    app: App,
+    retention_days: u16,
+    overdue_after: Duration,
+    /// Webhooks may have been missed before a start, or while the database was unavailable.
+    is_forced: bool,
+}
+
+/// Records that this server accepts webhooks.
+pub(super) struct RecoveryBeat {
+    app: App,
+}
+
+impl WebhookRecovery {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self {
+            app: context.app.clone(),
+            retention_days: context.config.retention.published_days,
+            overdue_after: stall_timeouts(&context.config, OVERDUE_AFTER_TIMEOUTS),
+            is_forced: true,
         }
-    };
-    // Beside the recovery, because a hung GitHub is not an outage of this server.
-    let beat = async {
-        let mut failures = LogThrottle::default();
-        loop {
-            match recovery::beat(&app).await {
-                Ok(()) => failures.reset(),
-                Err(error) if failures.record_failure() => {
-                    tracing::warn!(%error, "cannot record that webhooks are accepted; retrying");
-                }
-                Err(_) => {}
-            }
-            tokio::time::sleep(EVERY).await;
+    }
+}
+
+impl PeriodicTask for WebhookRecovery {
+    type Error = AppError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            on_stall: OnStall::Report(self.overdue_after),
+            ..TaskSpec::new("recovery", EVERY, "cannot recover webhooks")
         }
-    };
-    stop.run_until_cancelled(async { tokio::join!(repeat, beat) }).await;
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, AppError> {
+        let recovered = recovery::run_due(&self.app, self.is_forced).await;
+        let removed = recovery::remove_expired(&self.app, self.retention_days).await;
+        // A run that keeps failing must not repeat its requests at every iteration.
+        self.is_forced = removed.is_err();
+        recovered.and(removed)?;
+        Ok(NextRun::AfterInterval)
+    }
+}
+
+impl RecoveryBeat {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self { app: context.app.clone() }
+    }
+}
+
+impl PeriodicTask for RecoveryBeat {
+    type Error = AppError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "recovery",
+            retry_after: RETRY_AFTER,
+            ..TaskSpec::new("recovery_beat", EVERY, "cannot record that webhooks are accepted")
+        }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, AppError> {
+        recovery::beat(&self.app).await?;
+        Ok(NextRun::AfterInterval)
+    }
 }

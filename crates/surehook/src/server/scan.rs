@@ -8,75 +8,72 @@ use std::time::{Duration, Instant};
 use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::model::problem::{Kind, LocalProblems, Problem};
-use surehook_outbox::internal::LogThrottle;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::supervision::liveness::LoopLiveness;
-use surehook_outbox::{Database, DatabaseError, crash, error_chain};
+use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::alerts::{self, AlertChange, AlertKind};
 use surehook_store::repositories::{self, Origin};
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::drift::Drift;
+use super::loops::{RETRY_AFTER, StorageContext};
 
 /// The longest wait for the scan that shows whether a new failure persists.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// The wait after a pass that failed as a whole. It is short, so that the loop is not reported after an outage.
-pub(super) const RESTART_AFTER: Duration = Duration::from_secs(1);
+const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 
-/// The scan of one storage.
-#[derive(Clone)]
+/// The scan of one storage. It is safe to cancel, because the next scan finds any uncommitted updates.
 pub(super) struct Scan {
-    pub(super) capturer: Arc<Capturer>,
-    pub(super) storage: Storage,
-    pub(super) database: Database,
-    pub(super) drift: Drift,
-    pub(super) beat: LoopLiveness,
-    pub(super) problems: LocalProblems,
+    capturer: Arc<Capturer>,
+    storage: Storage,
+    database: Database,
+    drift: Drift,
+    beat: LoopLiveness,
+    problems: LocalProblems,
+    every: Duration,
+    /// The first scan finds updates made while the server was down, which are not drift.
+    is_first: bool,
+    /// The repositories whose capture failed in the previous scan.
+    failing: HashSet<Uuid>,
 }
 
 type ScanResults = Vec<(Uuid, Result<Captured, CaptureError>)>;
 
-impl Scan {
-    /// Scans until stopped. `record` is called with whether each scan could start.
-    pub(super) async fn run(self, every: Duration, record: impl Fn(bool), stop: CancellationToken) {
-        // The first scan finds updates made while the server was down, which are not drift.
-        let mut is_first = true;
-        let mut failing = HashSet::new();
-        let mut log = LogThrottle::default();
-        loop {
-            self.beat.beat();
-            let started = Instant::now();
-            let mut wait = every;
-            tokio::select! {
-                outcome = self.scan_once() => match outcome {
-                    Ok(outcomes) => {
-                        record(true);
-                        log.reset();
-                        self.report(&outcomes, (!is_first).then_some(started)).await;
-                        is_first = false;
-                        let earlier = failing;
-                        failing = self.report_failures(&outcomes, &earlier).await;
-                        if !failing.is_subset(&earlier) {
-                            wait = every.min(RETRY_AFTER);
-                        }
-                    }
-                    Err(error) => {
-                        record(false);
-                        if log.record_failure() {
-                            tracing::warn!(error = &error as &dyn std::error::Error, "cannot start the scan; retrying");
-                        }
-                        wait = RESTART_AFTER;
-                    }
-                },
-                // Cancelling is safe: the next scan finds any uncommitted updates.
-                () = stop.cancelled() => break,
-            }
-            if stop.run_until_cancelled(crash::interval("scan", wait)).await.is_none() {
-                break;
-            }
+impl PeriodicTask for Scan {
+    type Error = CaptureError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            retry_after: RETRY_AFTER,
+            on_stall: OnStall::ExportAge(self.beat.clone()),
+            ..TaskSpec::new("scan", self.every, "cannot start the scan")
         }
-        record(true);
-        self.beat.mark_idle();
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, CaptureError> {
+        let started = Instant::now();
+        let outcomes = self.scan_once().await?;
+        self.report(&outcomes, (!self.is_first).then_some(started)).await;
+        self.is_first = false;
+        let failing = self.report_failures(&outcomes, &self.failing).await;
+        let has_new_failure = !failing.is_subset(&self.failing);
+        self.failing = failing;
+        Ok(if has_new_failure { NextRun::After(self.every.min(CONFIRM_AFTER)) } else { NextRun::AfterInterval })
+    }
+}
+
+impl Scan {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self {
+            capturer: Arc::clone(&context.capturer),
+            storage: context.storage.clone(),
+            database: context.database.clone(),
+            drift: context.drift.clone(),
+            beat: context.scan_beat.clone(),
+            problems: context.problems.clone(),
+            every: Duration::from_secs(context.config.scan.every_s),
+            is_first: true,
+            failing: HashSet::new(),
+        }
     }
 
     /// An unavailable storage raises one alert, not one per repository.

@@ -1,30 +1,35 @@
-//! The loop that rolls up statistics.
+//! The task that rolls up statistics.
 
 use std::time::Duration;
 
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 use surehook_outbox::store::history::statistics::roll_up;
-use surehook_outbox::supervision::loops::LoopProgress;
-use surehook_outbox::{Database, crash, error_chain};
-use tokio_util::sync::CancellationToken;
+use surehook_outbox::{Database, DatabaseError};
+
+use super::loops::{ProcessContext, RETRY_AFTER};
 
 /// Also the interval between samples of the backlog.
 const EVERY: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(database: Database, progress: LoopProgress, stop: CancellationToken) {
-    let mut is_failing = false;
-    let repeat = async {
-        loop {
-            progress.mark_busy();
-            let result = roll_up(&database).await;
-            progress.mark_idle();
-            if let (Err(error), false) = (&result, is_failing) {
-                tracing::warn!(error = %error_chain(error), "cannot roll up statistics; retrying");
-            }
-            is_failing = result.is_err();
-            if !matches!(result, Ok(true)) {
-                crash::interval("statistics", EVERY).await;
-            }
-        }
-    };
-    stop.run_until_cancelled(repeat).await;
+pub(super) struct StatisticsRollup {
+    database: Database,
+}
+
+impl StatisticsRollup {
+    pub(super) fn new(context: &ProcessContext) -> Self {
+        Self { database: context.database.clone() }
+    }
+}
+
+impl PeriodicTask for StatisticsRollup {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec { retry_after: RETRY_AFTER, ..TaskSpec::new("statistics", EVERY, "cannot roll up statistics") }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let has_more = roll_up(&self.database).await?;
+        Ok(if has_more { NextRun::Now } else { NextRun::AfterInterval })
+    }
 }

@@ -1,15 +1,20 @@
-//! Starts the watchdog, and the loop that shows it that the main runtime is responsive.
+//! Starts the watchdog, and the task that shows it that the main runtime is responsive.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use surehook_capture::alerting::watchdog::Watchdog;
 use surehook_outbox::Database;
 use surehook_outbox::http::direct::Direct;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
-use super::loops::Supervisor;
+use super::loops::ProcessContext;
+
+const BEAT_EVERY: Duration = Duration::from_secs(1);
 
 /// The resources of a watchdog with a configured destination.
 #[derive(Debug)]
@@ -31,14 +36,14 @@ pub(super) struct WatchdogThread {
 pub(super) fn start(
     watchdog: Watchdog,
     settings: Option<WatchdogSettings>,
-    supervisor: &Supervisor,
+    tasks: &TaskTracker,
+    stop: CancellationToken,
 ) -> std::io::Result<Option<WatchdogThread>> {
     let Some(WatchdogSettings { to, database }) = settings else {
-        supervisor.tasks.spawn(watchdog.run(supervisor.stop.clone()));
+        tasks.spawn(watchdog.run(stop));
         return Ok(None);
     };
     let watchdog = Watchdog { to: Some(to), database: database.clone(), ..watchdog };
-    let stop = supervisor.stop.child_token();
     let until = stop.clone();
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(async {
@@ -63,10 +68,28 @@ impl WatchdogThread {
 }
 
 /// Shows that the runtime runs its tasks.
-pub(super) async fn runtime_heartbeat(beat: LoopLiveness, stop: CancellationToken) {
-    while !stop.is_cancelled() {
-        beat.beat();
-        stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1))).await;
+pub(super) struct RuntimeBeat {
+    beat: LoopLiveness,
+}
+
+impl RuntimeBeat {
+    pub(super) fn new(context: &ProcessContext) -> Self {
+        Self { beat: context.runtime_beat.clone() }
     }
-    beat.mark_idle();
+}
+
+impl PeriodicTask for RuntimeBeat {
+    type Error = Infallible;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            on_stall: OnStall::ExportAge(self.beat.clone()),
+            ..TaskSpec::new("runtime", BEAT_EVERY, "cannot record that the runtime responds")
+        }
+    }
+
+    /// The start of an iteration is the sign of life.
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, Infallible> {
+        Ok(NextRun::AfterInterval)
+    }
 }

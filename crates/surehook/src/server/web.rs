@@ -15,6 +15,6 @@ const CONNECTION_SHARE: usize = 4;
 pub(super) fn router(database: &Database, storage: Option<&Storage>, config: &Config, engine: &Engine) -> Router {
     let database = database.with_quota(config.database.sessions_max / CONNECTION_SHARE);
     let app = engine.app(&database, storage);
-    let supervisor = &engine.supervisor;
-    web::router(WebState::new(app, config.public_url.clone(), supervisor.tasks.clone(), supervisor.stop.clone()))
+    let closing = engine.loops.runner.child_token();
+    web::router(WebState::new(app, config.public_url.clone(), engine.tasks.clone(), closing))
 }

@@ -10,6 +10,7 @@ mod known;
 mod local;
 mod markers;
 mod recipient;
+mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -26,7 +27,7 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::internal::endpoints::{AlertEndpoint, alert_endpoints};
 use surehook_outbox::model::clock::DatabaseClock;
-use surehook_outbox::{Database, DatabaseError, crash};
+use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -34,9 +35,9 @@ use uuid::Uuid;
 use self::channel::{Channel, Context};
 use self::incident::Reading;
 use self::known::Key;
-use self::local::LocalState;
 use self::markers::{Marker, Markers};
 use self::recipient::{Recipient, Situation};
+use self::task::WatchdogTask;
 use super::loops::LoopHealth;
 use super::monitor::{self, Vitals};
 use crate::payload::alert::Origin;
@@ -129,36 +130,8 @@ struct Outlet {
 impl Watchdog {
     /// Runs until stopped, and restarts after a panic.
     pub async fn run(self, stop: CancellationToken) {
-        self.loops.loops.keep("watchdog", None, stop.clone(), |_| self.clone().watch(stop.clone())).await;
-    }
-
-    async fn watch(self, stop: CancellationToken) {
-        let every = Duration::from_secs(self.config.watchdog.every_s.max(1));
-        let outage_after = Duration::from_secs(self.config.watchdog.database_away_s);
-        let mut outlet = Outlet::open(&self.config, self.role, self.to.clone(), self.counts.clone()).await;
-        let mut local = LocalState::default();
-        let mut unreachable_since = None;
-        let mut was_outage = false;
-        let repeat = async {
-            loop {
-                let situation = self.check(&mut outlet, every).await;
-                unreachable_since =
-                    if situation.is_database_reachable { None } else { unreachable_since.or(Some(situation.began)) };
-                let is_outage = unreachable_since.is_some_and(|since: Instant| situation.ended - since >= outage_after);
-                if std::mem::replace(&mut was_outage, is_outage) != is_outage {
-                    tracing::warn!(is_available = !is_outage, "the availability of the database changed");
-                }
-                local.update(&self.problems, &self.loops, &situation, is_outage);
-                for recipient in outlet.recipients.values_mut() {
-                    recipient.observe(&situation);
-                }
-                outlet.send().await;
-                crash::interval("watchdog", every).await;
-            }
-        };
-        stop.run_until_cancelled(repeat).await;
-        // One last attempt. The next process resolves the incidents that stay open.
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, outlet.send()).await;
+        let runner = self.loops.runner.until(stop);
+        runner.run(move || WatchdogTask::new(self.clone())).await;
     }
 
     async fn check(&self, outlet: &mut Outlet, every: Duration) -> Situation {

@@ -2,6 +2,7 @@
 //! operation.
 
 mod branch;
+mod cleanup;
 mod drain;
 mod error;
 mod moves;
@@ -26,6 +27,7 @@ use surehook_store::repositories::{self, Inserted, NewRepository, Origin, Reposi
 use uuid::Uuid;
 
 pub use self::branch::default_branch;
+pub use self::cleanup::StorageCleanup;
 pub use self::drain::{Drained, RunningPushes};
 pub use self::error::LifecycleError;
 pub use self::moves::freeze_layout;

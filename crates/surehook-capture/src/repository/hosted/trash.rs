@@ -1,13 +1,11 @@
 //! Keeps deleted repositories for [`TRASH_DAYS`] days, and restores or purges them.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use surehook_git::hosted::HostedError;
 use surehook_git::name::RepoName;
 use surehook_store::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Repository, RepositoryState};
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::moves::move_directory;
@@ -48,24 +46,7 @@ impl Storage {
         Ok(self.hosted.erase(&gone).await?)
     }
 
-    /// Rolls back interrupted moves, and erases expired repositories and unused mirrors, at intervals until stopped.
-    pub async fn maintain(&self, every: Duration, stop: CancellationToken) {
-        stop.run_until_cancelled(async {
-            loop {
-                for error in
-                    [self.recover_moves().await, self.erase_foreign_mirrors().await, self.purge_expired().await]
-                        .into_iter()
-                        .filter_map(Result::err)
-                {
-                    tracing::warn!(error = &error as &dyn std::error::Error, "storage maintenance failed; will retry");
-                }
-                tokio::time::sleep(every).await;
-            }
-        })
-        .await;
-    }
-
-    async fn purge_expired(&self) -> Result<(), HostingError> {
+    pub(super) async fn purge_expired(&self) -> Result<(), HostingError> {
         let all = lifecycle::list_deleted(&self.database).await?;
         for deleted in all.iter().filter(|deleted| deleted.is_expired && deleted.storage_id == self.storage_id) {
             let repository = &deleted.name;

@@ -7,6 +7,7 @@
 
 mod plan;
 mod preemption;
+mod service;
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 pub use plan::STAMP_FILE;
 pub use preemption::Preemption;
+pub use service::MaintenanceService;
 use surehook_core::blocking;
 use surehook_core::config::file::MaintenanceConfig;
 pub use surehook_core::model::maintenance::{Ended, Task};
@@ -23,8 +25,9 @@ use surehook_git::command::{Git, GitError, GitMaintenance};
 use surehook_git::lock::{self, Locked};
 use surehook_git::owner::Owner;
 use surehook_git::stale;
+use surehook_outbox::internal::periodic::{LoopProgress, run_unsupervised};
 use surehook_outbox::store::operate::database_time;
-use surehook_outbox::{Database, DatabaseError, crash};
+use surehook_outbox::{Database, DatabaseError};
 use surehook_store::cursors::read_refs;
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
 use tokio::time::Instant;
@@ -69,24 +72,18 @@ enum TaskError {
 impl Maintenance {
     /// Runs a pass immediately, and then at intervals until stopped.
     pub async fn run(&self, every: Duration, stop: CancellationToken) {
-        loop {
-            tokio::select! {
-                outcome = self.turn() => if let Err(error) = outcome {
-                    tracing::warn!(error = &error as &dyn std::error::Error, "cannot start repository maintenance; will retry");
-                },
-                // A pass is safe to cancel at any point.
-                () = stop.cancelled() => return,
-            }
-            if stop.run_until_cancelled(crash::interval("maintenance", every)).await.is_none() {
-                return;
-            }
-        }
+        run_unsupervised(MaintenanceService { maintenance: self, every }, LoopProgress::default(), stop).await;
     }
 
     /// Runs one pass over all repositories. Fails only if they cannot be listed.
     pub async fn turn(&self) -> Result<(), DatabaseError> {
+        self.maintain_all(&LoopProgress::default()).await
+    }
+
+    async fn maintain_all(&self, progress: &LoopProgress) -> Result<(), DatabaseError> {
         for repository in repositories::list_of_storage(&self.database, self.storage_id).await? {
             if repository.origin == Origin::Hosted && repository.state == RepositoryState::Active {
+                progress.mark_busy();
                 self.maintain(&repository).await;
             }
         }

@@ -77,7 +77,8 @@ impl Poller {
             0 => Ok(synced),
             missing => Err(PollError {
                 problem: RemoteProblem::RefsMissing,
-                message: format!("the remote no longer lists {missing} of its refs; deleting them needs confirmation"),
+                message: format!("the remote no longer lists {missing} of its refs; deleting them needs confirmation")
+                    .into(),
                 is_rate_limited: false,
             }),
         });
@@ -225,6 +226,6 @@ impl Poller {
 
 /// Whether Git failed because of damaged objects in the mirror. It marks the errors of the other side with `remote:`.
 fn is_damage(error: &PollError) -> bool {
-    let message = error.message.to_lowercase();
+    let message = error.to_string().to_lowercase();
     !message.contains("remote:") && DAMAGE.iter().any(|phrase| message.contains(phrase))
 }

@@ -6,6 +6,7 @@ pub(crate) mod service;
 pub use crate::compat::in_jobs::*;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
@@ -13,6 +14,8 @@ use crate::store::Database;
 use crate::store::jobs::JobKind;
 use crate::store::operate::SubjectOf;
 use crate::store::routing::Router;
+use crate::supervision::loops::LoopProgress;
+use crate::supervision::periodic::run_unsupervised;
 use crate::worker::wake::Wake;
 
 /// Called after each step with the kind of job and the numbers of enqueued and skipped items.
@@ -50,5 +53,6 @@ pub async fn run_routed(
     router: Option<&dyn Router>,
     stop: CancellationToken,
 ) {
-    service::run_jobs(database, wake, settings, router, |_| (), stop).await;
+    let service = service::JobService { database, wake, settings, router, overdue_after: Duration::MAX };
+    run_unsupervised(service, LoopProgress::default(), stop).await;
 }

@@ -1,109 +1,86 @@
-//! The loop that runs job steps and releases held lanes.
+//! The task that runs job steps and releases held lanes.
 
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
-
 use super::JobSettings;
-use crate::error::error_chain;
 use crate::store::jobs::{Stepped, release_lane_routed, step_routed};
 use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError};
-use crate::supervision::log_throttle::LogThrottle;
+use crate::supervision::loops::LoopProgress;
+use crate::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};
 use crate::worker::wake::Wake;
 
 /// The longest wait between polls. Another process may have created a job.
 const POLL: Duration = Duration::from_secs(1);
-
+/// The shortest wait. A job that another process is running also counts as due, so the task must not spin.
+const WAIT_MIN: Duration = Duration::from_millis(10);
 /// How long a step may continue during shutdown. Counting a job's items can take minutes.
 const STEP_ENDS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Like [`super::run_routed`]. `record` is called with whether each iteration succeeded.
-pub async fn run_jobs(
-    database: Database,
-    wake: Wake,
-    settings: JobSettings,
-    router: Option<&dyn Router>,
-    record: impl Fn(bool),
-    stop: CancellationToken,
-) {
-    let mut log = LogThrottle::default();
-    while !stop.is_cancelled() {
-        let late = async {
-            stop.cancelled().await;
-            tokio::time::sleep(STEP_ENDS_WITHIN).await;
-        };
-        let stepped = tokio::select! {
-            stepped = step_routed(&database, None, settings.subject_of, &settings.node, router) => stepped,
-            () = late => return,
-        };
-        let result = match stepped {
-            Ok(stepped) => report_step(&stepped, &database, &wake, &settings, router).await,
-            Err(error) => Err(error),
-        };
-        record(result.is_ok());
-        let wait = result.inspect(|_| log.reset()).unwrap_or_else(|error| {
-            if log.record_failure() {
-                tracing::warn!(error = %error_chain(&error), "cannot run jobs or release held lanes; retrying");
+/// Runs one step of a due job in each iteration.
+pub struct JobService<'a> {
+    /// The database that has the jobs.
+    pub database: Database,
+    /// Wakes this task for a new job, and the workers for new deliveries.
+    pub wake: Wake,
+    /// The settings of the service.
+    pub settings: JobSettings,
+    /// Without a router, routed endpoints are not served.
+    pub router: Option<&'a dyn Router>,
+    /// A step that takes longer is reported.
+    pub overdue_after: Duration,
+}
+
+impl PeriodicTask for JobService<'_> {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            on_stall: OnStall::Report(self.overdue_after),
+            on_stop: OnStop::FinishWithin(STEP_ENDS_WITHIN),
+            ..TaskSpec::new("jobs", POLL, "cannot run jobs or release held lanes")
+        }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let settings = &self.settings;
+        match step_routed(&self.database, None, settings.subject_of, &settings.node, self.router).await? {
+            Stepped::Nothing { due_in } => return self.release_held_lane(due_in).await,
+            Stepped::Did { job_id, kind, done, skipped, ended } => {
+                if done > 0 {
+                    self.wake.wake();
+                }
+                if ended {
+                    tracing::info!(job_id = %job_id, "job finished");
+                }
+                if let Some(observer) = &settings.observer {
+                    observer(kind, done, skipped);
+                }
             }
-            POLL
-        });
-        if !wait.is_zero() {
-            tokio::select! {
-                () = tokio::time::sleep(wait) => {}
-                () = wake.signals().jobs().notified() => {}
-                () = stop.cancelled() => {}
+            Stepped::Failed { job_id, error, given_up: true } => {
+                tracing::error!(job_id = %job_id, error, "job failed: the same step failed repeatedly");
+            }
+            Stepped::Failed { job_id, error, given_up: false } => {
+                tracing::warn!(job_id = %job_id, error, "job step failed; retrying");
             }
         }
+        Ok(NextRun::Now)
+    }
+
+    async fn wake_up(&mut self) {
+        self.wake.signals().jobs().notified().await;
     }
 }
 
-/// Releases one lane that no job holds any longer. Returns the delay before the next poll.
-async fn release_held_lane(
-    database: &Database,
-    wake: &Wake,
-    due_in: Option<Duration>,
-    router: Option<&dyn Router>,
-) -> Result<Duration, DatabaseError> {
-    Ok(match release_lane_routed(database, router).await? {
-        Some(deliveries) => {
-            if deliveries > 0 {
-                wake.wake();
-            }
-            Duration::ZERO
+impl JobService<'_> {
+    /// Releases one lane that no job holds any longer. `due_in` is the time until the next job is due.
+    async fn release_held_lane(&self, due_in: Option<Duration>) -> Result<NextRun, DatabaseError> {
+        let Some(deliveries) = release_lane_routed(&self.database, self.router).await? else {
+            return Ok(due_in.map_or(NextRun::AfterInterval, |due_in| NextRun::After(due_in.clamp(WAIT_MIN, POLL))));
+        };
+        if deliveries > 0 {
+            self.wake.wake();
         }
-        // A job that another process is running also counts as due, so do not spin.
-        None => due_in.map_or(POLL, |due_in| due_in.clamp(Duration::from_millis(10), POLL)),
-    })
-}
-
-/// Reports a step to the log, the observer and the worker. Returns the delay before the next poll.
-async fn report_step(
-    stepped: &Stepped,
-    database: &Database,
-    wake: &Wake,
-    settings: &JobSettings,
-    router: Option<&dyn Router>,
-) -> Result<Duration, DatabaseError> {
-    match stepped {
-        Stepped::Nothing { due_in } => return release_held_lane(database, wake, *due_in, router).await,
-        Stepped::Did { job_id, kind, done, skipped, ended } => {
-            if *done > 0 {
-                wake.wake();
-            }
-            if *ended {
-                tracing::info!(job_id = %job_id, "job finished");
-            }
-            if let Some(observer) = &settings.observer {
-                observer(*kind, *done, *skipped);
-            }
-        }
-        Stepped::Failed { job_id, error, given_up: true } => {
-            tracing::error!(job_id = %job_id, error, "job failed: the same step failed repeatedly");
-        }
-        Stepped::Failed { job_id, error, given_up: false } => {
-            tracing::warn!(job_id = %job_id, error, "job step failed; retrying");
-        }
+        Ok(NextRun::Now)
     }
-    Ok(Duration::ZERO)
 }

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use parking_lot::Mutex;
 use rustix::fs::inotify::ReadFlags;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::watched::{self, Discovered, Discovery, Pass, THOROUGH_EVERY, WatchLock};
@@ -16,48 +15,39 @@ use surehook_core::files::Version;
 use surehook_git::hooks::{self, records};
 use surehook_git::owner::Owner;
 use surehook_git::scope::RefScope;
-use surehook_outbox::internal::LogThrottle;
-use surehook_outbox::{Database, DatabaseError, crash};
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+use surehook_outbox::{Database, DatabaseError};
 use surehook_store::watches::{self, Member, Watch};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::inotify::Notifier;
-use self::refs::{RefMonitor, Targets};
-use super::scan::Scan;
+use self::refs::Targets;
+pub(super) use self::refs::{RefMonitor, SharedTargets};
+use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
 
 /// The interval after a directory has changed. It then doubles, while a new repository settles.
 const INTERVAL_MIN: Duration = Duration::from_millis(40);
 const INTERVAL_MAX: Duration = Duration::from_secs(4);
 /// No command locks a watched directory for this long.
 const LOCKED_MAX: Duration = Duration::from_secs(300);
+/// The first pass over a large tree registers every repository, so it is reported late and never aborted.
+const OVERDUE_AFTER_TIMEOUTS: u32 = 30;
 
-/// Runs until stopped. Passes and captures are safe to cancel. `record` is called with whether each pass succeeded.
-pub(super) async fn run(scan: Scan, record: impl Fn(bool) + Sync, stop: CancellationToken) {
-    let (sender, receiver) = mpsc::channel(1);
-    let notifier = Notifier::new(|event| event.events().intersects(ReadFlags::ISDIR | ReadFlags::UNMOUNT));
-    let discoverer = Discoverer {
-        storage: scan.storage,
-        database: scan.database,
-        notifier: Arc::new(notifier),
-        locked_since: Mutex::default(),
-    };
-    tokio::select! {
-        () = discoverer.run(sender, &record) => {}
-        () = RefMonitor::new(scan.capturer).run(receiver) => {}
-        () = stop.cancelled() => {}
-    }
-    record(true);
-}
-
-struct Discoverer {
+/// Runs one pass in each iteration. A pass is safe to cancel.
+pub(super) struct Discoverer {
     storage: Storage,
     database: Database,
     notifier: Arc<Notifier>,
+    found: SharedTargets,
+    overdue_after: Duration,
     /// The watches whose directory another process has locked.
-    locked_since: Mutex<HashMap<Uuid, Instant>>,
+    locked_since: HashMap<Uuid, Instant>,
+    last: Arc<Snapshot>,
+    /// The wait after the next pass.
+    interval: Duration,
+    /// `None` before the first pass.
+    thorough_due: Option<Instant>,
 }
 
 /// What a pass without unfinished work has seen. While none of it changes, a quick pass would find nothing.
@@ -74,42 +64,61 @@ struct Snapshot {
     is_settled: bool,
 }
 
-impl Discoverer {
-    async fn run(&self, monitor: mpsc::Sender<Targets>, record: &(impl Fn(bool) + Sync)) {
-        let mut log = LogThrottle::default();
-        let mut last = Arc::default();
-        let mut interval = INTERVAL_MIN;
-        let mut thorough_due = Instant::now();
-        loop {
-            let started = Instant::now();
-            let pass = if started >= thorough_due { Pass::Thorough } else { Pass::Quick };
-            if pass == Pass::Thorough {
-                thorough_due = started + THOROUGH_EVERY;
-            }
-            let result = self.discover_changes(pass, &mut last).await;
-            record(result.is_ok());
-            match result.inspect(|_| log.reset()) {
-                Ok(Some(targets)) => drop(monitor.send(targets).await),
-                Ok(None) => {}
-                Err(error) => {
-                    if log.record_failure() {
-                        tracing::warn!(error = &error as &dyn std::error::Error, "cannot check watched directories");
-                    }
-                    interval = super::scan::RESTART_AFTER;
-                }
-            }
-            interval = tokio::select! {
-                _ = self.notifier.changed() => INTERVAL_MIN,
-                () = crash::interval("discovery", interval) => (interval * 2).min(INTERVAL_MAX),
-            };
-            sleep(INTERVAL_MIN).await;
+impl PeriodicTask for Discoverer {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            retry_after: RETRY_AFTER,
+            on_stall: OnStall::Report(self.overdue_after),
+            ..TaskSpec::new("discovery", INTERVAL_MAX, "cannot check watched directories")
         }
     }
 
-    /// Runs a pass and replaces `last`. Returns `None` instead if it is a quick pass and nothing has changed.
-    async fn discover_changes(&self, pass: Pass, last: &mut Arc<Snapshot>) -> Result<Option<Targets>, DatabaseError> {
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        if self.thorough_due.is_some() {
+            // A burst of changes causes few passes.
+            sleep(INTERVAL_MIN).await;
+        }
+        let started = Instant::now();
+        let pass = if self.thorough_due.is_none_or(|due| started >= due) { Pass::Thorough } else { Pass::Quick };
+        if pass == Pass::Thorough {
+            self.thorough_due = Some(started + THOROUGH_EVERY);
+        }
+        if let Some(targets) = self.discover_changes(pass).await? {
+            self.found.send_replace(Arc::new(targets));
+        }
+        let wait = self.interval;
+        self.interval = (wait * 2).min(INTERVAL_MAX);
+        Ok(NextRun::After(wait))
+    }
+
+    async fn wake_up(&mut self) {
+        self.notifier.changed().await;
+        self.interval = INTERVAL_MIN;
+    }
+}
+
+impl Discoverer {
+    pub(super) fn new(context: &StorageContext, found: SharedTargets) -> Self {
+        let notifier = Notifier::new(|event| event.events().intersects(ReadFlags::ISDIR | ReadFlags::UNMOUNT));
+        Self {
+            storage: context.storage.clone(),
+            database: context.database.clone(),
+            notifier: Arc::new(notifier),
+            found,
+            overdue_after: stall_timeouts(&context.config, OVERDUE_AFTER_TIMEOUTS),
+            locked_since: HashMap::new(),
+            last: Arc::default(),
+            interval: INTERVAL_MIN,
+            thorough_due: None,
+        }
+    }
+
+    /// Runs a pass and replaces the last snapshot. Returns `None` instead if it is a quick pass and nothing has changed.
+    async fn discover_changes(&mut self, pass: Pass) -> Result<Option<Targets>, DatabaseError> {
         let storage_id = self.storage.storage_id;
-        let earlier = std::mem::take(last);
+        let earlier = std::mem::take(&mut self.last);
         let mut snapshot = Snapshot {
             started: UNIX_EPOCH.elapsed().unwrap_or_default(),
             watches: watches::of_storage(&self.database, storage_id).await?,
@@ -123,17 +132,17 @@ impl Discoverer {
             let now = snapshot.started;
             let compare = move || known.paths.iter().all(|(path, version)| version.matches(Version::at(path, now)));
             if surehook_core::blocking::run(compare).await.unwrap_or(false) {
-                *last = earlier;
+                self.last = earlier;
                 return Ok(None);
             }
         }
         tracing::debug!(?pass, "listing the watched directories");
         let targets = self.discover_all(pass, &mut snapshot).await?;
-        *last = Arc::new(snapshot);
+        self.last = Arc::new(snapshot);
         Ok(Some(targets))
     }
 
-    async fn discover_all(&self, pass: Pass, snapshot: &mut Snapshot) -> Result<Targets, DatabaseError> {
+    async fn discover_all(&mut self, pass: Pass, snapshot: &mut Snapshot) -> Result<Targets, DatabaseError> {
         let storage_id = self.storage.storage_id;
         let mut targets = Targets::new();
         let mut add = |members: Vec<Member>, scope: RefScope| {
@@ -159,20 +168,20 @@ impl Discoverer {
 
     /// Returns the repositories of one watch.
     async fn discover(
-        &self,
+        &mut self,
         listed: &Watch,
         pass: Pass,
         snapshot: &mut Snapshot,
     ) -> Result<Vec<Member>, DatabaseError> {
-        let storage = &self.storage;
-        let database = &self.database;
         let watch_id = listed.watch_id;
         let Some(_lock) = WatchLock::acquire(&listed.path, Duration::ZERO).await else {
             snapshot.is_settled = false;
             self.report_lock(listed).await?;
-            return watches::members(database, storage.storage_id, Some(watch_id)).await;
+            return watches::members(&self.database, self.storage.storage_id, Some(watch_id)).await;
         };
-        self.locked_since.lock().remove(&watch_id);
+        self.locked_since.remove(&watch_id);
+        let storage = &self.storage;
+        let database = &self.database;
         let current = watches::of_storage(database, storage.storage_id).await?;
         let Some(watch) = current.iter().find(|watch| watch.watch_id == watch_id) else { return Ok(Vec::new()) };
         let Discovered { members, directories, status, is_settled } =
@@ -192,8 +201,8 @@ impl Discoverer {
     }
 
     /// Lists a directory that stays locked as skipped, until the next pass replaces its status.
-    async fn report_lock(&self, watch: &Watch) -> Result<(), DatabaseError> {
-        let locked_for = self.locked_since.lock().entry(watch.watch_id).or_insert_with(Instant::now).elapsed();
+    async fn report_lock(&mut self, watch: &Watch) -> Result<(), DatabaseError> {
+        let locked_for = self.locked_since.entry(watch.watch_id).or_insert_with(Instant::now).elapsed();
         let mut status = watch.status.clone();
         let shown = watch.path.display().to_string();
         let reason = "another process keeps it locked, so new and moved repositories are not found; see lslocks";

@@ -4,6 +4,7 @@
 //! and a forge in a container can reach neither surehook's executable nor its socket.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::convert::Infallible;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,13 +13,15 @@ use std::time::Duration;
 use rustix::fs::inotify::{Event, ReadFlags};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_git::scope::RefScope;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec, resume_panic};
 use surehook_store::watches::Member;
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::inotify::Notifier;
+use crate::server::loops::StorageContext;
 
 const CAPTURES_MAX: usize = 4;
 /// A capture waits for a pause of this length, so that it sees all refs of a push.
@@ -27,6 +30,8 @@ const DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// The repositories to monitor.
 pub(super) type Targets = HashMap<Uuid, (Member, RefScope)>;
+/// The result of the latest discovery pass. It outlives a restart of either task.
+pub(in crate::server) type SharedTargets = watch::Sender<Arc<Targets>>;
 
 /// The times of a repository's uncaptured changes.
 struct Pending {
@@ -40,48 +45,79 @@ impl Pending {
     }
 }
 
-pub(super) struct RefMonitor {
+/// Starts the captures that are due in each iteration. They are safe to cancel.
+pub(in crate::server) struct RefMonitor {
     capturer: Arc<Capturer>,
     notifier: Arc<Notifier>,
-    targets: Targets,
+    updates: watch::Receiver<Arc<Targets>>,
+    targets: Arc<Targets>,
     pending: HashMap<Uuid, Pending>,
     /// The pending repositories by due time. At startup, that is all of them.
     queue: BTreeSet<(Instant, Uuid)>,
     running: HashSet<Uuid>,
+    captures: JoinSet<Uuid>,
 }
 
-impl RefMonitor {
-    pub(super) fn new(capturer: Arc<Capturer>) -> Self {
-        let notifier = Arc::new(Notifier::new(is_ref_update));
-        let (targets, pending, queue, running) = Default::default();
-        Self { capturer, notifier, targets, pending, queue, running }
+impl PeriodicTask for RefMonitor {
+    /// A failed capture is logged, and left to the scan.
+    type Error = Infallible;
+
+    fn spec(&self) -> TaskSpec {
+        // Only events give this task work.
+        TaskSpec { loop_name: "discovery", ..TaskSpec::new("ref_monitor", Duration::MAX, "cannot monitor refs") }
     }
 
-    /// Runs until it is dropped, or until a capture panics.
-    pub(super) async fn run(mut self, mut updates: mpsc::Receiver<Targets>) {
-        let mut captures = JoinSet::new();
-        loop {
-            let next = self.next_due();
-            let due = async move {
-                let (time, id) = next?;
-                sleep_until(time).await;
-                Some(id)
-            };
-            tokio::select! {
-                Some(targets) = updates.recv() => self.replace_targets(targets),
-                changed = self.notifier.changed() => changed.into_iter().for_each(|id| self.schedule(id)),
-                Some(id) = due => self.start(id, &mut captures),
-                Some(finished) = captures.join_next() => {
-                    let Ok(id) = finished else { return };
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, Infallible> {
+        let now = Instant::now();
+        while let Some((due, id)) = self.next_due() {
+            if due > now {
+                return Ok(NextRun::After(due - now));
+            }
+            self.start(id);
+        }
+        Ok(NextRun::AfterInterval)
+    }
+
+    async fn wake_up(&mut self) {
+        tokio::select! {
+            Ok(()) = self.updates.changed() => {
+                let targets = Arc::clone(&self.updates.borrow_and_update());
+                self.replace_targets(targets);
+            }
+            changed = self.notifier.changed() => changed.into_iter().for_each(|id| self.schedule(id)),
+            Some(joined) = self.captures.join_next() => {
+                if let Some(id) = resume_panic(joined) {
                     self.running.remove(&id);
                 }
             }
         }
     }
 
+    async fn finish(&mut self) {
+        self.captures.shutdown().await;
+    }
+}
+
+impl RefMonitor {
+    pub(in crate::server) fn new(context: &StorageContext, found: &SharedTargets) -> Self {
+        let mut updates = found.subscribe();
+        // Discovery may have finished its pass already.
+        updates.mark_changed();
+        Self {
+            capturer: Arc::clone(&context.capturer),
+            notifier: Arc::new(Notifier::new(is_ref_update)),
+            updates,
+            targets: Arc::default(),
+            pending: HashMap::new(),
+            queue: BTreeSet::new(),
+            running: HashSet::new(),
+            captures: JoinSet::new(),
+        }
+    }
+
     /// A repository that is new, has moved or has returned may have changed unobserved.
-    fn replace_targets(&mut self, targets: Targets) {
-        for (id, target) in &targets {
+    fn replace_targets(&mut self, targets: Arc<Targets>) {
+        for (id, target) in targets.iter() {
             if self.targets.get(id) != Some(target) {
                 self.schedule(*id);
             }
@@ -105,7 +141,7 @@ impl RefMonitor {
         self.queue.iter().find(|(_, id)| !self.running.contains(id)).copied()
     }
 
-    fn start(&mut self, repository_id: Uuid, captures: &mut JoinSet<Uuid>) {
+    fn start(&mut self, repository_id: Uuid) {
         if let Some(pending) = self.pending.remove(&repository_id) {
             self.queue.remove(&(pending.due(), repository_id));
         }
@@ -113,7 +149,7 @@ impl RefMonitor {
         let capturer = Arc::clone(&self.capturer);
         let notifier = Arc::clone(&self.notifier);
         self.running.insert(repository_id);
-        captures.spawn(async move {
+        self.captures.spawn(async move {
             // New directories are watched first, so that no update falls between this capture and the next event.
             let watch = move || watch_refs(&notifier, &path, Path::new("refs/"), scope, repository_id);
             let _ = surehook_core::blocking::run(watch).await;

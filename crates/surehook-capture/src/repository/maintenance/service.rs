@@ -1,0 +1,38 @@
+//! The task that runs maintenance passes.
+
+use std::borrow::Borrow;
+use std::time::Duration;
+
+use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
+
+use super::Maintenance;
+
+/// The limit for one repository. A full repack of a very large one takes hours, so it is never aborted.
+const OVERDUE_AFTER: Duration = Duration::from_secs(12 * 3600);
+
+/// Runs a pass of an owned or borrowed [`Maintenance`] at intervals. A pass is safe to cancel at any point.
+pub struct MaintenanceService<M> {
+    pub maintenance: M,
+    pub every: Duration,
+}
+
+impl<M: Borrow<Maintenance> + Send> PeriodicTask for MaintenanceService<M> {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "upkeep",
+            // A pass fails only if the repositories cannot be listed, which the scan reports.
+            on_failure: OnFailure::LogOnly,
+            on_stall: OnStall::Report(OVERDUE_AFTER),
+            ..TaskSpec::new("maintenance", self.every, "cannot start repository maintenance")
+        }
+    }
+
+    async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let maintenance: &Maintenance = self.maintenance.borrow();
+        maintenance.maintain_all(progress).await?;
+        Ok(NextRun::AfterInterval)
+    }
+}
