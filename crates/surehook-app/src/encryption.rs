@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::Routing;
+use surehook_core::model::message::Warning;
 use surehook_outbox::internal::finish_encryption;
 use surehook_outbox::store::encryption::{self, IfUnreadable, Rekey};
 use surehook_outbox::store::{MasterKeys, endpoints};
@@ -72,10 +73,10 @@ pub async fn activate(database: &Database) -> Result<(), AppError> {
 pub async fn status(app: &App) -> Result<WithWarnings<EncryptionStatus>, AppError> {
     let value = read(&app.database).await?;
     let keys = app.database.settings().master_keys();
-    let mut warnings = Vec::from_iter(keys.and_then(check_permissions));
+    let mut warnings = Vec::from_iter(keys.and_then(check_permissions).map(Warning::from));
     if value.key_id.is_some() {
         require_key(&app.database).await?;
-        warnings.extend(check_secrets(&app.database).await.map_err(damaged)?);
+        warnings.extend(check_secrets(&app.database).await.map_err(damaged)?.into_iter().map(Warning::from));
     } else if keys.is_some() {
         warnings.push("A key file is configured but not in use. The next server or worker that starts with it encrypts the secrets.".into());
     }
@@ -97,7 +98,7 @@ pub async fn change(app: &App, change: KeyChange) -> Result<WithWarnings<Encrypt
     let is_encrypting = change == KeyChange::Encrypt || (current.key_id.is_none() && key_id.is_some());
     let unfinished = if is_encrypting { finish(&app.database, &rekey).await } else { None };
     let mut changed = status(app).await?;
-    changed.warnings.extend(losses.into_iter().chain(unfinished));
+    changed.warnings.extend(losses.into_iter().chain(unfinished).map(Warning::from));
     Ok(changed)
 }
 

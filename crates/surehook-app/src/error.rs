@@ -1,5 +1,7 @@
 //! The error of every use case.
 
+use surehook_core::message;
+use surehook_core::model::message::{Message, Setting};
 use surehook_outbox::store::ConnectionSettings;
 use surehook_outbox::{DatabaseError, error_chain};
 
@@ -8,10 +10,13 @@ use surehook_outbox::{DatabaseError, error_chain};
 #[error("{message}")]
 pub struct AppError {
     pub kind: ErrorKind,
+    pub code: ErrorCode,
     /// What failed and why, as a sentence.
-    pub message: String,
+    pub message: Message,
     /// The next step, as a sentence.
-    pub hint: Option<String>,
+    pub hint: Option<Message>,
+    /// The manifest key that is at fault, if it is more specific than the setting, as `headers.NAME` is.
+    pub key: Option<String>,
 }
 
 /// The classes of failure that callers treat differently.
@@ -28,60 +33,130 @@ pub enum ErrorKind {
     Unavailable,
 }
 
+/// The cause of a failure, for programs. The API returns these names, so they never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr, strum::VariantNames)]
+#[strum(serialize_all = "snake_case")]
+pub enum ErrorCode {
+    /// The value of a setting cannot be used.
+    InvalidSetting,
+    MissingSetting,
+    /// The URL has a private address that is not allowed.
+    PrivateAddress,
+    NameTaken,
+    UnknownName,
+    /// Each line of the message is one problem in a manifest, and starts with its line number.
+    InvalidManifest,
+    /// Only the kind is known.
+    Other,
+}
+
 /// More names than this are not listed in a hint.
 const NAMES_LISTED_MAX: usize = 10;
 
 impl AppError {
-    pub fn not_found(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::NotFound, message: message.into(), hint: None }
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<Message>) -> Self {
+        let message = message.into();
+        let code = match message.setting() {
+            Some(_) if message.asks_to_enable(Setting::AllowPrivate) => ErrorCode::PrivateAddress,
+            Some(_) => ErrorCode::InvalidSetting,
+            None => ErrorCode::Other,
+        };
+        Self { kind, code, message, hint: None, key: None }
     }
 
-    pub(crate) fn conflict(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Conflict, message: message.into(), hint: None }
+    pub fn not_found(message: impl Into<Message>) -> Self {
+        Self::new(ErrorKind::NotFound, message)
     }
 
-    pub fn invalid(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Invalid, message: message.into(), hint: None }
+    pub(crate) fn conflict(message: impl Into<Message>) -> Self {
+        Self::new(ErrorKind::Conflict, message)
     }
 
-    pub fn unauthenticated(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Unauthenticated, message: message.into(), hint: None }
+    pub fn invalid(message: impl Into<Message>) -> Self {
+        Self::new(ErrorKind::Invalid, message)
     }
 
-    pub fn forbidden(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Forbidden, message: message.into(), hint: None }
+    pub fn unauthenticated(message: impl Into<Message>) -> Self {
+        Self::new(ErrorKind::Unauthenticated, message)
     }
 
-    pub fn unavailable(message: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Unavailable, message: message.into(), hint: None }
+    pub fn forbidden(message: impl Into<Message>) -> Self {
+        Self::new(ErrorKind::Forbidden, message)
     }
 
-    pub fn hint(self, hint: impl Into<String>) -> Self {
+    pub fn unavailable(message: impl Into<Message>) -> Self {
+        Self::new(ErrorKind::Unavailable, message)
+    }
+
+    pub(crate) fn missing(setting: Setting, message: impl Into<Message>) -> Self {
+        Self::invalid(message).about(setting).code(ErrorCode::MissingSetting)
+    }
+
+    pub(crate) fn name_taken(message: impl Into<Message>) -> Self {
+        Self::conflict(message).about(Setting::Name).code(ErrorCode::NameTaken)
+    }
+
+    pub fn hint(self, hint: impl Into<Message>) -> Self {
         Self { hint: Some(hint.into()), ..self }
+    }
+
+    pub fn code(self, code: ErrorCode) -> Self {
+        Self { code, ..self }
+    }
+
+    /// Records the setting that is at fault.
+    pub fn about(self, setting: Setting) -> Self {
+        let code = if self.code == ErrorCode::Other { ErrorCode::InvalidSetting } else { self.code };
+        Self { code, message: self.message.about(setting), ..self }
+    }
+
+    /// The setting that is at fault, if it is known.
+    pub fn setting(&self) -> Option<Setting> {
+        self.message.setting()
+    }
+
+    /// Puts text before the message.
+    pub(crate) fn after(self, text: impl Into<Message>) -> Self {
+        Self { message: message![text, self.message], ..self }
+    }
+
+    /// The message, followed by the hint.
+    pub fn with_hint(&self) -> Message {
+        match &self.hint {
+            Some(hint) => message![self.message.clone(), " ", hint.clone()],
+            None => self.message.clone(),
+        }
     }
 
     /// A database error that names the database and the role concerned.
     pub(crate) fn of_database(error: DatabaseError, settings: &ConnectionSettings) -> Self {
         let is_from_server = error.sqlstate().is_some();
-        let Self { kind, message, hint } = error.into();
         let role = format!("\"{}\"", settings.user().replace('"', "\"\""));
-        let message = if is_from_server { format!("{settings}: {message}") } else { message };
-        Self { kind, message, hint: hint.map(|hint| hint.replace("<role>", &role)) }
+        // A remedy is a template, with this placeholder.
+        let remedy = error.remedy().map(|remedy| Message::from(remedy.replace("<role>", &role)));
+        let error = Self::from(error);
+        let error = Self { hint: remedy.or(error.hint), ..error };
+        if is_from_server { error.after(format!("{settings}: ")) } else { error }
     }
 
     /// No `noun` has this name. The hint suggests the closest of `names`, or lists them.
     pub fn unknown_name(noun: &str, name: &str, names: &[String], list_command: &str) -> Self {
-        // Comparing costs the product of the lengths, and `name` can be as long as a request.
-        let comparable = names.iter().filter(|known| name.len() <= 2 * known.len() + 2);
-        let closest = comparable.map(|known| (strsim::levenshtein(name, known), known)).min();
-        let hint = match closest {
-            Some((edits, known)) if edits <= 1 + name.chars().count() / 3 => format!("Did you mean {known}?"),
+        let hint = match similar_name(name, names) {
+            Some(known) => format!("Did you mean {known}?"),
             _ if names.is_empty() => format!("There is no {noun} yet."),
             _ if names.len() <= NAMES_LISTED_MAX => format!("Available: {}.", names.join(", ")),
             _ => format!("List them with: {list_command}"),
         };
-        Self::not_found(format!("There is no {noun} named {name}.")).hint(hint)
+        Self::not_found(format!("There is no {noun} named {name}.")).code(ErrorCode::UnknownName).hint(hint)
     }
+}
+
+/// The one of `names` that `name` probably misspells.
+pub(crate) fn similar_name<'a>(name: &str, names: &'a [String]) -> Option<&'a str> {
+    // Comparing costs the product of the lengths, and `name` can be as long as a request.
+    let comparable = names.iter().filter(|known| name.len() <= 2 * known.len() + 2);
+    let (edits, closest) = comparable.map(|known| (strsim::levenshtein(name, known), known)).min()?;
+    (edits <= 1 + name.chars().count() / 3).then_some(closest)
 }
 
 impl From<getrandom::Error> for AppError {
@@ -122,7 +197,8 @@ mod tests {
     #[test]
     fn the_closest_name_is_suggested() {
         let names = ["jenkins".to_owned(), "buildkite".to_owned()];
-        let hint = |name| AppError::unknown_name("endpoint", name, &names, "surehook endpoint list").hint.unwrap();
+        let hint =
+            |name| AppError::unknown_name("endpoint", name, &names, "surehook endpoint list").hint.unwrap().to_string();
         assert_eq!(hint("jenkisn"), "Did you mean jenkins?");
         assert_eq!(hint("zzz"), "Available: jenkins, buildkite.");
     }

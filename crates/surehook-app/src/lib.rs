@@ -56,7 +56,7 @@ pub mod wording;
 use std::sync::Arc;
 
 pub use access::Caller;
-pub use error::{AppError, ErrorKind};
+pub use error::{AppError, ErrorCode, ErrorKind};
 pub use paging::{Page, PageRequest};
 use surehook_core::model::problem::LocalProblems;
 use surehook_outbox::Database;

@@ -13,6 +13,17 @@ use super::{App, AppError, WithWarnings};
 
 const ID_PREFIX_CHARS_MIN: usize = 4;
 
+/// Whether a server serves a storage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum StorageState {
+    Served,
+    Unserved,
+    Unavailable,
+    Forgotten,
+}
+
 /// A data directory that holds repositories.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct StorageView {
@@ -22,7 +33,8 @@ pub struct StorageView {
     /// Its path on that host.
     pub root: String,
     /// `served`, `unserved`, `unavailable` or `forgotten`.
-    pub status: String,
+    #[schema(value_type = String)]
+    pub status: StorageState,
     /// The number of hosted repositories.
     pub hosted: i64,
     /// The number of followed repositories.
@@ -41,16 +53,16 @@ pub struct ForgottenWorkers {
 impl From<&StorageStatus> for StorageView {
     fn from(storage: &StorageStatus) -> Self {
         let status = match storage {
-            _ if storage.is_served() => "served",
-            StorageStatus { forgotten_at: Some(_), .. } => "forgotten",
-            StorageStatus { is_unavailable: true, .. } => "unavailable",
-            _ => "unserved",
+            _ if storage.is_served() => StorageState::Served,
+            StorageStatus { forgotten_at: Some(_), .. } => StorageState::Forgotten,
+            StorageStatus { is_unavailable: true, .. } => StorageState::Unavailable,
+            _ => StorageState::Unserved,
         };
         Self {
             storage_id: storage.storage_id,
             node: storage.node.clone(),
             root: String::from_utf8_lossy(&storage.root).into_owned(),
-            status: status.to_owned(),
+            status,
             hosted: storage.hosted,
             followed: storage.followed,
             imported: storage.imported,
@@ -61,7 +73,7 @@ impl From<&StorageStatus> for StorageView {
 /// Lists the storages by host, except forgotten ones that are empty.
 pub async fn list(app: &App) -> Result<Vec<StorageView>, AppError> {
     let mut views = Vec::from_iter(storages::list(&app.database).await?.iter().map(StorageView::from));
-    views.retain(|view| view.status != "forgotten" || view.hosted + view.followed > 0);
+    views.retain(|view| view.status != StorageState::Forgotten || view.hosted + view.followed > 0);
     Ok(views)
 }
 
@@ -79,12 +91,12 @@ pub async fn forget(app: &App, key: &str) -> Result<WithWarnings<StorageView>, A
     app.audited("storage.forget", view.storage_id, details, storages::forget(&app.database, view.storage_id)).await?;
     let mut warnings = Vec::new();
     if storage.has_server {
-        warnings.push(format!("restart the server on {}, so that it creates a new storage", view.node));
+        warnings.push(format!("restart the server on {}, so that it creates a new storage", view.node).into());
     }
     if storage.imported > 0 {
-        warnings.push("its imported and watched repositories were detached, and send no webhooks".to_owned());
+        warnings.push("its imported and watched repositories were detached, and send no webhooks".into());
     }
-    Ok(WithWarnings { value: StorageView { status: "forgotten".to_owned(), imported: 0, ..view }, warnings })
+    Ok(WithWarnings { value: StorageView { status: StorageState::Forgotten, imported: 0, ..view }, warnings })
 }
 
 /// The path and host of a storage, for a message.

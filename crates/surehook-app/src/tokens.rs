@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::config::input;
+use surehook_core::model::message::Message;
 use surehook_store::scopes;
 use surehook_store::tokens::{self, NewToken, Revoked, Token, TokenError, TokenExtras};
 use utoipa::ToSchema;
@@ -149,11 +150,14 @@ pub async fn revoke(app: &App, token_id: Uuid) -> Result<RevokedToken, AppError>
 impl From<TokenError> for AppError {
     fn from(error: TokenError) -> Self {
         let problem = format!("Cannot create the token: {error}.");
+        let example = Message::command_line_only("For example: surehook token create --push team/app");
         match error {
             TokenError::Database(error) => error.into(),
             TokenError::Random(_) => Self::unavailable(problem).hint("Try again."),
-            TokenError::Pattern(_) | TokenError::NoGrant => {
-                Self::invalid(problem).hint("For example: surehook token create --push team/app")
+            TokenError::Pattern(_) => Self::invalid(problem).hint(example),
+            TokenError::NoGrant => {
+                let elsewhere = "Cannot create the token: it needs at least one permission.";
+                Self::invalid(Message::either(problem, elsewhere)).hint(example)
             }
         }
     }

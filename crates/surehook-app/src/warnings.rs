@@ -1,6 +1,9 @@
-//! A result together with the warnings that it caused.
+//! A result together with the warnings that it caused, and the warnings that several use cases give.
 
 use serde::{Deserialize, Serialize};
+use surehook_core::message;
+use surehook_core::model::message::{Message, Setting, Warning, WarningCode};
+use surehook_store::scopes::UnmatchedEndpoint;
 use utoipa::ToSchema;
 
 /// The result of an operation that succeeded but may need attention.
@@ -9,5 +12,20 @@ pub struct WithWarnings<T> {
     #[serde(flatten)]
     pub value: T,
     /// Side effects that the caller may not expect.
-    pub warnings: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub warnings: Vec<Warning>,
+}
+
+/// Warns that a new list of exclusions lacks a glob of the stored one.
+pub(crate) fn dropped_exclusion(glob: &str) -> Warning {
+    let message = message![format!("{glob} is no longer excluded: "), Setting::Excludes, " replaces the whole list"];
+    Warning { code: WarningCode::DroppedExclusion, message }
+}
+
+/// Warns that a scope of an endpoint matches no repository.
+pub(crate) fn unmatched_scope(unmatched: &UnmatchedEndpoint) -> Warning {
+    let UnmatchedEndpoint { scope, problem, advice, .. } = unmatched;
+    let elsewhere = message!["Add the repository, or correct ", Setting::Repositories, "."];
+    let message = message![problem, ". ", Message::either(advice, elsewhere)];
+    Warning { code: WarningCode::UnmatchedScope(scope.clone()), message }
 }

@@ -10,6 +10,7 @@ use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::watched::{Discovery, Pass, Tree, WatchLock, is_repository, resolve};
 use surehook_core::config::urls;
 use surehook_core::model::filter::Pattern;
+use surehook_core::model::message::Warning;
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
 use surehook_store::repositories;
@@ -20,6 +21,7 @@ use uuid::Uuid;
 use super::repositories::import::{release, require_access};
 use super::wording::shell_quote;
 use super::{App, AppError, WithWarnings};
+use crate::warnings::dropped_exclusion;
 
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -127,9 +129,7 @@ pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<Wa
     };
     let mut saved = app.audited("repository.watch", watch.path.display(), details, change).await?;
     let dropped = earlier_exclusions.iter().filter(|glob| !watch.exclude.contains(glob));
-    saved
-        .warnings
-        .extend(dropped.map(|glob| format!("{glob} is no longer excluded: --exclude replaces the whole list")));
+    saved.warnings.extend(dropped.map(|glob| dropped_exclusion(glob)));
     Ok(saved)
 }
 
@@ -162,8 +162,8 @@ async fn apply(app: &App, storage: &Storage, watch: &Watch, pass: Pass) -> Resul
         }
     }
     let status = Discovery { storage, database, watch, pass }.run().await?.status;
-    warnings.extend(status.unavailable_reason.clone());
-    warnings.extend(status.skipped.iter().map(|(path, reason)| format!("{path} is not watched: {reason}")));
+    warnings.extend(status.unavailable_reason.clone().map(Warning::from));
+    warnings.extend(status.skipped.iter().map(|(path, reason)| format!("{path} is not watched: {reason}").into()));
     let size = watches::sizes(&database.session().await?).await?.remove(&watch.watch_id);
     Ok(WithWarnings { value: WatchView::new(Watch { status, ..watch.clone() }, size), warnings })
 }
@@ -226,7 +226,7 @@ async fn release_member(
     storage: &Storage,
     repository_id: Uuid,
     force: bool,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<(), AppError> {
     match repositories::find_by_id(&app.database, repository_id).await? {
         Some(repository) => release(app, storage, &repository, force, warnings).await,

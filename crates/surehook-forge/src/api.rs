@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
+use surehook_core::model::message::{Message, Setting};
 use surehook_outbox::internal::{ApiClient, ApiError};
 
 use super::rate_limit;
@@ -166,9 +167,13 @@ impl Api {
             request = request.header(header::CONTENT_LENGTH, "0");
         }
         let request =
-            request.body(()).map_err(|error| ForgeError::Rejected(format!("invalid token or name: {error}")))?;
+            request.body(()).map_err(|error| ForgeError::Rejected(format!("invalid token or name: {error}").into()))?;
         let response = self.http.send(request).await.map_err(|error| match error {
-            ApiError::NotAllowed(message) => ForgeError::Rejected(message),
+            ApiError::PrivateAddress(host) => ForgeError::Rejected(Message::needs_allow_private(
+                format!("{host} is not a public address"),
+                "connection",
+            )),
+            ApiError::Certificate(message) => ForgeError::Rejected(message.into()),
             ApiError::Failed(message) => ForgeError::Unreachable(message),
         })?;
         let status = response.status();
@@ -182,11 +187,15 @@ impl Api {
         let failure = format!("{method} {}: HTTP {}{message}", path_of(route), status.as_u16());
         Err(match status.as_u16() {
             _ if is_refusal => ForgeError::RateLimited(self.remaining_wait().unwrap_or_default()),
-            401 => ForgeError::Rejected(format!("the forge rejected the token ({failure})")),
-            403 => ForgeError::Rejected(format!("the token lacks a permission ({failure})")),
-            300..=399 => {
-                ForgeError::Rejected(format!("redirects are not followed; check the URL and the name ({failure})"))
-            }
+            401 => ForgeError::Rejected(
+                Message::from(format!("the forge rejected the token ({failure})")).about(Setting::Token),
+            ),
+            403 => ForgeError::Rejected(
+                Message::from(format!("the token lacks a permission ({failure})")).about(Setting::Token),
+            ),
+            300..=399 => ForgeError::Rejected(
+                format!("redirects are not followed; check the URL and the name ({failure})").into(),
+            ),
             // GitHub has no such commit.
             422 if route.contains("/commits/") => ForgeError::NotFound(failure),
             404 | 410 => ForgeError::NotFound(failure),

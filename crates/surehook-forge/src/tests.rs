@@ -177,7 +177,10 @@ async fn the_token_reaches_only_the_configured_address() {
         let (forge, client) = start(dialect, &["acme/a"]).await;
         let strict = ForgeSettings { allow_private: false, ..settings(&forge, dialect, "acme") };
         let refused = Client::new(&strict, &TOKEN.into()).repositories().await;
-        assert!(matches!(&refused, Err(ForgeError::Rejected(text)) if text.contains("--allow-private")), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(ForgeError::Rejected(text)) if text.to_string().contains("--allow-private")),
+            "{refused:?}"
+        );
         assert_eq!(forge.counts().api, 0);
 
         forge.update("acme/a", |repository| repository.clone_url = Some(other.url("/acme/a.git")));
@@ -189,7 +192,10 @@ async fn the_token_reaches_only_the_configured_address() {
         for rejection in [MockResponse::RedirectTo(other.url("/")), echo] {
             forge.fail(Fault::Route("/api/", rejection));
             let listed = client.repositories().await;
-            assert!(matches!(&listed, Err(ForgeError::Rejected(text)) if !text.contains(TOKEN)), "{listed:?}");
+            assert!(
+                matches!(&listed, Err(ForgeError::Rejected(text)) if !text.to_string().contains(TOKEN)),
+                "{listed:?}"
+            );
         }
         forge.recover();
         forge.set_token("renewed");

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-pub use crate::admin::jobs::service::run_jobs;
+pub use crate::admin::jobs::service::JobService;
 pub use crate::client::worker::{Listener, WorkerParts};
 pub use crate::http::api::{ApiClient, ApiError};
 pub use crate::http::connect::resolve_public;
@@ -36,6 +36,28 @@ pub async fn send_direct_as(
     sender.send_direct_as(to, endpoint, message_id, body, now).await
 }
 
+/// The runner for periodic tasks.
+pub mod periodic {
+    pub use crate::supervision::loops::LoopProgress;
+    #[cfg(feature = "crash-points")]
+    pub use crate::supervision::periodic::remote_control;
+    pub use crate::supervision::periodic::{
+        NextRun, OnFailure, OnStall, OnStop, PeriodicTask, Runner, StepOutcome, TaskHandle, TaskSpec, resume_panic,
+        run_unsupervised,
+    };
+}
+
+/// The error's message without any text of the connection string, which may hold a password.
+pub fn settings_error_without_input(error: &crate::store::SettingsError) -> &str {
+    error.without_input()
+}
+
+/// Declares that the pool connects to the server itself, which saves a short command the second connection that the
+/// check for a pooler needs.
+pub fn skip_pooler_check(database: &crate::Database) {
+    database.skip_pooler_check();
+}
+
 /// Backfills that can skip outdated pushes.
 pub mod backfill {
     pub use crate::store::jobs::backfill::{create, create_in, preview};
@@ -49,6 +71,7 @@ pub mod endpoints {
         CertificateSummary, ClientIdentity, IDENTITY_BYTES_MAX, NewClientIdentity,
     };
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
+    pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints};
     pub use crate::store::endpoint_checks::{
@@ -56,6 +79,6 @@ pub mod endpoints {
         with_deliveries_of,
     };
     pub use crate::store::endpoint_rows::{
-        EndpointError, add, find, in_scope, list, remove, resubscribe, set_paused, update,
+        EndpointError, SaveError, add, find, in_scope, list, remove, resubscribe, set_paused, update,
     };
 }

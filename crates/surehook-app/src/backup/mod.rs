@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use surehook_capture::repository::backup::{Copied, copy_storage, coverage};
 use surehook_capture::repository::hosted::freeze_layout;
+use surehook_core::model::message::Warning;
 use surehook_git::owner::{Owner, hand_over};
 use surehook_outbox::store::encryption;
 use surehook_outbox::store::operate::database_time;
@@ -56,7 +57,7 @@ pub async fn create(app: &App, request: BackupRequest) -> Result<WithWarnings<Ba
     // If the directory cannot be removed, the missing manifest still marks it as unusable.
     let mut backup = write(&app.database, &from, to).await.inspect_err(|_| drop(std::fs::remove_dir_all(to)))?;
     // An incomplete backup is kept, because one lost repository must not leave the others without a backup.
-    backup.warnings.extend(backup.value.check_complete(&request)?);
+    backup.warnings.extend(backup.value.check_complete(&request)?.map(Warning::from));
     Ok(backup)
 }
 
@@ -78,14 +79,17 @@ async fn write(database: &Database, from: &Path, to: &Path) -> Result<WithWarnin
     let client = dump::dump_with(database.settings(), server, &to.join(DUMP)).await.map_err(program_error)?;
     let mut warnings = Vec::new();
     if client != server {
-        warnings.push(format!(
-            "pg_dump {client} wrote this backup, so restoring it may need PostgreSQL {client} or later. Install \
+        warnings.push(
+            format!(
+                "pg_dump {client} wrote this backup, so restoring it may need PostgreSQL {client} or later. Install \
              pg_dump {server} to match the server."
-        ));
+            )
+            .into(),
+        );
     }
     let watched = watches::list(&database.session().await?).await?;
     warnings.extend(watched.iter().map(|watch| {
-        format!("The backup has the settings and events of {}, but not its repositories.", watch.path.display())
+        format!("The backup has the settings and events of {}, but not its repositories.", watch.path.display()).into()
     }));
     let copy = to.join(REPOSITORIES);
     let Copied { repositories, files, bytes } =

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use surehook_capture::repository::backup::copy_storage;
 use surehook_capture::repository::hosted::STORAGE_DIRECTORY;
+use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
 use surehook_outbox::Database;
 use surehook_outbox::store::{Schema, diagnostics, migrate, repeats};
@@ -24,7 +25,7 @@ pub struct Restore {
 impl Restore {
     pub fn prepare(request: BackupRequest, data: &Path, schema: Option<&Schema>) -> Result<Self, AppError> {
         let manifest = BackupManifest::read(&request.directory)?;
-        let warnings = Vec::from_iter(manifest.check_complete(&request)?);
+        let warnings = Vec::from_iter(manifest.check_complete(&request)?.map(Warning::from));
         check_schema(&manifest, schema)?;
         let storage_root = data.join(STORAGE_DIRECTORY);
         // This removes only an empty directory.
@@ -59,7 +60,7 @@ impl Restore {
         surehook_store::leases::release_all(database).await?;
         repeats::note_database_restored(database).await?;
         if let Err(error) = encryption::require_key(database).await {
-            self.manifest.warnings.push(format!("{error} {}", error.hint.as_deref().unwrap_or_default()));
+            self.manifest.warnings.push(error.with_hint().into());
         }
         Ok(self.manifest)
     }

@@ -15,7 +15,7 @@ use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
-pub use views::{AttemptView, DeliveryDetail, DeliveryView};
+pub use views::{AttemptView, DeliveryDetail, DeliveryView, has_delivered};
 
 use super::pushes::{Pushes, parse_commit};
 use super::time::{self, TimeSpec};

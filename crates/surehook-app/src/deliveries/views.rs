@@ -67,7 +67,8 @@ row_view! {
         /// `success`, `conflict` (duplicate), `strike` (rejected), `unanswered`, `busy`, `gone` or `not_sent`.
         pub outcome: String,
         /// The delivery's final status, if this attempt decided it.
-        pub ends: Option<String>,
+        #[schema(value_type = Option<String>)]
+        pub ends: Option<DeliveryStatus> = attempt.ends.and_then(|status| status.parse().ok()),
         /// The HTTP status. Null without a response.
         pub status_code: Option<i32>,
         pub error: Option<String>,
@@ -116,4 +117,9 @@ pub struct DeliveryDetail {
     pub delivery: DeliveryView,
     /// The latest 1,000 attempts, oldest first.
     pub attempt_list: Vec<AttemptView>,
+}
+
+/// Whether this attempt delivered its webhook.
+pub fn has_delivered(attempt: &Attempt) -> bool {
+    attempt.ends.as_deref() == Some(DeliveryStatus::Published.into())
 }

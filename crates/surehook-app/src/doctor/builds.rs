@@ -9,6 +9,7 @@ use surehook_store::{build_checks, forge_statuses};
 
 use super::Finding;
 use crate::AppError;
+use crate::deliveries::has_delivered;
 use crate::mask::{HIDDEN, Mask};
 use crate::wording::{count, span_words};
 
@@ -74,11 +75,7 @@ async fn describe(
     if total > 1 {
         details += &format!(", nor for {}", count(total - 1, "other push", "other pushes"));
     }
-    let attempt = operate::attempts(database, build.delivery_id)
-        .await?
-        .into_iter()
-        .rev()
-        .find(|attempt| attempt.ends.as_deref() == Some("published"));
+    let attempt = operate::attempts(database, build.delivery_id).await?.into_iter().rev().find(has_delivered);
     if let Some((status, body)) = attempt.and_then(|attempt| Some((attempt.status_code?, attempt.response_body))) {
         details += &match excerpt(&body.unwrap_or_default()).as_str() {
             "" => format!(". It answered the webhook with HTTP {status}"),

@@ -20,8 +20,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     if let Some(cause) = capacity::probe(database).await? {
         findings.push(Finding::problem(Problem::database_unwritable(cause)).with_check("database"));
     } else if let Err(error) = diagnostics::probe_writes(database).await {
-        let mut error = AppError::of_database(error, database.settings());
-        error.message.insert_str(0, "cannot claim or record deliveries: ");
+        let error = AppError::of_database(error, database.settings()).after("cannot claim or record deliveries: ");
         findings.push(Finding::of_error("workers", error));
     }
     let mut notice =

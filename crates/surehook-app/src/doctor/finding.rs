@@ -103,7 +103,7 @@ impl Finding {
     }
 
     pub(super) fn of_error(check: &str, error: AppError) -> Self {
-        Self::new(check, Level::Fail, error.message, error.hint)
+        Self::new(check, Level::Fail, error.to_string(), error.hint.map(|hint| hint.to_string()))
     }
 }
 

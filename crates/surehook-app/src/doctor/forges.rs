@@ -6,7 +6,7 @@ use surehook_store::forges::{self, members};
 
 use super::Finding;
 use crate::AppError;
-use crate::forges::ForgeView;
+use crate::forges::{ForgeHealth, ForgeView};
 use crate::wording::{count, when};
 
 const NAMED_MAX: usize = 3;
@@ -38,12 +38,12 @@ fn problem(kind: Kind, forge: &ForgeView, details: &str) -> Problem {
 }
 
 fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
-    if forge.status == "overdue" {
+    if forge.status == ForgeHealth::Overdue {
         let details =
             format!("its listing is overdue; the last one finished {}", when(forge.last_listing_at, forge.as_of));
         return Some(problem(Kind::ForgeUnreachable, forge, &details));
     }
-    let kind = if forge.status == "rejected" { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
+    let kind = if forge.status == ForgeHealth::Rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
     Some(Problem { is_tentative: !failure_persists, ..problem(kind, forge, forge.last_error.as_ref()?) })
 }
 

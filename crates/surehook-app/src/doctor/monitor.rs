@@ -88,7 +88,7 @@ impl Scheduled {
     fn record(&mut self, result: Result<(), AppError>) {
         self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
         if let (Err(error), FAILURES_MAX) = (result, self.failures) {
-            tracing::error!(check = self.check.name(), error = error.message, "a health check keeps failing");
+            tracing::error!(check = self.check.name(), error = error.to_string(), "a health check keeps failing");
         }
     }
 }

@@ -7,6 +7,6 @@ use crate::{App, AppError, encryption};
 
 pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     let status = encryption::status(app).await?;
-    let warnings = status.warnings.iter().map(|found| Problem::new(Kind::SecretsExposed, found, "", found));
+    let warnings = status.warnings.iter().map(|found| Problem::new(Kind::SecretsExposed, found, "", found.to_string()));
     Ok(std::iter::once(Finding::ok("secrets", status.value.summary())).chain(warnings.map(Finding::problem)).collect())
 }

@@ -96,7 +96,7 @@ pub async fn start(app: &App, name: &str, request: BackfillRequest) -> Result<St
     let endpoint = find(app, name).await?;
     let outdated = request.outdated();
     let wanted = Backfill { since: request.since.resolve(app).await?, rate: jobs::rate(request.rate)? };
-    let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?;
+    let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?.map(|warning| warning.to_string());
     let change = backfill::create(&app.database, endpoint.endpoint_id, &wanted, outdated, &EventRouter);
     let details = json!({ "since": wanted.since, "force": request.force });
     let (job, late) = app.audited("endpoint.backfill", &endpoint.name, details, change).await?;
@@ -125,7 +125,7 @@ pub async fn preview(app: &App, name: &str, request: BackfillRequest) -> Result<
     let endpoint = find(app, name).await?;
     let outdated = request.outdated();
     let since = request.since.resolve(app).await?;
-    let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?;
+    let warning = unrouted_warning(&app.database.session().await?, &endpoint).await?.map(|warning| warning.to_string());
     let (counts, outdated) =
         backfill::preview(&app.database, endpoint.endpoint_id, since, Some(&EventRouter), outdated).await?;
     Ok(BackfillPreview {

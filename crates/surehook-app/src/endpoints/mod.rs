@@ -2,6 +2,7 @@
 
 pub mod backfill;
 mod credentials;
+mod errors;
 mod patch;
 mod preview;
 pub mod probe;
@@ -14,7 +15,6 @@ mod status;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::Routing;
-use surehook_capture::routing::configure::ConfigureError;
 use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
@@ -123,36 +123,4 @@ pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppErr
 fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
     (*state == EndpointState::Paused)
         .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
-}
-
-impl From<EndpointError> for AppError {
-    fn from(error: EndpointError) -> Self {
-        match error {
-            EndpointError::Database(error) => error.into(),
-            EndpointError::Invalid(error) => Self::invalid(format!("Cannot save the endpoint: {error}."))
-                .hint("Correct that setting. For all options: surehook endpoint add --help"),
-            EndpointError::NameTaken(name) => Self::conflict(format!("An endpoint named {name} already exists."))
-                .hint(format!("Choose another name, or inspect it with: surehook endpoint show {name}")),
-            EndpointError::NotFound(name) => {
-                Self::not_found(format!("There is no endpoint {name}.")).hint("List them with: surehook endpoint list")
-            }
-        }
-    }
-}
-
-impl From<ConfigureError> for AppError {
-    fn from(error: ConfigureError) -> Self {
-        let problem = error.to_string();
-        let advice = match error {
-            ConfigureError::Database(error) => return error.into(),
-            ConfigureError::UnknownEventType { known, .. } => &format!("Choose from: {}.", known.join(", ")),
-            ConfigureError::FilterWithoutPushes => "Remove --branch, --tag, --ref, --path and --skip-ci.",
-            ConfigureError::TemplateInOtherFormat(_) => "Add an endpoint with --format template.",
-            ConfigureError::TemplateMissing => "Give --template or --template-file, or use {{ variables }} in --url.",
-            ConfigureError::InvalidTemplate(_) => {
-                "See docs/guides/templates.md for the variables. A body that is not JSON needs --content-type."
-            }
-        };
-        Self::invalid(problem).hint(advice)
-    }
 }

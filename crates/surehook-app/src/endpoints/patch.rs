@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::template;
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{self, ConfigureError};
+use surehook_core::message;
 use surehook_core::model::build::ContextGlob;
 use surehook_core::model::filter::{Pattern, PushFilter};
+use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{CertificateSummary, NewClientIdentity, SettingsChange, endpoint_options};
 use utoipa::ToSchema;
 
@@ -110,6 +112,7 @@ impl EndpointPatch {
         self.reject_masked_values()?;
         if let Some(Err(reason)) = self.expect_status.as_deref().map(ContextGlob::parse) {
             return Err(AppError::invalid(format!("The expected status is not a valid glob: {reason}."))
+                .about(Setting::ExpectStatus)
                 .hint("For example: ci/* or {lint,test}"));
         }
         let event_types = self.event_types.clone().map(|types| (!types.is_empty()).then_some(types));
@@ -137,10 +140,10 @@ impl EndpointPatch {
         if self.clear_filters {
             filter = PushFilter::default();
         }
-        replace_patterns(&mut filter.refs.branches, self.branches.as_deref(), Pattern::branch)?;
-        replace_patterns(&mut filter.refs.tags, self.tags.as_deref(), Pattern::tag)?;
-        replace_patterns(&mut filter.refs.refs, self.refs.as_deref(), Pattern::full_ref)?;
-        replace_patterns(&mut filter.paths, self.paths.as_deref(), Pattern::path)?;
+        replace_patterns(Setting::Branches, &mut filter.refs.branches, self.branches.as_deref(), Pattern::branch)?;
+        replace_patterns(Setting::Tags, &mut filter.refs.tags, self.tags.as_deref(), Pattern::tag)?;
+        replace_patterns(Setting::Refs, &mut filter.refs.refs, self.refs.as_deref(), Pattern::full_ref)?;
+        replace_patterns(Setting::Paths, &mut filter.paths, self.paths.as_deref(), Pattern::path)?;
         filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
         if self.clear_templates {
             template.body = None;
@@ -156,8 +159,14 @@ impl EndpointPatch {
             || !filter.refs.refs.is_empty();
         match error.filter(|_| !repairs) {
             Some(error) if template != stored.template || !filter.options().is_empty() => {
+                let refs = message![Setting::Branches, ", ", Setting::Tags, " or ", Setting::Refs];
                 Err(AppError::conflict(format!("Cannot change a part of the endpoint's filter or templates: {error}."))
-                    .hint("Also select its refs, with --branch, --tag or --ref, or pass --no-filters."))
+                    .hint(message![
+                        "Also select its refs, with ",
+                        refs,
+                        Message::command_line_only(", or pass --no-filters"),
+                        "."
+                    ]))
             }
             error => Ok(Routing { filter, template, error }),
         }
@@ -168,11 +177,20 @@ impl EndpointPatch {
     }
 
     fn check_exclusions(&self) -> Result<(), AppError> {
+        let conflict =
+            |names: Message| AppError::invalid(message!["Cannot combine ", names, "."]).hint("Omit one of them.");
+        let pair =
+            |first, second| conflict(message![Part::Heading(first), " and ", Part::Heading(second)]).about(second);
+        if self.allow_private == Some(true) && self.has_ranges() {
+            return Err(pair(Setting::AllowPrivate, Setting::AllowedRanges));
+        }
+        if self.repositories.is_some() && self.aggregate_id.is_some() {
+            return Err(pair(Setting::Repositories, Setting::AggregateId));
+        }
+        // These name fields of the API that are not settings.
         let exclusions = [
-            (self.allow_private == Some(true) && self.has_ranges(), "allow_private and allowed_ranges"),
             (self.repository.is_some() && self.aggregate_id.is_some(), "repository and aggregate_id"),
             (self.repositories.is_some() && self.repository.is_some(), "repositories and repository"),
-            (self.repositories.is_some() && self.aggregate_id.is_some(), "repositories and aggregate_id"),
             (
                 self.clear_client_certificate && self.client_certificate.is_some(),
                 "clear_client_certificate and client_certificate",
@@ -182,7 +200,7 @@ impl EndpointPatch {
             (self.clear_ca_certificates && self.ca_certificates.is_some(), "clear_ca_certificates and ca_certificates"),
         ];
         match exclusions.into_iter().find(|(has_both, _)| *has_both) {
-            Some((_, names)) => Err(AppError::invalid(format!("Cannot combine {names}.")).hint("Omit one of them.")),
+            Some((_, names)) => Err(conflict(names.into())),
             None => Ok(()),
         }
     }
@@ -193,14 +211,15 @@ impl EndpointPatch {
             .as_deref()
             .map(|url| template::split_url(url.trim()))
             .transpose()
-            .map_err(ConfigureError::InvalidTemplate)
+            .map_err(|problem| ConfigureError::InvalidTemplate { setting: Setting::Url, problem })
     }
 
     /// Checks the dates of a new certificate. The outbox checks the rest.
     async fn client_identity(&self, app: &App) -> Result<Option<Option<NewClientIdentity>>, AppError> {
         let Some(certificate) = self.client_certificate.clone() else {
             if self.client_key.is_some() {
-                return Err(AppError::invalid("A client key needs its certificate.").hint("Pass both together."));
+                return Err(AppError::missing(Setting::ClientCertificate, "A client key needs its certificate.")
+                    .hint("Pass both together."));
             }
             return Ok(self.clear_client_certificate.then_some(None));
         };
@@ -215,20 +234,26 @@ impl EndpointPatch {
             }
         };
         Err(AppError::invalid(format!("The client certificate or one of its issuers {problem}."))
+            .about(Setting::ClientCertificate)
             .hint("Use a certificate that is valid now."))
     }
 }
 
 fn replace_patterns(
+    setting: Setting,
     stored: &mut Vec<Pattern>,
     globs: Option<&[String]>,
-    parse: fn(&str) -> Result<Pattern, String>,
+    parse: fn(&str) -> Result<Pattern, Message>,
 ) -> Result<(), AppError> {
-    let parse =
-        |glob: &String| parse(glob).map_err(|reason| AppError::invalid(format!("Invalid glob {glob:?}: {reason}.")));
+    let parse = |glob: &String| {
+        parse(glob).map_err(|reason| {
+            AppError::invalid(message![format!("Invalid glob {glob:?}: "), reason, "."]).about(setting)
+        })
+    };
     if let Some(globs) = globs {
         if globs.len() > PATTERNS_MAX {
             return Err(AppError::invalid(format!("A filter can have at most {PATTERNS_MAX} patterns."))
+                .about(setting)
                 .hint("Combine some with * or {a,b}."));
         }
         *stored = globs.iter().map(parse).collect::<Result<_, _>>()?;

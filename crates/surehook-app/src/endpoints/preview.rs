@@ -1,6 +1,7 @@
 //! Validates a new endpoint without keeping it.
 
 use surehook_capture::routing::{Routing, configure};
+use surehook_core::model::message::Warning;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 
 use super::CreateEndpoint;
@@ -10,7 +11,7 @@ use crate::{App, AppError};
 pub(crate) async fn preview(
     app: &App,
     request: &CreateEndpoint,
-) -> Result<(StoredEndpoint, Routing, Vec<String>), AppError> {
+) -> Result<(StoredEndpoint, Routing, Vec<Warning>), AppError> {
     let routing = request.settings.routing(Routing::default())?;
     let format = request.format(&routing)?;
     let change = request.change(app, format).await?;

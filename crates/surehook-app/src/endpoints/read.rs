@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure, warnings};
 use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::message::Warning;
 use surehook_outbox::internal::endpoints::{self, MULTIPLE, Selector, StoredEndpoint};
 use surehook_outbox::store::Session;
 use surehook_outbox::store::concurrency;
@@ -19,6 +20,7 @@ use super::find;
 use super::record::{EndpointRecord, FilterView, TemplateView};
 use super::status::{BacklogView, ConcurrencyView, EndpointHealth};
 use crate::mask::Mask;
+use crate::warnings::unmatched_scope;
 use crate::{App, AppError, alerts, time};
 
 /// An endpoint's settings and health.
@@ -62,7 +64,8 @@ pub struct EndpointDetail {
     pub windows: Vec<ConcurrencyView>,
     pub now: BacklogView,
     /// Settings that are valid but probably unintended, and steps left for the operator.
-    pub warnings: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub warnings: Vec<Warning>,
 }
 
 impl EndpointView {
@@ -77,6 +80,13 @@ impl EndpointView {
         self
     }
 
+    /// Whether it subscribes to alerts instead of repositories.
+    pub fn is_for_alerts(&self) -> bool {
+        let EndpointRecord { aggregate_id, aggregate_group, event_types, .. } = &self.record;
+        let has_no_scope = aggregate_id.is_none() && aggregate_group.is_none();
+        has_no_scope && event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT])
+    }
+
     /// Its [`Self::scopes`] in one line.
     pub fn scope(&self) -> String {
         self.scopes().join(", ")
@@ -88,7 +98,7 @@ impl EndpointView {
             (Some(id), _) => self.repository.as_ref().unwrap_or(id).clone(),
             (None, Some(group)) if group == MULTIPLE => return self.repositories.clone(),
             (None, Some(group)) => format!("{group}/*"),
-            _ if self.record.event_types.as_ref().is_some_and(|types| types == &[ALERT_EVENT]) => "alerts".into(),
+            _ if self.is_for_alerts() => "alerts".into(),
             _ => "*".into(),
         };
         vec![scope]
@@ -140,15 +150,16 @@ pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let review_refs = warnings::review_ref_warning(session, &endpoint, &routing).await?;
     let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
+    let event_types = warnings::event_type_warning(session, &endpoint).await?;
     let patterns = routing.filter.warnings();
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
-    let unmatched = reader.unmatched.get(&id).into_iter().flatten().map(ToString::to_string);
-    let others = [endpoint.event_type_warning.clone(), review_refs, unrouted].into_iter().flatten();
+    let unmatched = reader.unmatched.get(&id).into_iter().flatten().map(unmatched_scope);
+    let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);
     Ok(EndpointDetail {
         endpoint,
         windows: windows.into_iter().map(Into::into).collect(),
         now: BacklogView::new(backlog, alerts),
-        warnings: invalid.into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
+        warnings: invalid.map(Warning::from).into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
     })
 }
 
@@ -206,7 +217,9 @@ impl Reader {
             repository: repository.filter(|(_, exists)| *exists).map(|(name, _)| name.clone()),
             repositories: self.scope_names(&endpoint),
             scope_warning: unmatched.find(|scope| !scope.has_other_matches).map(|scope| scope.problem.clone()),
-            event_type_warning: warnings::event_type_warning(&self.session, &endpoint).await?,
+            event_type_warning: warnings::event_type_warning(&self.session, &endpoint)
+                .await?
+                .map(|warning| warning.to_string()),
             health,
             pending: backlog.pending,
             dead_letters: backlog.dead_letters,

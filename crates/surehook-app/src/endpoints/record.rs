@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::template::Template;
 use surehook_core::model::filter::{Pattern, PushFilter};
 use surehook_outbox::internal::endpoints::{CertificateSummary, Settings, StoredEndpoint, endpoint_options};
+use surehook_outbox::model::endpoint::EndpointState;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -31,7 +32,8 @@ pub struct EndpointRecord {
     /// Whether requests are signed with two secrets.
     pub rotating_secret: bool,
     /// `active`, `paused` or `removed`.
-    pub state: String,
+    #[schema(value_type = String)]
+    pub state: EndpointState,
     /// Why it is paused.
     pub state_reason: Option<String>,
     #[serde(flatten)]
@@ -55,7 +57,7 @@ impl From<StoredEndpoint> for EndpointRecord {
             format: endpoint.format,
             headers: settings.headers,
             rotating_secret: settings.secret_next.is_some(),
-            state: endpoint.state.to_string(),
+            state: endpoint.state,
             state_reason: endpoint.state_reason,
             last_success_at: endpoint.last_success_at,
             created_at: endpoint.created_at,

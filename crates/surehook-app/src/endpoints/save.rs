@@ -6,7 +6,9 @@ use serde_json::json;
 use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::formats::template::Template;
 use surehook_capture::routing::{Routing, configure};
+use surehook_core::message;
 use surehook_core::model::alert::{ALERT_EVENT, PAGERDUTY_URL};
+use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::Transaction;
 use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
 use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange, StoredEndpoint};
@@ -114,6 +116,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
         return Err(AppError::invalid(format!(
             "Endpoint {name} uses the pagerduty format, which carries only alerts."
         ))
+        .about(Setting::Format)
         .hint("Add another endpoint for pushes."));
     }
 
@@ -138,7 +141,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     if is_repaired && !configure::is_for_alerts(&endpoint) {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"
-        ));
+        ).into());
     }
     transaction.commit().await?;
     drop(session);
@@ -174,12 +177,16 @@ async fn add_secret(app: &App, stored: &StoredEndpoint) -> Result<SavedEndpoint,
     // The empty change locks the row, so that concurrent rotations cannot overwrite each other's secret.
     let current = endpoints::update(&transaction, &id, SettingsChange::default()).await?;
     if current.format == PAGERDUTY {
-        return Err(AppError::invalid("Only PagerDuty can generate a routing key.")
-            .hint(format!("Enter the new key with: surehook endpoint set {name} --secret-file -")));
+        return Err(AppError::invalid("Only PagerDuty can generate a routing key.").hint(Message::either(
+            format!("Enter the new key with: surehook endpoint set {name} --secret-file -"),
+            message!["Enter the new key in ", Setting::Secret, "."],
+        )));
     }
     if current.settings.secret_next.is_some() {
-        return Err(AppError::conflict(format!("Endpoint {name} already has a second secret."))
-            .hint(format!("When the receiver uses it, run: surehook endpoint rotate-secret {name} --finish")));
+        return Err(AppError::conflict(format!("Endpoint {name} already has a second secret.")).hint(message![
+            "When the receiver uses it, ",
+            Message::either(format!("run: surehook endpoint rotate-secret {name} --finish"), "finish the rotation.")
+        ]));
     }
     let secret = surehook_outbox::internal::generate_secret()?.expose_text().to_owned();
     let change = SettingsChange { secret_next: Some(Some(secret.clone().into())), ..SettingsChange::default() };
@@ -194,22 +201,36 @@ impl CreateEndpoint {
         let format = match &self.format {
             Some(name) => Format::parse(name).ok_or_else(|| {
                 AppError::invalid(format!("Invalid format {name:?}."))
+                    .about(Setting::Format)
                     .hint(format!("Choose from: {}.", Format::ALL.map(Format::as_str).join(", ")))
             })?,
             None if routing.template == Template::default() => Format::Native,
             None => Format::Template,
         };
-        let (problem, hint) = match format {
+        let problem = |problem: &str| format!("The {} format {problem}.", format.as_str());
+        match format {
             Format::Forge(_) if self.alerts => {
-                ("cannot carry alerts", "Use --format native, slack, template or pagerduty.")
+                let formats = Message::either(message![Setting::Format, " native"], "the format native");
+                Err(AppError::invalid(problem("cannot carry alerts")).about(Setting::Format).hint(message![
+                    "Use ",
+                    formats,
+                    ", slack, template or pagerduty."
+                ]))
             }
-            Format::PagerDuty if !self.alerts => ("carries only alerts", "Use --alerts instead of --repo."),
+            Format::PagerDuty if !self.alerts => Err(AppError::invalid(problem("carries only alerts"))
+                .about(Setting::Format)
+                .hint(message!["Use ", Part::Enabled(Setting::Alerts), " instead of ", Setting::Repositories, "."])),
             Format::PagerDuty if self.settings.secret.is_none() => {
-                ("needs a routing key", "Pass the integration's key with --secret-file or SUREHOOK_SECRET.")
+                let variable = Message::command_line_only(" or SUREHOOK_SECRET");
+                Err(AppError::missing(Setting::Secret, problem("needs a routing key")).hint(message![
+                    "Pass the integration's key with ",
+                    Setting::Secret,
+                    variable,
+                    "."
+                ]))
             }
-            _ => return Ok(format),
-        };
-        Err(AppError::invalid(format!("The {} format {problem}.", format.as_str())).hint(hint))
+            _ => Ok(format),
+        }
     }
 
     pub(super) async fn change(&self, app: &App, format: Format) -> Result<SettingsChange, AppError> {
@@ -220,6 +241,7 @@ impl CreateEndpoint {
         if self.alerts {
             if settings.scopes.is_some() || settings.event_types.is_some() || self.backfill_since.is_some() {
                 return Err(AppError::invalid("An endpoint for alerts takes no repository, event types or backfill.")
+                    .about(Setting::Alerts)
                     .hint("Add another endpoint for pushes."));
             }
             settings.scopes = Some(vec![Scope::All.into()]);
@@ -228,18 +250,19 @@ impl CreateEndpoint {
         settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
         settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
         if settings.url.is_none() {
-            return Err(AppError::invalid("An endpoint needs a URL.").hint("Pass --url, or use --format pagerduty."));
+            let pagerduty = Part::Value(Setting::Format, PAGERDUTY.into());
+            let hint = message![Message::either("Pass ", "Set "), Setting::Url, ", or use ", pagerduty, "."];
+            return Err(AppError::missing(Setting::Url, "An endpoint needs a URL.").hint(hint));
         }
         if settings.scopes.is_none() {
-            return Err(
-                AppError::invalid("An endpoint needs a repository.").hint("Name a repository, GROUP/*, a glob or *.")
-            );
+            return Err(AppError::missing(Setting::Repositories, "An endpoint needs a repository.")
+                .hint("Name a repository, GROUP/*, a glob or *."));
         }
         Ok(settings)
     }
 }
 
-async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<String>) -> Result<SavedEndpoint, AppError> {
+async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<Warning>) -> Result<SavedEndpoint, AppError> {
     let mut detail = detail(app, endpoint).await?;
     detail.warnings.extend(warnings);
     Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
@@ -257,19 +280,19 @@ async fn end_rotation(transaction: &Transaction<'_>, endpoint: StoredEndpoint) -
 }
 
 /// Applies the new templates to undelivered webhooks, and says what is left for the operator to do.
-async fn render_undelivered(app: &App, endpoint: &StoredEndpoint) -> Result<Vec<String>, AppError> {
+async fn render_undelivered(app: &App, endpoint: &StoredEndpoint) -> Result<Vec<Warning>, AppError> {
     let result = configure::render_undelivered(&app.database, endpoint.endpoint_id).await?;
     let mut warnings = Vec::new();
     if result.dead_letters > 0 {
         let letters = count(result.dead_letters, "dead letter was", "dead letters were");
-        warnings.push(format!(
-            "{letters} rendered again but not sent. Run: surehook dlq replay --endpoint {}",
-            endpoint.name
-        ));
+        warnings.push(
+            format!("{letters} rendered again but not sent. Run: surehook dlq replay --endpoint {}", endpoint.name)
+                .into(),
+        );
     }
     if result.failed > 0 {
         let webhooks = count(result.failed, "undelivered webhook", "undelivered webhooks");
-        warnings.push(format!("{webhooks} could not be rendered with the new template, and did not change."));
+        warnings.push(format!("{webhooks} could not be rendered with the new template, and did not change.").into());
     }
     Ok(warnings)
 }

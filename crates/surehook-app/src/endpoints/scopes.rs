@@ -1,5 +1,7 @@
 //! Converts the repository names and globs of a request into an endpoint's scopes.
 
+use surehook_core::message;
+use surehook_core::model::message::{Message, Setting};
 use surehook_outbox::internal::endpoints::{MULTIPLE, SCOPES_MAX, Selector};
 
 use super::EndpointPatch;
@@ -25,6 +27,7 @@ impl EndpointPatch {
         };
         if !(1..=SCOPES_MAX).contains(&names.len()) {
             return Err(AppError::invalid(format!("An endpoint needs 1 to {SCOPES_MAX} scopes."))
+                .about(Setting::Repositories)
                 .hint("A glob such as team/svc-* selects many repositories, and * selects all."));
         }
         let mut scopes = Vec::with_capacity(names.len());
@@ -33,7 +36,8 @@ impl EndpointPatch {
                 Err(error) if error.kind == ErrorKind::NotFound && self.optional_repositories.contains(name) => {
                     Selector::Pattern(name.clone())
                 }
-                scope => scope?,
+                Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
+                scope => scope.map_err(|error| error.about(Setting::Repositories))?,
             });
         }
         Ok(Some(scopes))
@@ -55,8 +59,10 @@ async fn scope(app: &App, name: &str) -> Result<Selector, AppError> {
     let is_group = name.strip_suffix("/*").is_some_and(|group| !Selector::is_glob(group));
     let is_list = name.contains(char::is_whitespace) || (name.contains([',', '|']) && !name.contains(['{', '[']));
     if !is_group && (is_list || name.starts_with('^') || name.ends_with('$') || name.contains("/.*")) {
-        return Err(invalid("it must be one glob, not a list or a regular expression")
-            .hint("Repeat --repo, or write a glob such as team/svc-* or {team,web}/*."));
+        return Err(invalid("it must be one glob, not a list or a regular expression").hint(message![
+            Message::either(message!["Repeat ", Setting::Repositories], "List each one separately"),
+            ", or write a glob such as team/svc-* or {team,web}/*."
+        ]));
     }
     let scope = Selector::Pattern(name.strip_suffix(".git").unwrap_or(name).into());
     scope.to_json().map_err(|reason| invalid(&reason).hint("Globs can contain *, ?, [a-z] and {a,b}."))?;

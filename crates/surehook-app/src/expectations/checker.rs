@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::deliveries::has_delivered;
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::ExpectationState;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -45,11 +46,6 @@ impl Checker {
             beat_at: now,
             prune_at: now,
         }
-    }
-
-    /// The arguments of [`read_forges`](super::read_forges), which runs beside this check.
-    pub fn scope(&self) -> (Database, Uuid) {
-        (self.database.clone(), self.storage_id)
     }
 
     pub async fn run_once(&mut self) -> Result<(), DatabaseError> {
@@ -178,7 +174,7 @@ impl Checker {
 
 /// Whether the attempt delivered a webhook while its endpoint had a deadline. `known` had one before the attempt.
 fn is_awaited(attempt: &RecordedAttempt, deadlines: &[BuildDeadline], known: &[Uuid]) -> bool {
-    attempt.attempt.ends.as_deref() == Some("published")
+    has_delivered(&attempt.attempt)
         && deadlines.iter().any(|deadline| {
             deadline.endpoint_id == attempt.endpoint_id
                 && (attempt.recorded_at >= deadline.updated_at || known.contains(&deadline.endpoint_id))

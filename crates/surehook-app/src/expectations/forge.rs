@@ -173,8 +173,8 @@ impl Reader<'_> {
         match self.client.check_runs(name, sha).await {
             Ok(runs) => found.extend(runs),
             // Not every kind of token can have this permission, and most CI servers report statuses.
-            Err(ForgeError::Rejected(reason) | ForgeError::NotFound(reason)) => {
-                self.notes.insert(read.build.push.repository_id, reason);
+            Err(error @ (ForgeError::Rejected(_) | ForgeError::NotFound(_))) => {
+                self.notes.insert(read.build.push.repository_id, error.to_string());
             }
             Err(error) => return Err(error),
         }

@@ -88,8 +88,8 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
         Ok(listed) => return Ok(claim.record_success(database, &listed).await?),
         Err(ReconcileError::Local(error)) => (PollError::unreachable(error.message.clone()), None, error),
         Err(ReconcileError::Forge(error)) => match &error {
-            ForgeError::Rejected(message) | ForgeError::NotFound(message) => {
-                (PollError::rejected(message), None, listing_error(&error))
+            ForgeError::Rejected(_) | ForgeError::NotFound(_) => {
+                (PollError::rejected(error.to_string()), None, listing_error(&error))
             }
             ForgeError::RateLimited(wait) => {
                 (PollError::unreachable(error.to_string()), Some(*wait), listing_error(&error))
@@ -97,9 +97,8 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
             ForgeError::Unreachable(message) => (PollError::unreachable(message), None, listing_error(&error)),
         },
     };
-    let interval = Duration::from_secs(forge.settings.interval_s.unsigned_abs().into());
-    let backoff = recorded.backoff(interval, forge.failures.unsigned_abs() + 1).unwrap_or(interval);
-    claim.record_failure(database, &recorded, wait.unwrap_or_default().max(backoff), alert_after).await?;
+    let retry_after = forge.schedule().after_failed_listing(&recorded, wait);
+    claim.record_failure(database, &recorded, retry_after, alert_after).await?;
     Err(reported)
 }
 

@@ -15,8 +15,10 @@ use futures_util::future::join_all;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use surehook_capture::repository::remote::PollMode;
+use surehook_core::message;
 use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
+use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::Client;
 use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, members};
 use surehook_store::storages::{self, StorageStatus};
@@ -26,10 +28,11 @@ use uuid::Uuid;
 use self::listing::Listing;
 pub(crate) use self::reconcile::Coverage;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
-pub use self::views::{ForgeView, RemovedForge, SavedForge};
+pub use self::views::{ForgeHealth, ForgeView, RemovedForge, SavedForge};
 use super::remotes::hook::generate_secret;
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};
+use crate::warnings::dropped_exclusion;
 
 /// The first fetches that a command runs at a time.
 const FETCHES_MAX: usize = 4;
@@ -122,9 +125,7 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
     saved.warnings.extend(new_token.and(exposure(&settings)));
     let dropped =
         current.excludes.iter().filter(|glob| !settings.excludes.is_empty() && !settings.excludes.contains(glob));
-    saved
-        .warnings
-        .extend(dropped.map(|glob| format!("{glob} is no longer excluded: --exclude replaces the whole list")));
+    saved.warnings.extend(dropped.map(|glob| dropped_exclusion(glob)));
     Ok(saved)
 }
 
@@ -160,7 +161,7 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
             .await
         {
             Ok(_) => mirrors_deleted += 1,
-            Err(error) => warnings.push(format!("{} was not deleted: {error}", mirror.name)),
+            Err(error) => warnings.push(format!("{} was not deleted: {error}", mirror.name).into()),
         }
     }
     let value = RemovedForge { name: name.to_owned(), mirrors_kept: released.len() - mirrors_deleted, mirrors_deleted };
@@ -258,12 +259,12 @@ async fn saved(
 ) -> Result<WithWarnings<SavedForge>, AppError> {
     let mut warnings = Vec::new();
     if needs_listing && let Err(error) = listing::run_now(app, id, false).await {
-        warnings.push(format!("the server will list the repositories later: {error}"));
+        warnings.push(format!("the server will list the repositories later: {error}").into());
     }
     let forge = show(app, name).await?;
     if needs_listing {
         let skipped = forge.skipped.iter().filter(|skipped| skipped.is_persistent).take(WARNINGS_MAX);
-        warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason)));
+        warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
     }
     let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());
     Ok(WithWarnings { value: SavedForge { forge, hook_secret }, warnings })
@@ -279,10 +280,11 @@ pub(crate) async fn require_unique(
     for other in all.iter().filter(|other| Some(other.connection_id) != own_id) {
         let hint = format!("Change it with: surehook forge set {}", other.name);
         if other.name == name {
-            return Err(AppError::conflict(format!("A forge connection named {name} already exists.")).hint(hint));
+            return Err(AppError::name_taken(format!("A forge connection named {name} already exists.")).hint(hint));
         }
         if other.settings.url == settings.url && other.settings.org.eq_ignore_ascii_case(&settings.org) {
             return Err(AppError::conflict(format!("The connection {} already follows {}.", other.name, settings.org))
+                .about(Setting::Org)
                 .hint(hint));
         }
     }
@@ -297,13 +299,17 @@ fn audit_details(settings: &ForgeSettings) -> serde_json::Value {
     })
 }
 
-fn exposure(settings: &ForgeSettings) -> Option<String> {
+fn exposure(settings: &ForgeSettings) -> Option<Warning> {
     let is_plain = settings.url.as_str().starts_with("http:");
-    is_plain.then(|| "the token is sent unencrypted; use an https:// URL if possible".to_owned())
+    is_plain.then(|| "the token is sent unencrypted; use an https:// URL if possible".into())
 }
 
 fn listing_error(error: &ForgeError) -> AppError {
-    let message = format!("Cannot list the repositories: {error}.");
+    let cause = match error {
+        ForgeError::Rejected(cause) => cause.clone(),
+        other => other.to_string().into(),
+    };
+    let message = message!["Cannot list the repositories: ", cause, "."];
     match error {
         ForgeError::Rejected(_) | ForgeError::NotFound(_) => AppError::invalid(message)
             .hint("Check the kind, the URL, the organization and the token's permissions. See docs/guides/forges.md."),

@@ -142,9 +142,9 @@ impl<'a> Reconciler<'a> {
                     (Some(first_fetch), outcome)
                 }
             };
-            if let Err(AppError { message, .. }) = outcome {
+            if let Err(error) = outcome {
                 let name = found.full_name.clone();
-                let reason = message.trim_end_matches('.').to_owned();
+                let reason = error.to_string().trim_end_matches('.').to_owned();
                 if !matches!(self.forge.unfollowed.get(&found.id), Some(Unfollowed::Failed { .. })) {
                     tracing::warn!(forge = self.forge.name, repository = name, reason, "cannot follow a repository");
                 }

@@ -2,8 +2,10 @@
 
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
+use surehook_core::message;
 use surehook_core::model::filter::Pattern;
 use surehook_core::model::forge::{ForgeKind, ForgeSettings, ForgeUrl, parse_org};
+use surehook_core::model::message::{Part, Setting};
 use surehook_core::model::remote::Transport;
 use utoipa::ToSchema;
 
@@ -86,17 +88,18 @@ impl AddForge {
             || !name.starts_with(|c: char| c.is_ascii_alphanumeric())
             || !name.chars().all(is_allowed)
         {
-            return Err(AppError::invalid("Invalid connection name.").hint(format!(
+            return Err(AppError::invalid("Invalid connection name.").about(Setting::Name).hint(format!(
                 "Use up to {NAME_BYTES_MAX} letters, digits, dots, underscores and hyphens, starting with a letter or digit."
             )));
         }
         let url = self.url.as_deref().or(self.kind.default_url()).ok_or_else(|| {
-            AppError::invalid(format!("A {} connection needs a URL.", self.kind))
-                .hint("For example: --url https://git.example.com")
+            AppError::missing(Setting::Url, format!("A {} connection needs a URL.", self.kind))
+                .hint(message!["For example: ", Part::Value(Setting::Url, "https://git.example.com".into())])
         })?;
         let defaults = ForgeSettings {
             kind: self.kind,
-            url: ForgeUrl::parse(url).map_err(|reason| AppError::invalid(format!("Invalid forge URL: {reason}.")))?,
+            url: ForgeUrl::parse(url)
+                .map_err(|reason| AppError::invalid(format!("Invalid forge URL: {reason}.")).about(Setting::Url))?,
             org: String::new(),
             interval_s: DEFAULT_INTERVAL_S,
             excludes: Vec::new(),
@@ -121,13 +124,16 @@ impl UpdateForge {
         let token = self.token.clone();
         let ca_certificates = self.ca_certificates.clone();
         if token.as_ref().is_some_and(|token| token.trim().is_empty()) {
-            return Err(AppError::invalid("The token is empty.").hint("Create an access token in the forge."));
+            return Err(AppError::invalid("The token is empty.")
+                .about(Setting::Token)
+                .hint("Create an access token in the forge."));
         }
         let transport = if current.url.as_str().starts_with("https:") { Transport::Https } else { Transport::Http };
         RemoteAccess { token, ca_certificates, ..RemoteAccess::default() }.check(transport)?;
         let org = parse_org(current.kind, self.org.as_ref().unwrap_or(&current.org));
         let settings = ForgeSettings {
-            org: org.map_err(|reason| AppError::invalid(format!("Invalid organization: {reason}.")))?,
+            org: org
+                .map_err(|reason| AppError::invalid(format!("Invalid organization: {reason}.")).about(Setting::Org))?,
             interval_s: check_interval(self.interval_s.unwrap_or(current.interval_s))?,
             excludes: parse_excludes(self.excludes.as_ref().unwrap_or(&current.excludes))?,
             allow_private: self.allow_private.unwrap_or(current.allow_private),
@@ -141,15 +147,17 @@ impl UpdateForge {
 
 fn parse_excludes(globs: &[String]) -> Result<Vec<String>, AppError> {
     if globs.len() > EXCLUDES_MAX {
-        return Err(AppError::invalid(format!("At most {EXCLUDES_MAX} globs can be excluded.")));
+        return Err(
+            AppError::invalid(format!("At most {EXCLUDES_MAX} globs can be excluded.")).about(Setting::Excludes)
+        );
     }
     let parse = |text: &str| {
         let glob = text.strip_suffix(".git").unwrap_or(text);
         let parsed =
             if glob.starts_with('!') { Err("an exclusion cannot be negated".into()) } else { Pattern::path(glob) };
-        parsed
-            .map(|_| glob.to_owned())
-            .map_err(|reason| AppError::invalid(format!("Invalid exclusion {text:?}: {reason}.")))
+        parsed.map(|_| glob.to_owned()).map_err(|reason| {
+            AppError::invalid(format!("Invalid exclusion {text:?}: {reason}.")).about(Setting::Excludes)
+        })
     };
     globs.iter().map(|glob| glob.trim()).filter(|glob| !glob.is_empty()).map(parse).collect()
 }

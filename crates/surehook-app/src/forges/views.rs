@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::remote::RemoteProblem;
 use surehook_store::forges::members::{Member, Stopped};
 use surehook_store::forges::{Forge, Unfollowed};
 use utoipa::ToSchema;
@@ -12,6 +13,20 @@ use crate::remotes::hook::HOOK_PATH;
 
 /// A listing that is later than this is reported as overdue.
 const OVERDUE_AFTER_S: i64 = 300;
+
+/// The health of a forge connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ForgeHealth {
+    Healthy,
+    Paused,
+    Rejected,
+    Unreachable,
+    Overdue,
+    Incomplete,
+    HooksRejected,
+}
 
 /// A forge connection and the state of its repositories.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -24,7 +39,8 @@ pub struct ForgeView {
     /// The organization, group or user.
     pub org: String,
     /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete` or `hooks_rejected`.
-    pub status: String,
+    #[schema(value_type = String)]
+    pub status: ForgeHealth,
     /// The time between polls of each repository.
     pub interval_s: i32,
     /// Globs of the repositories that are left out.
@@ -101,12 +117,13 @@ impl ForgeView {
         let Forge { connection_id, settings, unfollowed, next_listing_at, as_of, .. } = forge;
         let skipped = skipped(unfollowed.values(), members);
         let status = match &forge.last_error {
-            _ if settings.paused => "paused",
-            _ if as_of.duration_since(next_listing_at).as_secs() > OVERDUE_AFTER_S => "overdue",
-            Some(error) => error.problem.as_str(),
-            None if forge.missing > 0 || !skipped.is_empty() => "incomplete",
-            None if forge.hook_error.is_some() => "hooks_rejected",
-            None => "healthy",
+            _ if settings.paused => ForgeHealth::Paused,
+            _ if as_of.duration_since(next_listing_at).as_secs() > OVERDUE_AFTER_S => ForgeHealth::Overdue,
+            Some(error) if error.problem == RemoteProblem::Rejected => ForgeHealth::Rejected,
+            Some(_) => ForgeHealth::Unreachable,
+            None if forge.missing > 0 || !skipped.is_empty() => ForgeHealth::Incomplete,
+            None if forge.hook_error.is_some() => ForgeHealth::HooksRejected,
+            None => ForgeHealth::Healthy,
         };
         let gone = members.iter().filter(|member| member.stopped == Some(Stopped::Gone));
         Self {
@@ -115,7 +132,7 @@ impl ForgeView {
             kind: settings.kind,
             url: settings.url.as_str().to_owned(),
             org: settings.org,
-            status: status.to_owned(),
+            status,
             interval_s: settings.interval_s,
             excludes: settings.excludes,
             paused: settings.paused,
@@ -135,7 +152,7 @@ impl ForgeView {
             last_success_at: forge.last_success_at,
             next_listing_at: (!settings.paused).then_some(next_listing_at),
             failures: forge.failures,
-            last_error: forge.last_error.map(|error| error.message),
+            last_error: forge.last_error.map(|error| error.to_string()),
             created_at: forge.created_at,
             as_of,
         }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use surehook_core::model::message::{Interface, Setting};
 use toml::de::{DeTable, DeValue};
 
 use super::values::{HEADER_PREFIX, SECRET_KEYS, Values, closest};
 use super::{Kind, Problems};
-use crate::AppError;
 use crate::mask::HIDDEN;
+use crate::{AppError, ErrorCode};
 
 /// Shorter values would also match ordinary words of a message.
 const SCRUBBED_BYTES_MIN: usize = 8;
@@ -66,7 +67,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
         );
     }
     let mut parser = Parser { text: &text, problems: Problems::default() };
-    let root = DeTable::parse(&text).map_err(|error| AppError::invalid(parser.syntax_error(&error)))?;
+    let root = DeTable::parse(&text)
+        .map_err(|error| AppError::invalid(parser.syntax_error(&error)).code(ErrorCode::InvalidManifest))?;
     let mut entries = Vec::new();
     for (section, tables) in root.get_ref() {
         entries.extend(parser.section(section.get_ref(), section.span().start, tables.get_ref()));
@@ -187,38 +189,17 @@ impl Entry {
             && (self.kind == other.kind || (self.kind.is_repository() && other.kind.is_repository()))
     }
 
-    /// The line that an error concerns, and its text without referenced values or command-line options.
+    /// The line that an error concerns, and its text without referenced values.
     pub(super) fn locate(&self, error: &AppError) -> (usize, String) {
-        let hint = error.hint.as_deref().filter(|hint| !hint.contains("--")).unwrap_or_default();
-        let mut text = format!("{} {hint}", error.message)
-            .replace("Cannot save the endpoint: ", "")
-            .replace("--allow-private true", "--allow-private")
-            .replace("--allow-private", "allow_private = true")
-            .replace("--allow-range", "allowed_ranges");
-        let line = self.mentioned_line(&error.message).unwrap_or(self.line);
+        let key = error.key.as_deref().or(error.setting().map(Setting::key));
+        let line = key.and_then(|key| self.lines.get(key)).copied().unwrap_or(self.line);
+        let mut text = error.with_hint().spell(Interface::Manifest);
         for value in self.references.keys().filter_map(|key| self.values.get(key)?.as_str()) {
             if value.trim().len() >= SCRUBBED_BYTES_MIN {
                 text = text.replace(value.trim(), HIDDEN);
             }
         }
         (line, format!("{}: {}", self.subject(), text.trim_end()))
-    }
-
-    /// The use cases know nothing of lines, but their messages quote the value or name the setting.
-    fn mentioned_line(&self, message: &str) -> Option<usize> {
-        let words = |text: &str| format!(" {} ", text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), " "));
-        let sentence = words(message);
-        let mention = |key: &String| {
-            let value = self.values.get(key).unwrap_or(&Value::Null);
-            let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-            let mut texts = items.iter().filter_map(Value::as_str).chain(key.strip_prefix(HEADER_PREFIX));
-            let quote = |text: &str| message.find(&format!("{text:?}")).or(message.find(&format!(" named {text}.")));
-            let quoted = texts.find_map(quote);
-            let named = sentence.find(&words(key));
-            let in_part = key.split('_').filter(|word| word.len() > 2).find_map(|word| sentence.find(&words(word)));
-            [quoted, named, in_part].into_iter().enumerate().find_map(|(rank, position)| Some((rank, position?)))
-        };
-        self.lines.iter().filter_map(|(key, line)| Some((mention(key)?, *line))).min().map(|(_, line)| line)
     }
 }
 

@@ -6,14 +6,15 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure};
+use surehook_core::model::message::{Warning, WarningCode};
 use surehook_outbox::internal::endpoints::{self as rows, Selector, Settings, StoredEndpoint, endpoint_options};
 use surehook_store::scopes;
 use uuid::Uuid;
 
-use super::ResourceChange;
 use super::plan::{Plan, Step};
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX};
-use super::values::{HEADER_PREFIX, Values, members, request, take};
+use super::values::{HEADER_PREFIX, Values, members, missing, request, take};
+use super::{Kind, ResourceChange, warning_text};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
 use crate::{App, AppError};
 
@@ -165,7 +166,7 @@ pub(super) async fn check(
         }
         None if trial.alerts || trial.settings.aggregate_id.is_some() => {}
         None => {
-            return Err(AppError::invalid("The key repositories is missing.")
+            return Err(missing("repositories")
                 .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
         }
     }
@@ -176,7 +177,7 @@ pub(super) async fn check(
         wanted.remove("secret");
         warnings.push("It has no secret, so one will be generated and shown once.".into());
     }
-    plan.warnings.extend(warnings.iter().map(|text| format!("endpoint {name}: {text}")));
+    plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
 }
 
@@ -202,7 +203,7 @@ pub(super) async fn save(
     step: &Step,
     missing: &BTreeSet<String>,
     change: &mut ResourceChange,
-) -> Result<Vec<String>, AppError> {
+) -> Result<Vec<Warning>, AppError> {
     let name = &step.entry.name;
     let optional_repositories = missing.clone();
     let saved = match step.stored {
@@ -216,7 +217,7 @@ pub(super) async fn save(
     change.secret = saved.secret;
     let mut warnings = saved.detail.warnings;
     // The plan has reported these, with their cause.
-    warnings.retain(|text| !missing.iter().any(|name| text.contains(&format!("no repository in {name}. "))));
+    warnings.retain(|warning| !matches!(&warning.code, WarningCode::UnmatchedScope(scope) if missing.contains(scope)));
     Ok(warnings)
 }
 
@@ -250,7 +251,7 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     })
 }
 
-pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {
     let cancelled = endpoints::remove(app, name).await?.cancelled;
-    Ok(Vec::from_iter((cancelled > 0).then(|| format!("Pending deliveries cancelled: {cancelled}."))))
+    Ok(Vec::from_iter((cancelled > 0).then(|| format!("Pending deliveries cancelled: {cancelled}.").into())))
 }

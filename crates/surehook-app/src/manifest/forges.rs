@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 use surehook_core::model::forge::ForgeSettings;
+use surehook_core::model::message::{Setting, Warning, WarningCode};
 use surehook_store::forges::{self as rows, SecretKind};
 
 use super::document::Entry;
@@ -115,13 +116,15 @@ pub(super) async fn check(
     let own = rows::find_by_name(&app.database.session().await?, old_name(stored).unwrap_or(name)).await?;
     let own_id = own.as_ref().map(|forge| forge.connection_id);
     forges::require_unique(app, name, &settings, own_id).await.map_err(|error| match error.kind {
-        ErrorKind::Conflict if stored.is_none() => AppError::conflict(format!(
-            "{error} To rename that connection, leave its table out and apply with --prune."
-        )),
+        ErrorKind::Conflict if stored.is_none() => {
+            error.hint("To rename that connection, leave its table out and apply with --prune.")
+        }
         _ => error,
     })?;
     if let Some(other) = plan.steps.iter().find(|step| owner(&step.wanted) == owner(&wanted)) {
-        return Err(AppError::conflict(format!("The connection {} has the same org.", other.entry.name)));
+        return Err(
+            AppError::conflict(format!("The connection {} has the same org.", other.entry.name)).about(Setting::Org)
+        );
     }
     // The caller rejects such a change. A probe would first send the stored token to the other server.
     let is_moved = stored.is_some_and(|stored| ["kind", "url"].iter().any(|key| stored.get(*key) != wanted.get(*key)));
@@ -136,7 +139,7 @@ pub(super) async fn check(
     Ok(wanted)
 }
 
-pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) -> Result<Vec<String>, AppError> {
+pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) -> Result<Vec<Warning>, AppError> {
     let name = &step.entry.name;
     if step.stored.is_some() {
         let mut changes = step.changes();
@@ -149,7 +152,7 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
         }
         let warnings = forges::update(app, name, request(&changes)?).await?.warnings;
         // A manifest always gives the whole list.
-        return Ok(warnings.into_iter().filter(|warning| !warning.contains("--exclude replaces")).collect());
+        return Ok(warnings.into_iter().filter(|warning| warning.code != WarningCode::DroppedExclusion).collect());
     }
     let added = forges::add(app, add_request(name, step.wanted.clone())?).await?;
     change.hook_url = Some(added.value.forge.hook_url);
@@ -157,6 +160,6 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
     Ok(added.warnings)
 }
 
-pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {
     Ok(forges::remove(app, name, RemoveForge { delete_mirrors: false }).await?.warnings)
 }

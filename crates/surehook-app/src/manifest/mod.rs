@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use surehook_core::model::message::{Interface, Warning};
 use utoipa::ToSchema;
 
 pub use self::document::{Source, references};
@@ -25,7 +26,7 @@ use self::plan::{Plan, Step};
 use self::values::{Values, is_secret, key_text, value_text};
 use super::forges::SyncForge;
 use super::mask::{HIDDEN, Mask};
-use super::{App, AppError};
+use super::{App, AppError, ErrorCode};
 
 const PROBLEMS_SHOWN_MAX: usize = 50;
 
@@ -57,6 +58,9 @@ pub struct Applied {
     pub changes: Vec<ResourceChange>,
     /// Why the next change failed. The listed ones remain, and applying again continues from there.
     pub error: Option<String>,
+    /// The line of the manifest that `error` concerns. Null for a removal.
+    #[serde(default)]
+    pub error_line: Option<usize>,
     /// The resources that only `prune` would remove, such as `endpoint ci`.
     pub undeclared: Vec<String>,
     /// The unset variables whose stored values were kept.
@@ -142,23 +146,30 @@ pub async fn apply(app: &App, request: ApplyManifest) -> Result<Applied, AppErro
         }
     }
     let (removals, undeclared) = if prune { (undeclared, Vec::new()) } else { (Vec::new(), undeclared) };
-    let undeclared = Vec::from_iter(undeclared.iter().map(|(kind, name)| format!("{kind} {name}")));
-    let mut applied = Applied { dry_run, changes: Vec::new(), error: None, undeclared, kept, warnings };
+    let undeclared = Vec::from_iter(undeclared.iter().map(|(kind, name)| resource_id(*kind, name)));
+    let mut applied =
+        Applied { dry_run, changes: Vec::new(), error: None, error_line: None, undeclared, kept, warnings };
     // A failure must not hide the secrets that earlier steps have generated.
     applied.error = applied.run(app, &plan, removals).await.err();
     Ok(applied)
 }
 
 impl Applied {
+    /// Whether a resource remains although the manifest lacks it.
+    pub fn is_undeclared(&self, kind: Kind, name: &str) -> bool {
+        self.undeclared.contains(&resource_id(kind, name))
+    }
+
     async fn run(&mut self, app: &App, plan: &Plan, removals: Vec<(Kind, String)>) -> Result<(), String> {
         for step in &plan.steps {
             let mut change = ResourceChange::of(step);
             if !self.dry_run {
                 let warnings = Box::pin(save(app, plan, step, &mut change)).await.map_err(|error| {
                     let (line, text) = step.entry.locate(&error);
+                    self.error_line = Some(line);
                     format!("line {line}: {text}")
                 })?;
-                self.warnings.extend(warnings.iter().map(|text| format!("{} {}: {text}", change.kind, change.name)));
+                self.warnings.extend(warnings.iter().map(|warning| warning_text(change.kind, &change.name, warning)));
             }
             self.changes.push(change);
         }
@@ -167,8 +178,8 @@ impl Applied {
             if !self.dry_run {
                 let warnings = Box::pin(remove(app, kind, &name, &mut change))
                     .await
-                    .map_err(|error| format!("{kind} {name}: {error}"))?;
-                self.warnings.extend(warnings.iter().map(|text| format!("{kind} {name}: {text}")));
+                    .map_err(|error| format!("{kind} {name}: {}", error.message.spell(Interface::Manifest)))?;
+                self.warnings.extend(warnings.iter().map(|warning| warning_text(kind, &name, warning)));
             }
             self.changes.extend(change);
         }
@@ -176,8 +187,17 @@ impl Applied {
     }
 }
 
+/// Identifies a resource in [`Applied::undeclared`].
+fn resource_id(kind: Kind, name: &str) -> String {
+    format!("{kind} {name}")
+}
+
+fn warning_text(kind: Kind, name: &str, warning: &Warning) -> String {
+    format!("{kind} {name}: {}", warning.message.spell(Interface::Manifest))
+}
+
 /// Returns warnings, and adds the generated secrets to `change`.
-async fn save(app: &App, plan: &Plan, step: &Step, change: &mut ResourceChange) -> Result<Vec<String>, AppError> {
+async fn save(app: &App, plan: &Plan, step: &Step, change: &mut ResourceChange) -> Result<Vec<Warning>, AppError> {
     match step.entry.kind {
         Kind::Repository => repositories::save(app, step).await,
         Kind::Remote => remotes::save(app, step, change).await,
@@ -192,7 +212,7 @@ async fn remove(
     kind: Kind,
     name: &str,
     change: &mut Option<ResourceChange>,
-) -> Result<Vec<String>, AppError> {
+) -> Result<Vec<Warning>, AppError> {
     match kind {
         Kind::Repository => Ok(Vec::new()),
         Kind::Remote => remotes::remove(app, name, change).await,
@@ -324,6 +344,41 @@ impl Problems {
         let message = Vec::from_iter(shown.map(|(line, text)| format!("line {line}: {}", text.replace('\n', " "))));
         let message = message.join("\n");
         let error = if self.is_transient { AppError::unavailable(message) } else { AppError::invalid(message) };
-        Err(error.hint("Nothing was changed."))
+        Err(error.code(ErrorCode::InvalidManifest).hint("Nothing was changed."))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use surehook_core::model::message::Setting;
+    use surehook_outbox::internal::endpoints::SettingError;
+
+    use super::*;
+
+    #[test]
+    fn the_settings_are_the_keys_of_a_manifest() {
+        let mut keys = BTreeSet::from_iter(Kind::ALL.into_iter().flat_map(|kind| kind.defaults().into_keys()));
+        // This key is not stored, and the name is in the table's header.
+        keys.remove(scopes::ALLOW_MISSING);
+        keys.insert(Setting::Name.key().into());
+        assert_eq!(keys, Setting::ALL.iter().map(|setting| setting.key().to_owned()).collect());
+    }
+
+    #[test]
+    fn an_error_has_the_line_and_the_key_of_its_setting() {
+        let manifest =
+            "[endpoints.ci]\nurl = 'http://10.0.0.1'\nheaders.Accept = 'a'\nheaders.Host = 'b'\ntags = ['url']";
+        let entry = document::parse(manifest).unwrap().remove(0);
+        let (line, text) = entry.locate(&SettingError::PrivateAddress("10.0.0.1".into()).into());
+        assert_eq!(line, 2);
+        assert_eq!(
+            text,
+            "endpoint ci: url: 10.0.0.1 is not a public address; use allow_private = true to allow loopback and \
+             private addresses, or allowed_ranges for one network."
+        );
+        let header = SettingError::Header { name: "Host".into(), problem: "reserved".into() };
+        assert_eq!(entry.locate(&header.into()).0, 4);
+        let misleading = AppError::invalid("Invalid \"url\", as in --allow-range.");
+        assert_eq!(entry.locate(&misleading), (1, format!("endpoint ci: {misleading}")));
     }
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::document::{Entry, Reference, Source};
 use super::scopes::{self, ALLOW_MISSING};
-use super::values::{HEADER_PREFIX, Values};
+use super::values::{HEADER_PREFIX, Values, at_key};
 use super::{Installation, Kind, Problems, endpoints, forges, remotes, repositories};
 use crate::{App, AppError, ErrorKind};
 
@@ -150,7 +150,7 @@ impl Plan {
         let wanted = kind.without_defaults(wanted);
         let is_changed = |key: &&&str| stored.is_some_and(|stored| stored.get(**key) != wanted.get(**key));
         match kind.fixed_keys().iter().find(is_changed) {
-            Some(key) => Err(AppError::conflict(format!("{key} cannot be changed."))
+            Some(key) => Err(at_key(key, AppError::conflict(format!("{key} cannot be changed.")))
                 .hint(format!("Declare another {kind} under a new name."))),
             None => Ok(wanted),
         }

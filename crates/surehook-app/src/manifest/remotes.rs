@@ -2,6 +2,8 @@
 
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
+use surehook_core::message;
+use surehook_core::model::message::Warning;
 use surehook_core::model::remote::{RemoteSettings, Transport};
 use surehook_store::manifest;
 use surehook_store::remotes::secrets::{self, SecretKind};
@@ -64,7 +66,7 @@ pub(super) async fn check(app: &App, name: &str, values: Values, stored: Option<
     Ok(wanted)
 }
 
-pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) -> Result<Vec<String>, AppError> {
+pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) -> Result<Vec<Warning>, AppError> {
     let name = &step.entry.name;
     if step.stored.is_none() {
         let followed = remotes::follow(app, follow_request(name, step.wanted.clone())?).await?;
@@ -91,7 +93,7 @@ pub(super) async fn remove(
     app: &App,
     name: &str,
     change: &mut Option<ResourceChange>,
-) -> Result<Vec<String>, AppError> {
+) -> Result<Vec<Warning>, AppError> {
     let Err(obstacle) = remotes::obtain_mirror(app, name).await? else {
         return Ok(remotes::unfollow(app, name).await?.warnings);
     };
@@ -101,5 +103,5 @@ pub(super) async fn remove(
         let settings = vec![SettingDifference { key: "paused".into(), old: None, new: Some("true".into()) }];
         *change = Some(ResourceChange { settings, ..ResourceChange::new(Kind::Remote, name.into(), Action::Update) });
     }
-    Ok(vec![format!("It is paused instead of removed. {obstacle} {}", obstacle.hint.as_deref().unwrap_or_default())])
+    Ok(vec![message!["It is paused instead of removed. ", obstacle.with_hint()].into()])
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use surehook_capture::repository::hosted::{self, LifecycleError};
+use surehook_core::model::message::Warning;
 use surehook_git::head;
 use surehook_store::identity::Overrides;
 use surehook_store::manifest;
@@ -128,7 +129,7 @@ pub(super) async fn require_unused(app: &App, name: &str) -> Result<(), AppError
     app.open_storage().await.map(drop)
 }
 
-pub(super) async fn save(app: &App, step: &Step) -> Result<Vec<String>, AppError> {
+pub(super) async fn save(app: &App, step: &Step) -> Result<Vec<Warning>, AppError> {
     let name = &step.entry.name;
     let mut changes = step.changes();
     let mut warnings = Vec::new();
@@ -137,11 +138,8 @@ pub(super) async fn save(app: &App, step: &Step) -> Result<Vec<String>, AppError
         warnings = repositories::create(app, CreateRepository { name: name.clone(), object_format }).await?.warnings;
     }
     if !changes.is_empty() {
-        repositories::update(app, name, request(&changes)?).await.map_err(|mut error| {
-            if step.stored.is_none() {
-                error.message.insert_str(0, "It was created, but without its settings. ");
-            }
-            error
+        repositories::update(app, name, request(&changes)?).await.map_err(|error| {
+            if step.stored.is_none() { error.after("It was created, but without its settings. ") } else { error }
         })?;
     }
     Ok(warnings)

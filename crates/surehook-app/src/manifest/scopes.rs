@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use surehook_core::model::forge::name_in;
+use surehook_core::model::message::Setting;
 use surehook_outbox::internal::endpoints::Selector;
 use surehook_store::repositories::find_by_name;
 
@@ -48,8 +49,8 @@ pub(super) async fn check(
     if !is_stored && is_new_upstream(app, name, plan).await? {
         return Ok(None);
     }
-    let hint = repositories::unknown(app, name).await.hint.filter(|hint| hint.starts_with("Did you mean"));
-    let suggestion = hint.map(|hint| format!(" {hint}")).unwrap_or_default();
+    let similar = repositories::similar(app, name).await?;
+    let suggestion = similar.map(|known| format!(" Did you mean {known}?")).unwrap_or_default();
     let message = format!("There is no repository named {name}.");
     let cause = if is_in(name, &plan.orgs) {
         " Its forge connection is paused, excludes it or cannot see it."
@@ -57,7 +58,7 @@ pub(super) async fn check(
         ""
     } else {
         let hint = format!("{suggestion} Correct the name, declare the repository, or set {ALLOW_MISSING} = true.");
-        return Err(AppError::not_found(message).hint(hint.trim_start()));
+        return Err(AppError::not_found(message).about(Setting::Repositories).hint(hint.trim_start()));
     };
     plan.missing_repositories.insert(name.to_owned());
     Ok(Some(format!("{message}{cause} The scope is kept, and matches nothing for now.{suggestion}")))

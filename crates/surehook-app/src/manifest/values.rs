@@ -37,25 +37,39 @@ pub(super) fn public_certificates(pem: Option<&str>) -> Option<String> {
 pub(super) fn request<T: DeserializeOwned>(values: &Values) -> Result<T, AppError> {
     let problem = |(key, value): (&String, &Value)| {
         let message = serde_json::from_value::<T>(json!({ key: value })).err()?.to_string();
-        (!message.starts_with("missing field")).then(|| invalid_value(key, &message))
+        (!message.starts_with("missing field")).then(|| invalid(key, &message))
     };
     serde_json::from_value(json!(values)).map_err(|error| {
-        let missing = || {
-            format!("The key {} is missing", error.to_string().trim_start_matches("missing field ").replace('`', ""))
+        let missing_key = || {
+            let key = error.to_string().trim_start_matches("missing field ").replace('`', "");
+            missing(&key)
         };
-        AppError::invalid(values.iter().find_map(problem).unwrap_or_else(missing) + ".")
+        values.iter().find_map(problem).unwrap_or_else(missing_key)
     })
 }
 
 /// Removes one setting from those that make up a request.
 pub(super) fn take<T: DeserializeOwned>(values: &mut Values, key: &str) -> Result<Option<T>, AppError> {
     let value = values.remove(key).map(serde_json::from_value).transpose();
-    value.map_err(|error| AppError::invalid(invalid_value(key, &error.to_string()) + "."))
+    value.map_err(|error| invalid(key, &error.to_string()))
 }
 
 /// Like [`take`], for a setting without a default.
 pub(super) fn take_required<T: DeserializeOwned>(values: &mut Values, key: &str) -> Result<T, AppError> {
-    take(values, key)?.ok_or_else(|| AppError::invalid(format!("The key {key} is missing.")))
+    take(values, key)?.ok_or_else(|| missing(key))
+}
+
+pub(super) fn missing(key: &str) -> AppError {
+    AppError::invalid(format!("The key {key} is missing."))
+}
+
+/// Places an error on the line of a key.
+pub(super) fn at_key(key: &str, error: AppError) -> AppError {
+    AppError { key: Some(key.to_owned()), ..error }
+}
+
+fn invalid(key: &str, serde_message: &str) -> AppError {
+    at_key(key, AppError::invalid(invalid_value(key, serde_message) + "."))
 }
 
 /// Whether `endpoint show` would hide some of this value.

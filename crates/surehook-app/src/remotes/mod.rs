@@ -13,6 +13,8 @@ use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::HostingError;
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_capture::repository::remote::{FollowError, NewMirror, PollMode, Poller, Synced};
+use surehook_core::message;
+use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_core::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
 use surehook_outbox::error_chain;
 use surehook_store::remotes::secrets::{self, SecretKind};
@@ -21,7 +23,7 @@ use surehook_store::repositories::find_by_name;
 
 pub use self::requests::{DEFAULT_INTERVAL_S, FetchRemote, FollowRemote, RemoteAccess, RemoteQuery, UpdateRemote};
 pub(super) use self::requests::{check_interval, merged, merged_certificates};
-pub use self::views::{FetchedRemote, RemoteView, SavedRemote};
+pub use self::views::{FetchedRemote, RemoteHealth, RemoteView, SavedRemote};
 use super::repositories::{self, RepositoryDetails, lifecycle};
 use super::{App, AppError, ErrorKind, Page, PageRequest, WithWarnings};
 
@@ -31,10 +33,19 @@ pub(super) const OVERDUE_AFTER_S: i64 = 120;
 /// Creates a mirror of a remote. Returns after the first fetch, and creates nothing if that fails.
 pub async fn follow(app: &App, request: FollowRemote) -> Result<WithWarnings<SavedRemote>, AppError> {
     let (settings, credential) = request.resolve(app)?;
-    let name = repositories::parse_name(request.name.as_deref().unwrap_or(settings.url.default_name()))
-        .map_err(|error| error.hint("Choose a name, for example: --name team/app"))?;
+    let name =
+        repositories::parse_name(request.name.as_deref().unwrap_or(settings.url.default_name())).map_err(|error| {
+            error.hint(message![
+                "Choose a name, for example: ",
+                Message::either(Part::Value(Setting::Name, "team/app".into()), "team/app")
+            ])
+        })?;
     if find_by_name(&app.database, name.as_str()).await?.is_some() {
-        return Err(AppError::from(HostingError::NameTaken(name)).hint("Choose another name with --name."));
+        return Err(AppError::from(HostingError::NameTaken(name)).hint(message![
+            "Choose another name",
+            Message::command_line_only(message![" with ", Setting::Name]),
+            "."
+        ]));
     }
     let mut warnings = requests::warnings(&settings, credential.as_ref());
     warnings.extend(repositories::orphaned_endpoints(app, name.as_str()).await?);
@@ -53,12 +64,14 @@ pub async fn follow(app: &App, request: FollowRemote) -> Result<WithWarnings<Sav
     if new.send_existing {
         match Capturer::of_command(&app.database, &storage.root).capture(id).await {
             Ok(_) => app.wake_workers().await,
-            Err(error) => warnings.push(format!("the next poll will send the existing refs: {}", error_chain(&error))),
+            Err(error) => {
+                warnings.push(format!("the next poll will send the existing refs: {}", error_chain(&error)).into());
+            }
         }
     }
     let hook_secret = Some(new.hook_secret.expose_secret().to_owned());
     let remote = show(app, new.name.as_str()).await?;
-    warnings.extend(remote.set_aside.clone());
+    warnings.extend(remote.set_aside.clone().map(Warning::from));
     Ok(WithWarnings { value: SavedRemote { remote, hook_secret }, warnings })
 }
 
@@ -189,12 +202,11 @@ pub(super) async fn obtain_mirror(app: &App, name: &str) -> Result<Result<(), Ap
     } else {
         ("belongs to another server", "Run this on that server, or with its --server URL.")
     };
-    let message = format!("The mirror of {name} in {location} {state}. {error}");
     let hint = format!(
         "{first_choice} To only stop polling, run: surehook repo set-remote {name} --paused true. \
          To give up the repository, run: surehook repo delete {name}"
     );
-    Ok(Err(AppError { message, ..error }.hint(hint)))
+    Ok(Err(error.after(format!("The mirror of {name} in {location} {state}. ")).hint(hint)))
 }
 
 async fn find(app: &App, name: &str) -> Result<Remote, AppError> {
@@ -206,7 +218,7 @@ async fn find(app: &App, name: &str) -> Result<Remote, AppError> {
 }
 
 fn fetch_error(url: &RemoteUrl, error: &PollError) -> AppError {
-    let message = format!("Cannot fetch {}: {error}.", url.as_str());
+    let message = message![format!("Cannot fetch {}: ", url.as_str()), error.message.clone(), "."];
     match error.problem {
         RemoteProblem::Unreachable => {
             AppError::unavailable(message).hint("Check the URL and the network, and try again.")
@@ -214,7 +226,11 @@ fn fetch_error(url: &RemoteUrl, error: &PollError) -> AppError {
         RemoteProblem::Rejected => {
             AppError::invalid(message).hint("Correct the URL or the credentials. See docs/guides/follow.md.")
         }
-        RemoteProblem::RefsMissing => AppError::conflict(format!("Fetched {}, but {error}.", url.as_str()))
-            .hint("If they were deleted on purpose, fetch again with --prune."),
+        RemoteProblem::RefsMissing => {
+            AppError::conflict(format!("Fetched {}, but {error}.", url.as_str())).hint(message![
+                "If they were deleted on purpose, ",
+                Message::either("fetch again with --prune.", "confirm the deletions.")
+            ])
+        }
     }
 }

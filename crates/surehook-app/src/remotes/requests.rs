@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
+use surehook_core::message;
+use surehook_core::model::message::{Message, Setting, Warning};
 use surehook_core::model::remote::{RemoteSettings, RemoteUrl, Transport};
 use surehook_outbox::internal::certificates_only;
 use utoipa::ToSchema;
@@ -136,10 +138,16 @@ impl RemoteAccess {
             && transport == Transport::Ssh
             && (credential.is_none() || settings.known_hosts.is_none())
         {
-            return Err(AppError::invalid("An SSH remote needs a private key and known hosts.").hint(format!(
-                "Pass --ssh-key-file and --known-hosts-file. Get the host keys with `ssh-keyscan -p {port} {host}`, \
-                 and verify their fingerprints."
-            )));
+            let missing = if credential.is_none() { Setting::SshKey } else { Setting::KnownHosts };
+            return Err(AppError::missing(missing, "An SSH remote needs a private key and known hosts.").hint(
+                message![
+                    Message::either("Pass ", "Set "),
+                    Setting::SshKey,
+                    " and ",
+                    Setting::KnownHosts,
+                    format!(". Get the host keys with `ssh-keyscan -p {port} {host}`, and verify their fingerprints."),
+                ],
+            ));
         }
         Ok((settings, credential))
     }
@@ -159,35 +167,42 @@ impl RemoteAccess {
                 Ok(())
             }
         };
+        let about = |setting| move |error: AppError| error.about(setting);
         let is_https = transport == Transport::Https;
         let is_ssh = transport == Transport::Ssh;
         let is_http = is_https || transport == Transport::Http;
-        check("token", &self.token, is_http, is_one_line, &format!("one line of up to {TOKEN_BYTES_MAX} bytes"))?;
-        check("user name", &self.username, is_http, |name| is_one_line(name) && !name.contains(':'), "no colon")?;
-        check("CA certificates", &self.ca_certificates, is_https, |pem| pem.contains("BEGIN CERTIFICATE"), "PEM")?;
+        check("token", &self.token, is_http, is_one_line, &format!("one line of up to {TOKEN_BYTES_MAX} bytes"))
+            .map_err(about(Setting::Token))?;
+        check("user name", &self.username, is_http, |name| is_one_line(name) && !name.contains(':'), "no colon")
+            .map_err(about(Setting::Username))?;
+        check("CA certificates", &self.ca_certificates, is_https, |pem| pem.contains("BEGIN CERTIFICATE"), "PEM")
+            .map_err(about(Setting::CaCertificates))?;
         check(
             "SSH key",
             &self.ssh_key,
             is_ssh,
             |key| key.contains("PRIVATE KEY"),
             "the private key, not the .pub file",
-        )?;
+        )
+        .map_err(about(Setting::SshKey))?;
         check("known hosts", &self.known_hosts, is_ssh, |hosts| hosts.contains(" AAAA"), "the output of ssh-keyscan")
+            .map_err(about(Setting::KnownHosts))
     }
 }
 
-pub(super) fn warnings(settings: &RemoteSettings, credential: Option<&SecretString>) -> Vec<String> {
+pub(super) fn warnings(settings: &RemoteSettings, credential: Option<&SecretString>) -> Vec<Warning> {
     let is_exposed = credential.is_some() && settings.url.transport() == Transport::Http;
-    Vec::from_iter(is_exposed.then(|| "the token is sent unencrypted; use an https:// URL if possible".to_owned()))
+    Vec::from_iter(is_exposed.then(|| "the token is sent unencrypted; use an https:// URL if possible".into()))
 }
 
 /// Only a command on the server itself may name a local path, and only it reaches private addresses by default.
 fn defaults(app: &App, url: &str, has_token: bool) -> Result<RemoteSettings, AppError> {
     let (url, username) = RemoteUrl::parse_displayed(url)
-        .map_err(|reason| AppError::invalid(format!("Invalid remote URL: {reason}.")))?;
+        .map_err(|reason| AppError::invalid(format!("Invalid remote URL: {reason}.")).about(Setting::Url))?;
     let is_local = matches!(app.actor().channel, Channel::Cli);
     if url.transport() == Transport::File && !is_local {
-        return Err(AppError::forbidden("A file:// remote can be added only by a command on the server itself."));
+        return Err(AppError::forbidden("A file:// remote can be added only by a command on the server itself.")
+            .about(Setting::Url));
     }
     Ok(RemoteSettings {
         url,
@@ -202,7 +217,7 @@ fn defaults(app: &App, url: &str, has_token: bool) -> Result<RemoteSettings, App
 }
 
 pub(crate) fn check_interval(interval_s: i32) -> Result<i32, AppError> {
-    let invalid = || AppError::invalid("The interval must be between 1 second and 1 day.");
+    let invalid = || AppError::invalid("The interval must be between 1 second and 1 day.").about(Setting::IntervalS);
     INTERVAL_S.contains(&interval_s).then_some(interval_s).ok_or_else(invalid)
 }
 

@@ -2,12 +2,76 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::remote::RemoteProblem;
+use surehook_store::forges::members::Stopped;
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::RepositoryState;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::hook::HOOK_PATH;
+
+/// The health of a followed repository: the state of its polls, or the reason why it is not polled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum RemoteHealth {
+    Healthy,
+    Paused,
+    Unpolled,
+    Overdue,
+    Unreachable,
+    Rejected,
+    RefsMissing,
+    RefsSetAside,
+    HooksRejected,
+    Gone,
+    Hidden,
+    Excluded,
+    Creating,
+    Unavailable,
+    Held,
+    Deleting,
+    Deleted,
+    Detached,
+}
+
+impl RemoteHealth {
+    fn of(remote: &Remote) -> Self {
+        if remote.settings.paused {
+            return match remote.stopped {
+                None => Self::Paused,
+                Some(Stopped::Gone) => Self::Gone,
+                Some(Stopped::Hidden) => Self::Hidden,
+                Some(Stopped::Excluded) => Self::Excluded,
+            };
+        }
+        match remote.repository.state {
+            RepositoryState::Active => Self::of_polls(remote),
+            RepositoryState::Creating => Self::Creating,
+            RepositoryState::Unavailable => Self::Unavailable,
+            RepositoryState::Held => Self::Held,
+            RepositoryState::Deleting => Self::Deleting,
+            RepositoryState::Deleted => Self::Deleted,
+            RepositoryState::Detached => Self::Detached,
+        }
+    }
+
+    fn of_polls(remote: &Remote) -> Self {
+        match remote.last_error.as_ref().map(|error| error.problem) {
+            Some(RemoteProblem::Unreachable) => Self::Unreachable,
+            Some(RemoteProblem::Rejected) => Self::Rejected,
+            Some(RemoteProblem::RefsMissing) => Self::RefsMissing,
+            None if remote.as_of.duration_since(remote.next_poll_at).as_secs() > super::OVERDUE_AFTER_S => {
+                Self::Overdue
+            }
+            None if !remote.has_server => Self::Unpolled,
+            None if remote.set_aside.is_some() => Self::RefsSetAside,
+            None if remote.hook_error.is_some() => Self::HooksRejected,
+            None => Self::Healthy,
+        }
+    }
+}
 
 /// A followed repository and the state of its polls.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -19,7 +83,8 @@ pub struct RemoteView {
     /// `healthy`, `paused`, `unpolled`, `overdue`, `unreachable`, `rejected`, `refs_missing`, `refs_set_aside` or
     /// `hooks_rejected`; `gone`, `hidden` or `excluded` if its forge connection no longer polls it; or the mirror's state if that is
     /// `unavailable` or `held`.
-    pub status: String,
+    #[schema(value_type = String)]
+    pub status: RemoteHealth,
     /// The forge connection that provides its settings and credential.
     #[serde(default)]
     pub forge: Option<String>,
@@ -72,22 +137,13 @@ pub struct FetchedRemote {
 
 impl From<Remote> for RemoteView {
     fn from(remote: Remote) -> Self {
+        let status = RemoteHealth::of(&remote);
         let Remote { repository, settings, next_poll_at, as_of, .. } = remote;
-        let status = match &remote.last_error {
-            _ if settings.paused => remote.stopped.map_or("paused", <&str>::from),
-            _ if repository.state != RepositoryState::Active => repository.state.as_str(),
-            Some(error) => error.problem.as_str(),
-            None if as_of.duration_since(next_poll_at).as_secs() > super::OVERDUE_AFTER_S => "overdue",
-            None if !remote.has_server => "unpolled",
-            None if remote.set_aside.is_some() => "refs_set_aside",
-            None if remote.hook_error.is_some() => "hooks_rejected",
-            None => "healthy",
-        };
         Self {
             repository_id: repository.repository_id,
             name: repository.name,
             remote_url: settings.url.as_str().to_owned(),
-            status: status.to_owned(),
+            status,
             forge: remote.forge,
             interval_s: settings.interval_s,
             paused: settings.paused,
@@ -104,7 +160,7 @@ impl From<Remote> for RemoteView {
             last_success_at: remote.last_success_at,
             next_poll_at: (!settings.paused).then_some(next_poll_at),
             failures: remote.failures,
-            last_error: remote.last_error.map(|error| error.message),
+            last_error: remote.last_error.map(|error| error.to_string()),
             as_of,
         }
     }

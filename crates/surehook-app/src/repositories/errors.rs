@@ -4,6 +4,8 @@ use std::path::Path;
 
 use surehook_capture::repository::hosted::{HostingError, LifecycleError};
 use surehook_capture::repository::imported::ImportError;
+use surehook_core::message;
+use surehook_core::model::message::{Message, Part, Setting};
 use surehook_git::head::SetHeadError;
 use surehook_git::imported::ImportedError;
 use surehook_outbox::error_chain;
@@ -25,7 +27,9 @@ impl From<HostingError> for AppError {
                 Unavailable,
                 "Mount its volume and try again. If it is lost, see: surehook storage forget --help".into(),
             ),
-            HostingError::NameTaken(name) => (Conflict, format!("Inspect it with: surehook repo show {name}")),
+            HostingError::NameTaken(name) => {
+                return Self::name_taken(message).hint(format!("Inspect it with: surehook repo show {name}"));
+            }
             HostingError::Imported(name) => (Conflict, format!("Stop watching it with: surehook repo detach {name}")),
             HostingError::Elsewhere { .. } => (Conflict, USE_ITS_SERVER.into()),
             HostingError::Disk(_) => (
@@ -33,24 +37,29 @@ impl From<HostingError> for AppError {
                 "Check that git is installed and the disk has space, and run this as the server's user.".into(),
             ),
         };
-        Self { kind, message, hint: Some(hint) }
+        Self::new(kind, message).hint(hint)
     }
 }
 
 impl From<LifecycleError> for AppError {
     fn from(error: LifecycleError) -> Self {
+        let message = format!("{}.", error_chain(&error));
         let (kind, hint) = match error {
             LifecycleError::Hosting(error) => return error.into(),
             LifecycleError::Head(SetHeadError::Missing { branch, existing }) => {
                 let error = Self::unknown_name("branch", &branch, &existing, "git ls-remote --heads");
-                return Self { kind: Invalid, ..error };
+                return Self { kind: Invalid, ..error }.about(Setting::DefaultBranch);
             }
-            LifecycleError::Head(SetHeadError::Invalid(_)) => (Invalid, "For example: --default-branch main"),
+            LifecycleError::Head(SetHeadError::Invalid(_)) => {
+                let example = message!["For example: ", Part::Value(Setting::DefaultBranch, "main".into())];
+                return Self::invalid(message).about(Setting::DefaultBranch).hint(example);
+            }
             LifecycleError::Head(SetHeadError::Io(_)) => {
                 (Unavailable, "Run this as the owner of the repository or as root.")
             }
             LifecycleError::Busy(_) => {
-                (Conflict, "Nothing was changed; try again. Deleting and detaching skip the wait with --force.")
+                let force = Message::command_line_only(" Deleting and detaching skip the wait with --force.");
+                return Self::conflict(message).hint(message!["Nothing was changed; try again.", force]);
             }
             LifecycleError::LayoutBusy | LifecycleError::Capture { .. } => {
                 (Unavailable, "Nothing was changed; try again.")
@@ -61,7 +70,7 @@ impl From<LifecycleError> for AppError {
                 (Conflict, "Recover them from a backup made while the repository was active.")
             }
         };
-        Self { kind, message: format!("{}.", error_chain(&error)), hint: Some(hint.into()) }
+        Self::new(kind, message).hint(hint)
     }
 }
 
@@ -72,7 +81,9 @@ impl From<ImportError> for AppError {
             ImportError::Database(error) => return error.into(),
             ImportError::Disk(error) => classify_disk_error(&error),
             ImportError::Name { .. } => (Invalid, "Choose a name, for example: --name team/app".into()),
-            ImportError::NameTaken(_) => (Conflict, "Choose another name with --name.".into()),
+            ImportError::NameTaken(_) => {
+                return Self::name_taken(message).hint(message!["Choose another name with ", Setting::Name, "."]);
+            }
             ImportError::Already { name, .. } => (Conflict, format!("Inspect it with: surehook repo show {name}")),
             ImportError::Copy { name, path, .. } => {
                 let unset = unset_id_command(&path);
@@ -94,7 +105,7 @@ impl From<ImportError> for AppError {
             ImportError::Program(_) => (Unavailable, "Start surehook by its absolute path.".into()),
             ImportError::Refs(_) => (Unavailable, "Check the repository with `git fsck`, and import it again.".into()),
         };
-        Self { kind, message, hint: Some(hint) }
+        Self::new(kind, message).hint(hint)
     }
 }
 

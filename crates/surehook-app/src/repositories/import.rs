@@ -8,6 +8,7 @@ use surehook_capture::capture::capturer::Baseline;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::imported::{ImportError, Imported, Importer};
 use surehook_capture::repository::service::check_access;
+use surehook_core::model::message::Warning;
 use surehook_git::imported::Hook;
 use surehook_git::owner::Owner;
 use surehook_store::repositories::{Origin, Repository, RepositoryState};
@@ -102,7 +103,9 @@ pub async fn import(app: &App, request: ImportRepository) -> Result<WithWarnings
         warnings.extend(lost_by_rename(app, &resumed.previous_name, name).await?);
         if resumed.skipped_refs > 0 {
             let refs = count(resumed.skipped_refs, "ref", "refs");
-            warnings.push(format!("{refs} changed while {name} was detached; no webhooks are sent for that period."));
+            warnings.push(
+                format!("{refs} changed while {name} was detached; no webhooks are sent for that period.").into(),
+            );
         }
     }
     if resumed.as_ref().is_none_or(|resumed| resumed.previous_name != *name) {
@@ -154,7 +157,7 @@ pub(crate) async fn release(
     storage: &Storage,
     repository: &Repository,
     force: bool,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<(), AppError> {
     let _drained = drain(storage, repository, force, warnings).await?;
     Ok(Importer { storage, database: &app.database }.detach(repository).await?)

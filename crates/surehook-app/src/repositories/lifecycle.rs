@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
+use surehook_core::model::message::Warning;
 use surehook_core::model::problem::Kind;
 use surehook_outbox::error_chain;
 use surehook_store::forges::members::{self, Stopped};
@@ -61,12 +62,22 @@ pub struct ConfirmRepository {
     pub skip: bool,
 }
 
+/// The state of a repository after a confirmation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ConfirmedState {
+    Active,
+    Gone,
+}
+
 /// The result of confirming a repository.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ConfirmedRepository {
     pub name: String,
     /// `active`, or `gone` if its deletion in a forge was confirmed.
-    pub state: String,
+    #[schema(value_type = String)]
+    pub state: ConfirmedState,
     /// The number of events recorded.
     pub events: usize,
     /// The number of held refs that were skipped.
@@ -140,7 +151,7 @@ async fn move_to_trash(
     storage: &Storage,
     repository: &Repository,
     request: &DeleteRepository,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<(), AppError> {
     let name = &repository.name;
     let drained = drain(storage, repository, request.force, warnings).await?;
@@ -202,7 +213,7 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     if !is_held && !request.skip && remote.is_some_and(|remote| remote.stopped == Some(Stopped::Hidden)) {
         let change = async { members::confirm_gone(&app.database.session().await?, id).await };
         app.audited("repository.confirm", name, json!({ "gone": true }), change).await?;
-        return Ok(ConfirmedRepository { name: name.clone(), state: "gone".into(), events: 0, skipped_refs: 0 });
+        return Ok(ConfirmedRepository { name: name.clone(), state: ConfirmedState::Gone, events: 0, skipped_refs: 0 });
     }
     let refusal = match (is_held, state == RepositoryState::Active && has_held_refs) {
         (false, false) => Some(format!("{name} is {}, not held: there is nothing to confirm.", state.as_str())),
@@ -241,12 +252,7 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     let details = if request.skip { json!({ "skip": true }) } else { json!({}) };
     let (events, skipped_refs) = app.audited("repository.confirm", name, details, change).await?;
     app.wake_workers().await;
-    Ok(ConfirmedRepository {
-        name: name.clone(),
-        state: RepositoryState::Active.as_str().to_owned(),
-        events,
-        skipped_refs,
-    })
+    Ok(ConfirmedRepository { name: name.clone(), state: ConfirmedState::Active, events, skipped_refs })
 }
 
 /// Blocks pushes and captures the last ones. Adds a warning if some may have been missed.
@@ -254,12 +260,12 @@ pub(crate) async fn drain(
     storage: &Storage,
     repository: &Repository,
     force: bool,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<Drained, AppError> {
     let running = if force { RunningPushes::Abandon } else { RunningPushes::Await };
     let drained = storage.drain(repository, running).await?;
     if let Some(reason) = &drained.uncaptured {
-        warnings.push(format!("the last pushes to {} may not have been recorded: {reason}", repository.name));
+        warnings.push(format!("the last pushes to {} may not have been recorded: {reason}", repository.name).into());
     }
     Ok(drained)
 }

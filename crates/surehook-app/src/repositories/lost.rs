@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use surehook_capture::capture::storage::read_id;
 use surehook_capture::repository::hosted::{TRASH_DAYS, find_copy};
+use surehook_core::model::message::Warning;
 use surehook_store::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Origin, Repository};
 use surehook_store::{remotes, storages};
@@ -41,7 +42,7 @@ pub(super) async fn locate(app: &App, storage_id: Uuid) -> Result<Whereabouts, A
 pub(super) async fn delete_row(
     app: &App,
     repository: &Repository,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<bool, AppError> {
     let database = &app.database;
     let id = repository.repository_id;
@@ -55,7 +56,8 @@ pub(super) async fn delete_row(
     if is_mirror {
         lifecycle::schedule_purge(database, id, TRASH_DAYS).await?;
     } else {
-        warnings.push(format!("no server has the files of {}, so they were not moved or erased", repository.name));
+        warnings
+            .push(format!("no server has the files of {}, so they were not moved or erased", repository.name).into());
     }
     repositories::mark_deleted(database, id).await?;
     Ok(true)
@@ -115,7 +117,7 @@ pub async fn restore(
     app.wake_workers().await;
     let missing = if backup.is_some() { "lacks what was pushed after the backup" } else { "is empty" };
     let warning = format!("{name} {missing}; push its branches and tags again from an up-to-date clone");
-    Ok(WithWarnings { value: show(app, name).await?, warnings: vec![warning] })
+    Ok(WithWarnings { value: show(app, name).await?, warnings: vec![warning.into()] })
 }
 
 async fn copy_in(backup: &Path, lost: &Repository) -> Result<PathBuf, AppError> {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::repository::hosted;
 use surehook_core::config::urls;
+use surehook_core::model::message::{Setting, Warning};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;
 use surehook_git::protection;
@@ -22,8 +23,10 @@ use surehook_store::{lookup, remotes, scopes, tokens};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::views::{RepositoryDetails, RepositorySummary, TrashedRepository};
+pub use self::views::{RepositoryDetails, RepositoryStatus, RepositorySummary, TrashedRepository};
 use super::{App, AppError, Page, PageRequest, WithWarnings};
+use crate::error::similar_name;
+use crate::warnings::unmatched_scope;
 
 const PROTECTED_PATTERNS_MAX: usize = 100;
 
@@ -61,15 +64,16 @@ impl UpdateRepository {
     /// The normalized URLs and id, and the protected branches.
     pub(super) fn parse(&self) -> Result<(Overrides, Option<Vec<String>>), AppError> {
         if self.forge_id.is_some_and(i64::is_negative) {
-            return Err(AppError::invalid("The forge id cannot be negative."));
+            return Err(AppError::invalid("The forge id cannot be negative.").about(Setting::ForgeId));
         }
         let overrides = Overrides {
-            web_url: parse_url("web", self.web_url.as_deref(), urls::web_url)?,
-            clone_url: parse_url("clone", self.clone_url.as_deref(), urls::clone_url)?,
-            ssh_url: parse_url("SSH", self.ssh_url.as_deref(), urls::ssh_url)?,
+            web_url: parse_url(Setting::WebUrl, "web", self.web_url.as_deref(), urls::web_url)?,
+            clone_url: parse_url(Setting::CloneUrl, "clone", self.clone_url.as_deref(), urls::clone_url)?,
+            ssh_url: parse_url(Setting::SshUrl, "SSH", self.ssh_url.as_deref(), urls::ssh_url)?,
             forge_id: self.forge_id,
         };
-        Ok((overrides, self.protected_branches.as_deref().map(parse_protected).transpose()?))
+        let protected = self.protected_branches.as_deref().map(parse_protected).transpose();
+        Ok((overrides, protected.map_err(|error| error.about(Setting::ProtectedBranches))?))
     }
 }
 
@@ -98,7 +102,7 @@ pub enum ListedState {
 }
 
 /// Where a repository's pushes arrive.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum ListedOrigin {
@@ -163,8 +167,11 @@ pub async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<
     let (overrides, protected) = request.parse()?;
     let details = json!(request);
     let repository = find(app, name).await?;
-    if protected.as_ref().is_some_and(|list| !list.is_empty()) && show(app, name).await?.summary.origin != "hosted" {
+    if protected.as_ref().is_some_and(|list| !list.is_empty())
+        && show(app, name).await?.summary.origin != ListedOrigin::Hosted
+    {
         return Err(AppError::conflict(format!("Cannot protect branches of {name}: it is not a hosted repository."))
+            .about(Setting::ProtectedBranches)
             .hint("Protect them on the server that receives its pushes."));
     }
     let change = async {
@@ -190,9 +197,9 @@ pub(super) async fn find(app: &App, name: &str) -> Result<Repository, AppError> 
 
 /// The error for a name that no repository has, with a suggestion.
 pub(super) async fn unknown(app: &App, name: &str) -> AppError {
-    let names: Vec<String> = match lookup::repository_names(&app.database).await {
-        Ok(names) => names.into_iter().map(|(_, name)| name).collect(),
-        Err(error) => return error.into(),
+    let names = match names(app).await {
+        Ok(names) => names,
+        Err(error) => return error,
     };
     let error = AppError::unknown_name("repository", name, &names, "surehook repo list");
     match RepoName::parse(name) {
@@ -201,13 +208,24 @@ pub(super) async fn unknown(app: &App, name: &str) -> AppError {
     }
 }
 
+/// The name of the repository that `name` probably misspells.
+pub(super) async fn similar(app: &App, name: &str) -> Result<Option<String>, AppError> {
+    Ok(similar_name(name, &names(app).await?).map(str::to_owned))
+}
+
+async fn names(app: &App) -> Result<Vec<String>, AppError> {
+    Ok(lookup::repository_names(&app.database).await?.into_iter().map(|(_, name)| name).collect())
+}
+
 fn without_suffix(name: &str) -> &str {
     name.strip_suffix(".git").unwrap_or(name)
 }
 
 pub(super) fn parse_name(name: &str) -> Result<RepoName, AppError> {
     RepoName::parse(name).map_err(|error| {
-        AppError::invalid(format!("{name:?} is not a valid repository name: {error}.")).hint("For example: team/app")
+        AppError::invalid(format!("{name:?} is not a valid repository name: {error}."))
+            .about(Setting::Name)
+            .hint("For example: team/app")
     })
 }
 
@@ -215,7 +233,9 @@ pub(super) fn parse_object_format(name: &str) -> Result<ObjectFormat, AppError> 
     match name {
         "sha1" => Ok(ObjectFormat::Sha1),
         "sha256" => Ok(ObjectFormat::Sha256),
-        other => Err(AppError::invalid(format!("Unknown object format {other:?}.")).hint("Use sha1 or sha256.")),
+        other => Err(AppError::invalid(format!("Unknown object format {other:?}."))
+            .about(Setting::ObjectFormat)
+            .hint("Use sha1 or sha256.")),
     }
 }
 
@@ -233,38 +253,41 @@ fn parse_protected(patterns: &[String]) -> Result<Vec<String>, AppError> {
 }
 
 fn parse_url(
+    setting: Setting,
     kind: &str,
     url: Option<&str>,
     parse: fn(&str) -> Result<String, String>,
 ) -> Result<Option<String>, AppError> {
-    url.map(parse).transpose().map_err(|reason| AppError::invalid(format!("Invalid {kind} URL: {reason}.")))
+    url.map(parse)
+        .transpose()
+        .map_err(|reason| AppError::invalid(format!("Invalid {kind} URL: {reason}.")).about(setting))
 }
 
 /// Warnings about endpoints that subscribe to a deleted or detached repository with this name.
-pub(super) async fn orphaned_endpoints(app: &App, name: &str) -> Result<Vec<String>, AppError> {
+pub(super) async fn orphaned_endpoints(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {
     let unmatched = scopes::unmatched_endpoints(&app.database).await?;
-    Ok(unmatched.iter().filter(|endpoint| endpoint.scope == name).map(ToString::to_string).collect())
+    Ok(unmatched.iter().filter(|endpoint| endpoint.scope == name).map(unmatched_scope).collect())
 }
 
 /// Warnings about the token grants that had this name before its repository did. `renamed` is that repository, unless it is new.
-pub(super) async fn earlier_grants(app: &App, name: &str, renamed: Option<Uuid>) -> Result<Vec<String>, AppError> {
+pub(super) async fn earlier_grants(app: &App, name: &str, renamed: Option<Uuid>) -> Result<Vec<Warning>, AppError> {
     let grants = tokens::grants_for_name(&app.database.session().await?, name, renamed).await?;
     let warning = |grant: &String| {
         format!(
             "{grant} already names {name}, so it applies to this repository. Revoke the token if it was meant for another one."
         )
     };
-    Ok(grants.iter().map(warning).collect())
+    Ok(grants.iter().map(warning).map(Warning::from).collect())
 }
 
 /// Warnings about endpoints and tokens that cover the old name but not the new one.
-async fn lost_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, AppError> {
+async fn lost_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<Warning>, AppError> {
     let lost = scopes::lost_by_rename(&app.database, old, new).await?;
-    Ok(lost.iter().map(|subscriber| format!("{subscriber} covered {old} but does not cover {new}.")).collect())
+    Ok(lost.iter().map(|subscriber| format!("{subscriber} covered {old} but does not cover {new}.").into()).collect())
 }
 
 /// Call this before grants move to the new name.
-async fn gained_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<String>, AppError> {
+async fn gained_by_rename(app: &App, old: &str, new: &str) -> Result<Vec<Warning>, AppError> {
     let gained = scopes::lost_by_rename(&app.database, new, old).await?;
-    Ok(gained.iter().map(|subscriber| format!("{subscriber} did not cover {old} but covers {new}.")).collect())
+    Ok(gained.iter().map(|subscriber| format!("{subscriber} did not cover {old} but covers {new}.").into()).collect())
 }

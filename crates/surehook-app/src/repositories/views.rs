@@ -5,9 +5,39 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_store::lifecycle::Deleted;
-use surehook_store::repositories::Repository;
+use surehook_store::repositories::{Origin, Repository, RepositoryState};
 use utoipa::ToSchema;
 use uuid::Uuid;
+
+use super::ListedOrigin;
+
+/// A [`RepositoryState`] in a view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum RepositoryStatus {
+    Creating,
+    Active,
+    Unavailable,
+    Held,
+    Deleting,
+    Deleted,
+    Detached,
+}
+
+impl From<RepositoryState> for RepositoryStatus {
+    fn from(state: RepositoryState) -> Self {
+        match state {
+            RepositoryState::Creating => Self::Creating,
+            RepositoryState::Active => Self::Active,
+            RepositoryState::Unavailable => Self::Unavailable,
+            RepositoryState::Held => Self::Held,
+            RepositoryState::Deleting => Self::Deleting,
+            RepositoryState::Deleted => Self::Deleted,
+            RepositoryState::Detached => Self::Detached,
+        }
+    }
+}
 
 row_view! {
     /// A repository in a list.
@@ -18,12 +48,17 @@ row_view! {
         /// Groups are separated by slashes.
         pub name: String,
         /// `creating`, `active`, `unavailable`, `held` or `deleting`.
-        pub state: String = repository.state.as_str().to_owned(),
+        #[schema(value_type = String)]
+        pub state: RepositoryStatus = repository.state.into(),
         /// Why it is unavailable or held.
         pub state_reason: Option<String>,
         /// `hosted`, `imported` or `followed`.
-        pub origin: String =
-            if mirrors.contains(&repository.repository_id) { "followed" } else { repository.origin.as_str() }.into(),
+        #[schema(value_type = String)]
+        pub origin: ListedOrigin = match repository.origin {
+            _ if mirrors.contains(&repository.repository_id) => ListedOrigin::Followed,
+            Origin::Hosted => ListedOrigin::Hosted,
+            Origin::Imported => ListedOrigin::Imported,
+        },
         /// `sha1` or `sha256`.
         pub object_format: String,
         /// The storage whose server hosts or watches it.

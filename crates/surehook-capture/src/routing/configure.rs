@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::filter::PushFilter;
+use surehook_core::model::message::{Setting, Warning};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Event;
 use surehook_outbox::store::operate::show_event;
@@ -31,8 +32,8 @@ pub enum ConfigureError {
     TemplateInOtherFormat(String),
     #[error("The template format needs a template.")]
     TemplateMissing,
-    #[error("Invalid template: {0}.")]
-    InvalidTemplate(String),
+    #[error("Invalid template: {problem}.")]
+    InvalidTemplate { setting: Setting, problem: String },
     #[error(transparent)]
     Database(#[from] DatabaseError),
 }
@@ -75,7 +76,7 @@ pub async fn save(
     transaction: &Transaction<'_>,
     endpoint: &StoredEndpoint,
     settings: &Routing,
-) -> Result<Vec<String>, ConfigureError> {
+) -> Result<Vec<Warning>, ConfigureError> {
     let format = Format::parse(&endpoint.format);
     let has_filter = !settings.filter.options().is_empty();
     if has_filter && (is_for_alerts(endpoint) || matches!(format, None | Some(Format::PagerDuty))) {
@@ -87,15 +88,33 @@ pub async fn save(
             let is_for_repositories =
                 routes::is_repository_scope(transaction, endpoint.settings.aggregate_id.as_deref()).await?;
             let samples = if is_for_repositories { samples(endpoint, &settings.filter) } else { Vec::new() };
-            settings.template.validate(&samples).map_err(ConfigureError::InvalidTemplate)?
+            let validated = settings.template.validate(&samples).map_err(|problem| ConfigureError::InvalidTemplate {
+                setting: invalid_part(&settings.template, &samples),
+                problem,
+            });
+            Vec::from_iter(validated?.into_iter().map(Warning::from))
         }
         (false, false) => return Err(ConfigureError::TemplateInOtherFormat(endpoint.format.clone())),
-        (false, true) => relay_warnings(transaction, endpoint, has_filter).await?,
+        (false, true) => {
+            relay_warnings(transaction, endpoint, has_filter).await?.into_iter().map(Warning::from).collect()
+        }
     };
     let is_routed = has_filter || format.is_some_and(Format::is_rendered);
     let stored = is_routed.then(|| serde_json::json!(settings).to_string());
     routing::set(transaction, endpoint.endpoint_id, stored.as_deref()).await?;
     Ok(warnings)
+}
+
+/// The setting that makes an invalid template fail.
+fn invalid_part(template: &Template, samples: &[(&str, Context)]) -> Setting {
+    let url_only = Template { path: template.path.clone(), ..Template::default() };
+    if template.check_content_type().is_err() {
+        Setting::ContentType
+    } else if template.path.is_some() && url_only.validate(samples).is_err() {
+        Setting::Url
+    } else {
+        Setting::BodyTemplate
+    }
 }
 
 /// Samples of the events that the endpoint subscribes to; none if the shape of any of them is unknown.

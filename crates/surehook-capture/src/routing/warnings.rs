@@ -1,7 +1,9 @@
 //! Warns about subscriptions that are valid but probably not what the operator meant.
 
+use surehook_core::message;
 use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::filter::{RefFilter, is_review_ref};
+use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::routing::subscription;
@@ -19,7 +21,7 @@ pub async fn review_ref_warning(
     client: &impl Sql,
     endpoint: &StoredEndpoint,
     routing: &Routing,
-) -> Result<Option<String>, DatabaseError> {
+) -> Result<Option<Message>, DatabaseError> {
     if endpoint.format != NATIVE || routing.error.is_some() {
         return Ok(None);
     }
@@ -28,15 +30,20 @@ pub async fn review_ref_warning(
 }
 
 /// Warns that the endpoint's stored settings cannot be read.
-pub fn invalid_routing_warning(name: &str, routing: &Routing) -> Option<String> {
+pub fn invalid_routing_warning(name: &str, routing: &Routing) -> Option<Message> {
     let error = routing.error.as_ref()?;
-    Some(format!(
-        "Endpoint {name} receives no pushes: {error}. Set its whole filter again, such as: surehook endpoint set {name} --branch main"
-    ))
+    let example = format!(", such as: surehook endpoint set {name} --branch main");
+    Some(message![
+        format!("Endpoint {name} receives no pushes: {error}. Set its whole filter again"),
+        Message::either(example, message![", including ", Setting::Branches, " or ", Setting::Tags, "."]),
+    ])
 }
 
 /// Warns if the endpoint's event types leave out pushes that it seems to ask for.
-pub async fn event_type_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<String>, DatabaseError> {
+pub async fn event_type_warning(
+    client: &impl Sql,
+    endpoint: &StoredEndpoint,
+) -> Result<Option<Message>, DatabaseError> {
     let (Some(types), name) = (&endpoint.settings.event_types, &endpoint.name) else { return Ok(None) };
     if let Some(Format::Forge(forge)) = Format::parse(&endpoint.format) {
         if let Some((_, events)) = relayed_events(endpoint)
@@ -44,29 +51,39 @@ pub async fn event_type_warning(client: &impl Sql, endpoint: &StoredEndpoint) ->
         {
             let events = events.join(", ");
             let kind = forge.as_str();
-            return Ok(Some(format!(
-                "Endpoint {name} receives no {events} events until there is a {kind} connection: surehook forge add NAME --kind {kind}"
-            )));
+            return Ok(Some(message![
+                format!("Endpoint {name} receives no {events} events until there is a {kind} connection"),
+                Message::either(format!(": surehook forge add NAME --kind {kind}"), "."),
+            ]));
         }
         let selects = |kind: ForgeEvent| types.iter().any(|name| name == kind.as_str());
         let omits_tags = forge == Forge::GitLab && selects(ForgeEvent::Push) && !selects(ForgeEvent::TagPush);
-        return Ok(omits_tags
-            .then(|| format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.")));
+        return Ok(omits_tags.then(|| {
+            format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.").into()
+        }));
     }
     let Some(unknown) = types.iter().find(|name| !is_push_type(name) && *name != ALERT_EVENT) else { return Ok(None) };
     let is_for_repositories = routes::is_repository_scope(client, endpoint.settings.aggregate_id.as_deref()).await?;
     let is_relayed =
         [Forge::GitHub, Forge::Gitea, Forge::GitLab].into_iter().flat_map(relayed::names).any(|name| name == unknown);
     let advice = if is_relayed || Relayed::is_event_type(unknown) {
-        "A forge's events are relayed only with --format github, gitea or gitlab.".to_owned()
+        let formats = Message::either(
+            message![Setting::Format, " github, gitea or gitlab"],
+            "the github, gitea or gitlab format",
+        );
+        message!["A forge's events are relayed only with ", formats, "."]
     } else {
-        format!("In the {} format, --event-type push selects every ref update.", endpoint.format)
+        message![format!("In the {} format, ", endpoint.format), push_event_type(), " selects every ref update."]
     };
-    Ok(is_for_repositories.then(|| {
-        format!(
-            "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records such events. {advice}"
-        )
-    }))
+    let problem = format!(
+        "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records \
+         such events. "
+    );
+    Ok(is_for_repositories.then(|| message![problem, advice]))
+}
+
+fn push_event_type() -> Message {
+    Message::either(Part::Value(Setting::EventTypes, "push".into()), message!["push in ", Setting::EventTypes])
 }
 
 /// The warnings for a saved endpoint that takes relayed events.
@@ -74,7 +91,7 @@ pub(super) async fn relay_warnings(
     client: &impl Sql,
     endpoint: &StoredEndpoint,
     has_filter: bool,
-) -> Result<Vec<String>, DatabaseError> {
+) -> Result<Vec<Message>, DatabaseError> {
     let Some((forge, names)) = relayed_events(endpoint) else { return Ok(Vec::new()) };
     let name = &endpoint.name;
     let kind = forge.as_str();
@@ -87,22 +104,32 @@ pub(super) async fn relay_warnings(
             .any(|part| name.contains(part))
     };
     if names.iter().any(is_open) {
-        warnings.push(format!(
-            "Endpoint {name} receives {events} events. Outsiders can open pull requests and write comments, \
+        warnings.push(
+            format!(
+                "Endpoint {name} receives {events} events. Outsiders can open pull requests and write comments, \
              so its receiver must not trust their code or text."
-        ));
+            )
+            .into(),
+        );
     }
     if !scopes::takes_pushes(endpoint.settings.event_types.as_deref()) {
-        warnings.push(format!("Endpoint {name} receives no pushes. To receive them, also give --event-type push."));
+        warnings.push(message![
+            format!("Endpoint {name} receives no pushes. To receive them, also give "),
+            push_event_type(),
+            "."
+        ]);
     }
     if has_filter {
-        warnings.push(format!("The filter of endpoint {name} applies only to pushes, not to {events} events."));
+        warnings.push(format!("The filter of endpoint {name} applies only to pushes, not to {events} events.").into());
     }
     let event_type = Relayed::new(forge, names[0], None).map(Relayed::event_type).unwrap_or_default();
     if relay::has_only_other_repositories(client, endpoint.endpoint_id, kind, &event_type).await? {
-        warnings.push(format!(
-            "Endpoint {name} receives no {events} events: none of its repositories belongs to a {kind} connection."
-        ));
+        warnings.push(
+            format!(
+                "Endpoint {name} receives no {events} events: none of its repositories belongs to a {kind} connection."
+            )
+            .into(),
+        );
     }
     Ok(warnings)
 }
@@ -110,7 +137,7 @@ pub(super) async fn relay_warnings(
 /// Warns about an endpoint in one of surehook's formats that was inserted without routing settings.
 ///
 /// They are not added automatically, because an application may render its own events under the same format name.
-pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<String>, DatabaseError> {
+pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<Message>, DatabaseError> {
     let is_unrouted = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
         && subscription(client, endpoint.endpoint_id).await?.routing.is_none();
     let name = &endpoint.name;
@@ -119,6 +146,7 @@ pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> R
             "Endpoint {name} has no routing settings, so backfills and events published through SQL are not rendered \
              for it. Add the defaults with: surehook endpoint set {name}"
         )
+        .into()
     }))
 }
 
@@ -139,11 +167,15 @@ pub(crate) async fn log_review_refs(
     Ok(())
 }
 
-fn review_warning(endpoint: &str, filter: &RefFilter, name: &str) -> Option<String> {
+fn review_warning(endpoint: &str, filter: &RefFilter, name: &str) -> Option<Message> {
     (!filter.has_inclusions() && filter.check(name).is_ok()).then(|| {
-        format!(
-            "Endpoint {endpoint} receives {name:?}, which anyone who can open a pull request controls. \
-             Limit it with: surehook endpoint set {endpoint} --branch '*' --tag '*'"
-        )
+        let all = |setting| Part::List(setting, vec!["*".into()]);
+        message![
+            format!("Endpoint {endpoint} receives {name:?}, which anyone who can open a pull request controls. "),
+            Message::either(
+                format!("Limit it with: surehook endpoint set {endpoint} --branch '*' --tag '*'"),
+                message!["Limit it with ", all(Setting::Branches), " and ", all(Setting::Tags), "."],
+            ),
+        ]
     })
 }

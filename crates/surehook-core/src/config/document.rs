@@ -6,6 +6,7 @@ use toml::de::DeTable;
 
 use super::file::{Config, ConfigError, reference};
 use super::input::read_text;
+use super::validate::InvalidKey;
 
 /// A known key within this edit distance is suggested for an unknown one.
 const TYPO_DISTANCE_MAX: usize = 3;
@@ -57,10 +58,10 @@ impl Document {
     pub fn parse(&self) -> Result<Config, ConfigError> {
         let invalid = |message| ConfigError::Wrong { path: self.path.clone(), message };
         let config = toml::from_str(&self.text).map_err(|error| invalid(self.describe(&error)))?;
-        super::validate::validate(config, self.directory()).map_err(|message| {
-            invalid(match mentioned_keys(&message).find_map(|name| self.line_of(name)) {
+        super::validate::validate(config, self.directory()).map_err(|InvalidKey { key, message }| {
+            invalid(match self.line_of(key) {
                 Some(line) => format!("line {line}: {message}"),
-                None => message.clone(),
+                None => message,
             })
         })
     }
@@ -107,11 +108,6 @@ impl std::fmt::Debug for Document {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Document").field(&self.path).finish()
     }
-}
-
-/// The words of a validation message that may be keys. Such a message names its setting before any other.
-pub fn mentioned_keys(message: &str) -> impl Iterator<Item = &str> {
-    message.split([' ', ':', ','])
 }
 
 /// The sections and their keys, in the order of the text.

@@ -33,6 +33,8 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::RwLock;
 
+pub use self::watchdog::watchdog_destination;
+
 /// The configuration that the service and commands share.
 pub const SYSTEM_FILE: &str = "/etc/surehook/surehook.toml";
 /// The value of `--config` that selects no file.
@@ -103,6 +105,11 @@ pub fn server_token() -> Option<secrecy::SecretString> {
 /// The directory in which tests arm crash points. The variable has no `SUREHOOK_` prefix, so build runners inherit it.
 pub fn crash_points() -> Option<PathBuf> {
     std::env::var_os("CRASH_POINTS").map(PathBuf::from)
+}
+
+/// The directory through which tests control periodic tasks. Releases ignore it.
+pub fn loop_control() -> Option<PathBuf> {
+    std::env::var_os("LOOP_CONTROL").map(PathBuf::from)
 }
 
 /// The user's `PATH`, or a default.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use surehook_outbox::http::Proxy;
 use surehook_outbox::model::ranges::AddressRanges;
 
+use super::validate::InvalidKey;
 use super::watchdog::Hidden;
 
 pub const DEFAULT_LISTEN: &str = "127.0.0.1:8080";
@@ -95,15 +96,16 @@ impl OutboundConfig {
     }
 }
 
-pub(super) fn check(http: &HttpConfig, metrics: &MetricsConfig, outbound: &OutboundConfig) -> Result<(), String> {
+pub(super) fn check(http: &HttpConfig, metrics: &MetricsConfig, outbound: &OutboundConfig) -> Result<(), InvalidKey> {
     if http.tls_cert_file.is_empty() != http.tls_key_file.is_empty() {
-        return Err("set both http.tls_cert_file and http.tls_key_file, or neither".into());
+        let given = if http.has_tls() { "http.tls_cert_file" } else { "http.tls_key_file" };
+        return Err(InvalidKey::new(given, "set both http.tls_cert_file and http.tls_key_file, or neither"));
     }
     if http.connections_max < CONNECTIONS_MIN {
-        return Err(format!("http.connections_max must be at least {CONNECTIONS_MIN}"));
+        return Err(InvalidKey::stating("http.connections_max", format!("must be at least {CONNECTIONS_MIN}")));
     }
-    http.address()?;
-    http.trusted_ranges()?;
-    metrics.address()?;
-    outbound.configured().map(drop)
+    http.address().map_err(|message| InvalidKey::new("http.listen", message))?;
+    http.trusted_ranges().map_err(|message| InvalidKey::new("http.trusted_proxies", message))?;
+    metrics.address().map_err(|message| InvalidKey::new("metrics.listen", message))?;
+    outbound.configured().map(drop).map_err(|message| InvalidKey::new("outbound.proxy", message))
 }

@@ -1,7 +1,9 @@
-//! Validates the values of a configuration file and resolves its paths. Each message names its setting.
+//! Validates the values of a configuration file and resolves its paths.
 
+use std::fmt::Display;
 use std::path::Path;
 
+use surehook_outbox::internal::settings_error_without_input;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::file::Config;
@@ -10,13 +12,38 @@ use crate::model::alert::kind_names;
 /// Claiming, recording, the heartbeat and a push each need one.
 const DATABASE_CONNECTIONS_MIN: u64 = 4;
 
-pub(super) fn validate(mut config: Config, directory: &Path) -> Result<Config, String> {
+/// An invalid setting. The key finds the line, flag or variable that supplied it.
+#[derive(Debug)]
+pub struct InvalidKey {
+    /// A key with its section, such as `http.listen`, or only a section.
+    pub key: &'static str,
+    /// Names the setting and the problem.
+    pub message: String,
+}
+
+impl InvalidKey {
+    pub fn new(key: &'static str, message: impl Into<String>) -> Self {
+        Self { key, message: message.into() }
+    }
+
+    /// The message is `KEY: REASON`.
+    pub fn because(key: &'static str, reason: impl Display) -> Self {
+        Self::new(key, format!("{key}: {reason}"))
+    }
+
+    /// The message is a sentence that starts with the key.
+    pub fn stating(key: &'static str, predicate: impl Display) -> Self {
+        Self::new(key, format!("{key} {predicate}"))
+    }
+}
+
+pub(super) fn validate(mut config: Config, directory: &Path) -> Result<Config, InvalidKey> {
     config.public_url =
-        super::urls::public_url(&config.public_url).map_err(|reason| format!("public_url: {reason}"))?;
+        super::urls::public_url(&config.public_url).map_err(|reason| InvalidKey::because("public_url", reason))?;
     check_minimums(&config)?;
     check_alerts(&config)?;
     check_database_url(&config.database.url.0)?;
-    config.database.parsed_schema()?;
+    config.database.parsed_schema().map_err(|message| InvalidKey::new("database.schema", message))?;
     super::network::check(&config.http, &config.metrics, &config.outbound)?;
     resolve_paths(&mut config, directory)?;
     Ok(config)
@@ -28,17 +55,14 @@ pub fn is_inline_secret(path: &str) -> bool {
 }
 
 /// Checks the syntax of a connection string, if there is one.
-pub fn check_database_url(url: &str) -> Result<(), String> {
+pub fn check_database_url(url: &str) -> Result<(), InvalidKey> {
     match ConnectionSettings::without_secrets(url) {
-        // The quoted name of an unknown parameter may be part of a password that was not escaped.
-        Err(error) if !url.is_empty() => {
-            Err(format!("database.url: {}", error.to_string().split(" \"").next().unwrap_or_default()))
-        }
+        Err(error) if !url.is_empty() => Err(InvalidKey::because("database.url", settings_error_without_input(&error))),
         _ => Ok(()),
     }
 }
 
-fn check_minimums(config: &Config) -> Result<(), String> {
+fn check_minimums(config: &Config) -> Result<(), InvalidKey> {
     let Config { worker, git, retention, .. } = config;
     let minimums = [
         ("worker.poll_ms", worker.poll_ms, 10),
@@ -59,19 +83,23 @@ fn check_minimums(config: &Config) -> Result<(), String> {
         ("retention.every_s", retention.every_s, 1),
     ];
     match minimums.iter().find(|(_, value, minimum)| value < minimum) {
-        Some((name, _, minimum)) => Err(format!("{name} must be at least {minimum}")),
+        Some((name, _, minimum)) => Err(InvalidKey::stating(name, format!("must be at least {minimum}"))),
         None => Ok(()),
     }
 }
 
-fn check_alerts(config: &Config) -> Result<(), &'static str> {
+fn check_alerts(config: &Config) -> Result<(), InvalidKey> {
     if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
-        return Err("alerts.mute contains an unknown alert kind; see docs/guides/alerts.md#alert-kinds");
+        return Err(InvalidKey::stating(
+            "alerts.mute",
+            "contains an unknown alert kind; see docs/guides/alerts.md#alert-kinds",
+        ));
     }
     if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {
-        return Err("alerts.runbook_url must be a URL");
+        return Err(InvalidKey::stating("alerts.runbook_url", "must be a URL"));
     }
     check_heartbeat_url(&config.alerts.heartbeat_url.0)
+        .map_err(|message| InvalidKey::new("alerts.heartbeat_url", message))
 }
 
 /// The URL is a secret, so the message does not quote it.
@@ -81,7 +109,7 @@ pub fn check_heartbeat_url(url: &str) -> Result<(), &'static str> {
 }
 
 /// Paths are relative to the file, because the service and commands run in different directories.
-fn resolve_paths(config: &mut Config, directory: &Path) -> Result<(), String> {
+fn resolve_paths(config: &mut Config, directory: &Path) -> Result<(), InvalidKey> {
     let mut paths = vec![
         ("data_dir", &mut config.data_dir),
         ("master_key_file", &mut config.master_key_file),
@@ -98,15 +126,18 @@ fn resolve_paths(config: &mut Config, directory: &Path) -> Result<(), String> {
     for (name, path) in paths.into_iter().filter(|(_, path)| !path.is_empty()) {
         let resolved = directory.join(&*path);
         if path.starts_with(['~', '$']) {
-            return Err(format!("{name}: ~ and variables are not expanded; write the full path"));
+            return Err(InvalidKey::because(name, "~ and variables are not expanded; write the full path"));
         }
         if is_inline_secret(path) && !resolved.exists() {
-            return Err(format!("{name} must be a path, not the contents of the file"));
+            return Err(InvalidKey::stating(name, "must be a path, not the contents of the file"));
         }
         if path.trim() != path.as_str() {
-            return Err(format!("{name} begins or ends with white space"));
+            return Err(InvalidKey::stating(name, "begins or ends with white space"));
         }
-        *path = resolved.to_str().ok_or_else(|| format!("{name}: the file's directory is not valid UTF-8"))?.into();
+        *path = resolved
+            .to_str()
+            .ok_or_else(|| InvalidKey::because(name, "the file's directory is not valid UTF-8"))?
+            .into();
     }
     Ok(())
 }

@@ -33,6 +33,11 @@ impl Tls {
         Ok(Self { cert_file, key_file, current })
     }
 
+    /// Checks only the certificate chain. If that is valid, a failure of [`Self::load`] concerns the key.
+    pub async fn check_chain(cert_file: &Path) -> Result<(), String> {
+        read_chain(cert_file).await.map(drop)
+    }
+
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         self.current.lock().acceptor.clone()
     }

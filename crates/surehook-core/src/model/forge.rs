@@ -8,6 +8,7 @@ use strum::{Display, EnumString, IntoStaticStr};
 use url::Url;
 use utoipa::ToSchema;
 
+use super::message::Message;
 use super::remote::RemoteUrl;
 use super::status::StatusState;
 
@@ -228,7 +229,7 @@ pub struct DeliveryPage {
 pub enum ForgeError {
     /// The token, address or certificate is not accepted. An operator must act.
     #[error("{0}")]
-    Rejected(String),
+    Rejected(Message),
     /// It does not exist, or the token cannot see it.
     #[error("{0}")]
     NotFound(String),

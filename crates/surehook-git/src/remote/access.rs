@@ -15,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use command_fds::CommandFdExt as _;
 use rustix::fs::{MemfdFlags, memfd_create};
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_core::model::message::Message;
 use surehook_core::model::remote::{PollError, RemoteSettings, Transport};
 use surehook_outbox::http::ConnectError;
 use surehook_outbox::internal::resolve_public;
@@ -146,9 +147,10 @@ pub(super) fn memory_file(content: &[u8]) -> io::Result<File> {
 
 fn poll_error(error: ConnectError) -> PollError {
     match error {
-        ConnectError::NotPublic { host, address } => PollError::rejected(format!(
-            "{host} resolves to {address}, which is not a public address; the remote needs --allow-private true"
-        )),
+        ConnectError::NotPublic { host, address } => {
+            let problem = format!("{host} resolves to {address}, which is not a public address");
+            PollError::rejected(Message::needs_allow_private(problem, "remote"))
+        }
         ConnectError::Lookup { host, source } => PollError::unreachable(format!("cannot resolve {host}: {source}")),
         error => PollError::unreachable(error.to_string()),
     }

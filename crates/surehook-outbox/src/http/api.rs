@@ -26,8 +26,10 @@ pub struct ApiClient {
 /// Why there was no complete response.
 #[derive(Debug)]
 pub enum ApiError {
-    /// The server's address or certificate is not allowed.
-    NotAllowed(String),
+    /// This host has an address that is not public.
+    PrivateAddress(String),
+    /// The server's certificate is not accepted.
+    Certificate(String),
     /// Any other failure.
     Failed(String),
 }
@@ -83,11 +85,8 @@ impl ApiClient {
         let message = failure(error, self.timeout, started, &mut details).error;
         let message = message.unwrap_or_else(|| "the response is malformed".into());
         match details.cause {
-            FailureCause::PrivateAddress => ApiError::NotAllowed(format!(
-                "{} is not a public address; the connection needs --allow-private true",
-                origin.uri.host().unwrap_or_default()
-            )),
-            FailureCause::Certificate => ApiError::NotAllowed(message),
+            FailureCause::PrivateAddress => ApiError::PrivateAddress(origin.uri.host().unwrap_or_default().to_owned()),
+            FailureCause::Certificate => ApiError::Certificate(message),
             _ => ApiError::Failed(message),
         }
     }

@@ -12,6 +12,7 @@ use url::{Host, Url};
 use uuid::Uuid;
 
 use crate::model::ranges::AddressRanges;
+use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, set};
 use crate::model::sql_enum::impl_sql_enum;
 use crate::model::{credentials, mask};
@@ -288,7 +289,7 @@ pub fn check(endpoint: &mut Endpoint) -> Result<(), InvalidSetting> {
         rate_max_per_s: endpoint.rate_max_per_s,
         ..SettingsChange::default()
     };
-    limits.apply(&mut settings)
+    Ok(limits.apply(&mut settings)?)
 }
 
 /// The maximum number of custom headers per endpoint.
@@ -312,11 +313,11 @@ pub(super) fn check_name(name: &str) -> Result<(), InvalidSetting> {
 /// Validates and normalizes a webhook URL, including numeric address forms (`0x7f.1`, `127.1`, `2130706433`). The
 /// addresses of a host name are checked later, on every connect.
 pub fn check_url(url: &str, allow_private: bool) -> Result<Url, InvalidSetting> {
-    parse_url(url, allow_private, &AddressRanges::default())
+    Ok(parse_url(url, allow_private, &AddressRanges::default())?)
 }
 
-pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, InvalidSetting> {
-    let fault = |problem: String| invalid("url", problem);
+pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) -> Result<Url, SettingError> {
+    let fault = |problem: String| SettingError::from(invalid("url", problem));
     let url = url.trim();
     let masked = mask::url(&credentials::redact(url));
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
@@ -350,10 +351,7 @@ pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) 
         }
     };
     match private {
-        Some(host) if !allow_private => Err(fault(format!(
-            "{host} is not a public address; use --allow-private to allow loopback and private addresses, or \
-             --allow-range for one network"
-        ))),
+        Some(host) if !allow_private => Err(SettingError::PrivateAddress(host)),
         _ => Ok(parsed),
     }
 }

@@ -16,6 +16,7 @@ pub mod ranges;
 pub mod retry;
 pub mod routing;
 pub(crate) mod scope;
+pub(crate) mod setting_error;
 pub(crate) mod settings;
 pub(crate) mod sql_enum;
 pub mod target;

@@ -17,6 +17,7 @@ use super::endpoint::{
 };
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Selector};
+use super::setting_error::SettingError;
 use super::target::NATIVE;
 use crate::tls;
 
@@ -186,30 +187,34 @@ impl Settings {
     }
 
     /// Validates the settings that depend on each other or on the format, and normalizes the URL.
-    pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), InvalidSetting> {
+    pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), SettingError> {
         check_name(name)?;
         self.url = parse_url(&self.url, self.allow_private, &self.allowed_ranges)?.into();
         if subscriber_name(&self.url).is_some() && format != NATIVE {
-            return Err(invalid("format", "in-process subscribers support only the native format"));
+            return Err(invalid("format", "in-process subscribers support only the native format").into());
         }
         if self.client_identity.is_some() && !self.url.starts_with("https://") {
-            return Err(invalid("url", "a client certificate needs an https:// URL; --no-client-cert removes it"));
+            return Err(SettingError::CertificateWithoutTls);
         }
         let secret = |text: &SecretString| Secret::parse(text.expose_secret()).map_err(|error| error.to_string());
         parsed("secret", Some(&self.secret), secret)?;
         parsed("secret_next", self.secret_next.as_ref(), secret)?;
         if self.headers.len() > HEADERS_MAX {
-            return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")));
+            return Err(invalid("headers", format!("more than {HEADERS_MAX} custom headers")).into());
         }
         for (name, value) in &self.headers {
             check_custom_header_for(format, name, value)
-                .map_err(|error| invalid("headers", format!("{name:?}: {error}")))?;
+                .map_err(|error| SettingError::Header { name: name.clone(), problem: error.to_string() })?;
         }
         if self.event_types.as_ref().is_some_and(|types| types.is_empty() || types.iter().any(String::is_empty)) {
-            return Err(invalid("event_types", "an event type is empty; leave the setting out to receive every type"));
+            return Err(
+                invalid("event_types", "an event type is empty; leave the setting out to receive every type").into()
+            );
         }
         if self.expect_status.is_none() && self.expect_within_s.or(self.expect_result_within_s).is_some() {
-            return Err(invalid("expect_status", "a build deadline needs the context to wait for; * matches any"));
+            return Err(
+                invalid("expect_status", "a build deadline needs the context to wait for; * matches any").into()
+            );
         }
         Ok(())
     }
@@ -230,7 +235,7 @@ impl SettingsChange {
     }
 
     /// Validates each given value on its own, and copies it. [`Settings::check`] validates the result.
-    pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), InvalidSetting> {
+    pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), SettingError> {
         settings.timeout_fixed |= self.timeout_ms.is_some();
         if self.expect_status.clone().map(context_glob) == Some(Ok(None)) {
             settings.expect_within_s = None;
@@ -352,7 +357,8 @@ mod tests {
             ("rate_max_per_s", SettingsChange { rate_max_per_s: Some(-1), ..unchanged() }),
             ("accept_statuses", SettingsChange { accept_statuses: Some(vec![301, 600]), ..unchanged() }),
         ] {
-            assert_eq!(change.apply(&mut Settings::default()).unwrap_err().setting, setting);
+            let error = InvalidSetting::from(change.apply(&mut Settings::default()).unwrap_err());
+            assert_eq!(error.setting, setting);
         }
     }
 }

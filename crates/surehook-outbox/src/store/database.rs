@@ -194,6 +194,12 @@ impl Database {
         Ok(())
     }
 
+    /// Makes [`Self::refuse_unknown_pooler`] succeed without opening its second connection.
+    pub(crate) fn skip_pooler_check(&self) {
+        // An error means that the check has already run.
+        let _ = self.pooler_checked.set(());
+    }
+
     /// Without a transaction pooler, each connection keeps one server process to itself.
     async fn check_dedicated_backends(&self) -> Result<(), DatabaseError> {
         // Without session settings, which an undeclared pooler would pass on to its other clients.

@@ -17,6 +17,7 @@ use crate::model::delivery::parse_headers;
 use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
 use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
+use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
 use crate::model::{credentials, scope};
 
@@ -50,13 +51,44 @@ impl From<tokio_postgres::Error> for EndpointError {
     }
 }
 
+/// Why an endpoint was not added or changed. Unlike [`EndpointError`], it keeps the details of an invalid setting.
+#[derive(Debug)]
+pub enum SaveError {
+    /// A setting is invalid.
+    Invalid(SettingError),
+    /// Any other failure.
+    Other(EndpointError),
+}
+
+impl From<SettingError> for SaveError {
+    fn from(error: SettingError) -> Self {
+        Self::Invalid(error)
+    }
+}
+
+impl<E: Into<EndpointError>> From<E> for SaveError {
+    fn from(error: E) -> Self {
+        Self::Other(error.into())
+    }
+}
+
+impl SaveError {
+    /// Converts it to the released type.
+    pub fn released(self) -> EndpointError {
+        match self {
+            Self::Invalid(error) => EndpointError::Invalid(error.into()),
+            Self::Other(error) => error,
+        }
+    }
+}
+
 /// Adds an endpoint with the default settings and this change. Generates a secret if the change has none.
 pub async fn add(
     client: &impl Sql,
     name: &str,
     format: &str,
     change: SettingsChange,
-) -> Result<StoredEndpoint, EndpointError> {
+) -> Result<StoredEndpoint, SaveError> {
     let settings = Settings { secret: new_secret()?, ..Settings::default() };
     save(client, (Uuid::new_v4(), name, format), settings, change).await
 }
@@ -66,7 +98,7 @@ pub async fn update(
     transaction: &impl Sql,
     name_or_id: &str,
     change: SettingsChange,
-) -> Result<StoredEndpoint, EndpointError> {
+) -> Result<StoredEndpoint, SaveError> {
     let stored = select(transaction, name_or_id, "FOR UPDATE").await?;
     save(transaction, (stored.endpoint_id, &stored.name, &stored.format), stored.settings, change).await
 }
@@ -176,7 +208,7 @@ async fn save(
     (endpoint_id, name, format): (Uuid, &str, &str),
     mut settings: Settings,
     change: SettingsChange,
-) -> Result<StoredEndpoint, EndpointError> {
+) -> Result<StoredEndpoint, SaveError> {
     let reset_timeout = change.reset_timeout;
     change.apply(&mut settings)?;
     settings.check(name, format)?;
@@ -227,7 +259,9 @@ async fn save(
     );
     match client.query_one(&sql, &parameters).await {
         Ok(row) => Ok(from_row(client, &row)?),
-        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Err(EndpointError::NameTaken(name.into())),
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => {
+            Err(EndpointError::NameTaken(name.into()).into())
+        }
         Err(error) => Err(error.into()),
     }
 }

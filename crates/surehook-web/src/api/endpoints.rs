@@ -8,6 +8,7 @@ use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView,
     RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
+use surehook_outbox::model::endpoint::EndpointState;
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
@@ -56,7 +57,7 @@ struct TestEndpoint {
     responses((status = 200, body = Page<EndpointView>)))]
 async fn list(Admin(app): Admin, Paged(query, page): Paged<EndpointFilter>) -> Reply<Page<EndpointView>> {
     let key = |EndpointView { record, .. }: &EndpointView| {
-        (record.state == "removed", record.name.clone(), record.endpoint_id)
+        (record.state == EndpointState::Removed, record.name.clone(), record.endpoint_id)
     };
     ok(page.slice(endpoints::list(&app, query.removed).await?, key)?)
 }

@@ -13,6 +13,7 @@ use http::{HeaderMap, Method, StatusCode};
 use surehook_app::sessions::{self, Session};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::{BodyLimit, Slot};
+use surehook_core::model::message::Warning;
 
 use super::layout::{self, Screen};
 use super::params::Params;
@@ -45,8 +46,8 @@ impl Reply {
     }
 
     /// Confirms an action on the page `to`.
-    pub(super) fn done(to: impl Into<String>, message: impl Into<String>, warnings: Vec<String>) -> Self {
-        Self::Redirect { to: to.into(), notices: [vec![message.into()], warnings].concat() }
+    pub(super) fn done(to: impl Into<String>, message: impl Into<String>, warnings: Vec<Warning>) -> Self {
+        Self::Redirect { to: to.into(), notices: [vec![message.into()], super::ui::spelled(&warnings)].concat() }
     }
 }
 
@@ -87,7 +88,7 @@ impl Incoming {
     async fn read(request: Request, state: &WebState, session: Option<&Session>) -> Result<Self, Box<Response>> {
         let (mut parts, body) = request.into_parts();
         let slot = (session.is_none() && !body.is_end_stream()).then(|| state.admit_anonymous_form()).transpose();
-        let busy = |error: AppError| (status_of(&error), error.message).into_response();
+        let busy = |error: AppError| (status_of(&error), error.to_string()).into_response();
         let _anonymous_slot = slot.map_err(busy)?.map(Arc::new);
         let in_path =
             RawPathParams::from_request_parts(&mut parts, state).await.map_err(IntoResponse::into_response)?;

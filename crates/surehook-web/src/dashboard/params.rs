@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::de::DeserializeOwned;
 use surehook_app::AppError;
 use surehook_app::time::TimeSpec;
+use surehook_core::model::message::Setting;
 use url::form_urlencoded;
 
 /// A missing value and an empty one are the same, because browsers submit fields that were left blank.
@@ -63,6 +64,7 @@ impl Params {
     }
 
     fn invalid(&self, name: &str) -> AppError {
-        AppError::invalid(format!("{:?} is not a valid value for {name}.", self.text(name)))
+        let label = name.parse().ok().and_then(Setting::label).unwrap_or(name);
+        AppError::invalid(format!("{:?} is not a valid value for {label}.", self.text(name)))
     }
 }

@@ -160,6 +160,9 @@ async fn open_pool(
         settings = settings.with_master_keys(keys);
     }
     let database = Database::connect_with(pooler, settings, "surehook", sessions)?;
+    if embedded.is_some() {
+        surehook_outbox::internal::skip_pooler_check(&database);
+    }
     Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded, _service_lock: None })
 }
 

@@ -4,9 +4,9 @@ use clap::Args;
 use surehook_app::endpoints::{CreateEndpoint, EndpointPatch};
 use surehook_capture::payload::formats::Format;
 
-use super::CliError;
-use super::endpoint::{OptionArgs, read_secret};
+use super::endpoint::{OptionArgs, SecretSource, read_secret};
 use super::values::{SecretArgs, Since, parse_since};
+use super::{CliError, Globals};
 
 /// Options of `endpoint add`.
 #[derive(Debug, Args)]
@@ -49,6 +49,10 @@ pub struct AddArgs {
 }
 
 impl AddArgs {
+    pub(super) fn secret_source(&self, globals: &Globals) -> SecretSource {
+        SecretSource::of(&self.secret, globals.configuration.is_from_environment("secret"))
+    }
+
     pub(super) async fn into_request(self) -> Result<CreateEndpoint, CliError> {
         let settings = EndpointPatch {
             url: self.url,

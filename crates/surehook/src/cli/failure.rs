@@ -43,7 +43,7 @@ impl CliError {
 
 impl From<AppError> for CliError {
     fn from(error: AppError) -> Self {
-        Self::new(error.message, error.hint.unwrap_or_default())
+        Self::new(error.to_string(), error.hint.unwrap_or_default().to_string())
     }
 }
 
@@ -75,4 +75,24 @@ fn one_line(text: &dyn Display) -> String {
         .filter(|line| !line.is_empty())
         .collect::<Vec<_>>()
         .join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+    use surehook_core::model::message::Setting;
+
+    use crate::cli::Cli;
+
+    #[test]
+    fn every_setting_has_its_flag() {
+        let program = Cli::command();
+        let nouns = ["endpoint", "repo", "forge"].map(|noun| program.find_subcommand(noun).unwrap());
+        let commands = nouns.iter().flat_map(|noun| noun.get_subcommands());
+        let options = commands.flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_long);
+        let flags = Vec::from_iter(options.map(|name| format!("--{name}")));
+        for setting in Setting::ALL {
+            assert!(flags.iter().any(|flag| flag == setting.flag()), "{setting:?}");
+        }
+    }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use surehook_app::AppError;
 use surehook_app::manifest::{self, Action, Applied, ApplyManifest, Exported, Kind, ResourceChange, Source};
+use surehook_app::{AppError, ErrorCode};
 use surehook_core::config::{self, input};
 
 use super::client::{Client, with_client};
@@ -61,7 +61,8 @@ pub(super) async fn apply(globals: &Globals, args: ApplyArgs, out: Out) -> Resul
         }
         if let Some(error) = applied.error {
             let hint = "The changes that are listed were made. Apply the file again for the rest.";
-            return Err(in_file(&label, AppError::invalid(error).hint(hint)));
+            let code = if applied.error_line.is_some() { ErrorCode::InvalidManifest } else { ErrorCode::Other };
+            return Err(in_file(&label, AppError::invalid(error).code(code).hint(hint)));
         }
         Ok(())
     })
@@ -72,7 +73,7 @@ pub(super) async fn apply(globals: &Globals, args: ApplyArgs, out: Out) -> Resul
 /// apply left.
 async fn fetch_repositories(client: Client<'_>, applied: &Applied) -> Result<(), AppError> {
     for forge in client.list_forges().await? {
-        if !applied.undeclared.contains(&format!("{} {}", Kind::Forge, forge.name)) {
+        if !applied.is_undeclared(Kind::Forge, &forge.name) {
             wait_for_fetches(client, forge).await?;
         }
     }
@@ -103,9 +104,9 @@ impl ApplyArgs {
             references.extend(value.map(|value| (reference.source.id(), value)));
         }
         if !problems.is_empty() {
-            return Err(
-                AppError::invalid(Vec::from_iter(problems.into_values()).join("\n")).hint("Nothing was changed.")
-            );
+            return Err(AppError::invalid(Vec::from_iter(problems.into_values()).join("\n"))
+                .code(ErrorCode::InvalidManifest)
+                .hint("Nothing was changed."));
         }
         Ok(ApplyManifest { manifest, references, dry_run: self.dry_run, prune: self.prune })
     }
@@ -113,13 +114,15 @@ impl ApplyArgs {
 
 /// Reports all problems but the last, which it returns. Each names the file.
 fn in_file(label: &str, error: AppError) -> CliError {
-    let labelled = |text: &str| if text.starts_with("line ") { format!("{label}, {text}") } else { text.to_owned() };
-    let mut problems = error.message.lines();
+    let has_lines = error.code == ErrorCode::InvalidManifest;
+    let labelled = |text: &str| if has_lines { format!("{label}, {text}") } else { text.to_owned() };
+    let message = error.to_string();
+    let mut problems = message.lines();
     let last = problems.next_back().unwrap_or_default();
     for problem in problems {
         CliError::new(labelled(problem), "").report();
     }
-    CliError::new(labelled(last), error.hint.unwrap_or_default())
+    CliError::new(labelled(last), error.hint.unwrap_or_default().to_string())
 }
 
 fn describe(applied: &Applied) -> String {

@@ -289,7 +289,7 @@ async fn restore_all(client: Client<'_>, backup: Option<PathBuf>, out: Out) -> R
         match lost::restore(app, &name, backup.as_deref()).await {
             Ok(WithWarnings { value, .. }) => restored.push(value.summary),
             Err(error) => {
-                warn(&format!("cannot restore {name}: {error} {}", error.hint.as_deref().unwrap_or_default()));
+                warn(&format!("cannot restore {name}: {}", error.with_hint()));
                 has_failed = true;
             }
         }

@@ -49,7 +49,7 @@ fn list_row(storage: &StorageView) -> Row {
     vec![
         ("ID", storage.storage_id.to_string()),
         ("HOST", storage.node.clone()),
-        ("STATUS", storage.status.clone()),
+        ("STATUS", storage.status.to_string()),
         ("HOSTED", storage.hosted.to_string()),
         ("FOLLOWED", storage.followed.to_string()),
         ("IMPORTED", storage.imported.to_string()),

@@ -14,7 +14,7 @@ impl Out {
         text: impl FnOnce(&T) -> String,
     ) -> Result<(), CliError> {
         for warning in &result.warnings {
-            super::output::warn(warning);
+            super::output::warn(&warning.to_string());
         }
         self.one(&result.value, || text(&result.value))
     }

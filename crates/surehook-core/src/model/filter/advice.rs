@@ -1,7 +1,9 @@
 //! Finds patterns that are valid globs, but are written in another dialect or can never select anything.
 
 use super::{Pattern, PushFilter, RefFilter};
+use crate::message;
 use crate::model::event::PushEvent;
+use crate::model::message::{Message, Part, Setting, Warning};
 
 /// Stands for the text that a wildcard matches. Only another wildcard matches it.
 const ANY_TEXT: &str = "\u{1}\u{1}\u{1}\u{1}\u{1}\u{1}\u{1}\u{1}";
@@ -27,9 +29,9 @@ const DOTTED_LABELS: [&str; 6] = ["alpha", "beta", "build", "canary", "nightly",
 
 impl RefFilter {
     /// One warning for each pattern that probably does not do what was meant.
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Warning> {
         let warnings = self.assessed().filter_map(|(option, pattern, never)| misspelled(option, pattern).or(never));
-        warnings.collect()
+        warnings.map(Warning::from).collect()
     }
 
     /// The full names of the branches that the filter selects. Empty unless it names each of them without a wildcard.
@@ -46,11 +48,11 @@ impl RefFilter {
     }
 
     /// Each pattern with its option, and the reason if it can never have an effect.
-    fn assessed(&self) -> impl Iterator<Item = (&'static str, &Pattern, Option<String>)> {
+    fn assessed(&self) -> impl Iterator<Item = (Setting, &Pattern, Option<Message>)> {
         let lists = [
-            ("--branch", &self.branches, "refs/heads/"),
-            ("--tag", &self.tags, "refs/tags/"),
-            ("--ref", &self.refs, ""),
+            (Setting::Branches, &self.branches, "refs/heads/"),
+            (Setting::Tags, &self.tags, "refs/tags/"),
+            (Setting::Refs, &self.refs, ""),
         ];
         lists.into_iter().flat_map(move |(option, patterns, prefix)| {
             patterns.iter().map(move |pattern| {
@@ -66,9 +68,9 @@ impl RefFilter {
 
 impl PushFilter {
     /// Like [`RefFilter::warnings`], also for the paths.
-    pub fn warnings(&self) -> Vec<String> {
-        let warn = |pattern: &Pattern| misspelled("--path", pattern).or_else(|| self.overridden_path(pattern));
-        self.refs.warnings().into_iter().chain(self.paths.iter().filter_map(warn)).collect()
+    pub fn warnings(&self) -> Vec<Warning> {
+        let warn = |pattern: &Pattern| misspelled(Setting::Paths, pattern).or_else(|| self.overridden_path(pattern));
+        self.refs.warnings().into_iter().chain(self.paths.iter().filter_map(warn).map(Warning::from)).collect()
     }
 
     /// Whether no ref, or no changed file, can ever pass.
@@ -84,61 +86,62 @@ impl PushFilter {
     }
 
     /// For refs and for paths, whether every inclusion is impossible or has this other `flaw`.
-    fn failing_inclusions(&self, flaw: fn(&str, &Pattern) -> Option<String>) -> [bool; 2] {
+    fn failing_inclusions(&self, flaw: fn(Setting, &Pattern) -> Option<Message>) -> [bool; 2] {
         let RefFilter { branches, tags, .. } = &self.refs;
         let selects_others =
             [branches, tags].iter().any(|list| !list.is_empty() && list.iter().all(Pattern::is_exclusion));
         let refs = self.refs.assessed().map(|(option, pattern, never)| (pattern, never.or(flaw(option, pattern))));
         let paths =
-            self.paths.iter().map(|pattern| (pattern, self.overridden_path(pattern).or(flaw("--path", pattern))));
+            self.paths.iter().map(|pattern| (pattern, self.overridden_path(pattern).or(flaw(Setting::Paths, pattern))));
         [!selects_others && all_inclusions_fail(refs), all_inclusions_fail(paths)]
     }
 
-    fn overridden_path(&self, pattern: &Pattern) -> Option<String> {
+    fn overridden_path(&self, pattern: &Pattern) -> Option<Message> {
         let path = sample(pattern);
-        overridden("--path", pattern, self.paths.iter().filter(|other| other.covers(&path)))
+        overridden(Setting::Paths, pattern, self.paths.iter().filter(|other| other.covers(&path)))
     }
 }
 
-fn all_inclusions_fail<'a>(assessed: impl Iterator<Item = (&'a Pattern, Option<String>)>) -> bool {
+fn all_inclusions_fail<'a>(assessed: impl Iterator<Item = (&'a Pattern, Option<Message>)>) -> bool {
     let mut inclusions = assessed.filter(|(pattern, _)| !pattern.is_exclusion()).peekable();
     inclusions.peek().is_some() && inclusions.all(|(_, never)| never.is_some())
 }
 
-fn misspelled(option: &str, pattern: &Pattern) -> Option<String> {
+fn misspelled(option: Setting, pattern: &Pattern) -> Option<Message> {
+    let given = given(option, pattern);
     let suggestion = suggestion(option, pattern);
-    (suggestion != format!("{option} '{pattern}'")).then(|| {
-        format!(
-            "{option} '{pattern}' is read as a glob, not as a regular expression or another tool's pattern, so it may \
-             never match. Did you mean {suggestion}?"
-        )
-    })
+    let problem = " is read as a glob, not as a regular expression or another tool's pattern, so it may never match.";
+    (suggestion != given).then(|| message![given, problem, " Did you mean ", suggestion, "?"])
 }
 
-/// The options that express what the pattern probably means.
-fn suggestion(option: &str, pattern: &Pattern) -> String {
+fn given(option: Setting, pattern: &Pattern) -> Part {
+    Part::List(option, vec![pattern.to_string()])
+}
+
+/// The patterns that express what this one probably means.
+fn suggestion(option: Setting, pattern: &Pattern) -> Part {
     let (option, glob, is_excluded) = match (option, pattern.glob().split_once('/')) {
-        ("--path", _) => pathspec(pattern.glob())
+        (Setting::Paths, _) => pathspec(pattern.glob())
             .map_or((option, pattern.glob(), false), |(path, is_excluded)| (option, path, is_excluded)),
-        ("--ref", _) => (option, pattern.glob(), false),
-        (_, Some(("heads", name))) => ("--branch", name, false),
-        (_, Some(("tags", name))) => ("--tag", name, false),
+        (Setting::Refs, _) => (option, pattern.glob(), false),
+        (_, Some(("heads", name))) => (Setting::Branches, name, false),
+        (_, Some(("tags", name))) => (Setting::Tags, name, false),
         (_, Some(("remotes", rest))) => (option, rest.split_once('/').map_or(pattern.glob(), |(_, name)| name), false),
         (_, Some(("origin", name) | ("*", name @ ("main" | "master")))) => (option, name, false),
         _ => (option, pattern.glob(), false),
     };
-    let translate: fn(&str) -> String = if option == "--path" { path_glob } else { ref_glob };
+    let translate: fn(&str) -> String = if option == Setting::Paths { path_glob } else { ref_glob };
     let sign = if is_excluded || pattern.is_exclusion() { "!" } else { "" };
     let text = format!("{sign}{glob}");
     // The negation of an extended glob, as in `src/!(test)/**`.
     let Some((start, inner, end)) = enclosed(&text, "!(", ')').filter(|(start, ..)| !start.starts_with('!')) else {
-        return format!("{option} '{sign}{}'", translate(glob));
+        return Part::List(option, vec![format!("{sign}{}", translate(glob))]);
     };
-    let exclusion = format!("{option} '!{}'", translate(&format!("{start}@({inner}){end}")));
+    let exclusion = format!("!{}", translate(&format!("{start}@({inner}){end}")));
     if start.is_empty() && end.trim_matches(['/', '*']).is_empty() {
-        return exclusion;
+        return Part::List(option, vec![exclusion]);
     }
-    format!("{option} '{}' {exclusion}", translate(&format!("{start}*{end}")))
+    Part::List(option, vec![translate(&format!("{start}*{end}")), exclusion])
 }
 
 /// The path in a Git pathspec such as `:!docs` or `:(glob)src/**`, and whether it is excluded.
@@ -157,20 +160,25 @@ fn enclosed<'a>(text: &'a str, open: &str, close: char) -> Option<(&'a str, &'a 
     rest.split_once(close).map(|(inner, end)| (start, inner, end))
 }
 
-fn impossible_ref(option: &str, pattern: &Pattern) -> Option<String> {
+fn impossible_ref(option: Setting, pattern: &Pattern) -> Option<Message> {
     let glob = pattern.glob();
     let is_impossible = ["..", "//", ".lock/", r"\\"].iter().any(|part| glob.contains(part))
         || [".", ".lock"].iter().any(|end| glob.ends_with(end));
-    is_impossible.then(|| format!("{option} '{pattern}' never matches, because Git allows no such ref name."))
+    is_impossible.then(|| message![given(option, pattern), " never matches, because Git allows no such ref name."])
 }
 
 /// `covering` are the patterns that match everything that `pattern` matches.
-fn overridden<'a>(option: &str, pattern: &Pattern, mut covering: impl Iterator<Item = &'a Pattern>) -> Option<String> {
+fn overridden<'a>(
+    option: Setting,
+    pattern: &Pattern,
+    mut covering: impl Iterator<Item = &'a Pattern>,
+) -> Option<Message> {
     let exclusion = covering.find(|other| other.is_exclusion()).filter(|_| !pattern.is_exclusion())?;
-    Some(format!(
-        "{option} '{pattern}' never selects anything, because the exclusion '{exclusion}' wins in any order. Remove that \
-         exclusion, or replace it with narrower ones."
-    ))
+    Some(message![
+        given(option, pattern),
+        format!(" never selects anything, because the exclusion '{exclusion}' wins in any order."),
+        " Remove that exclusion, or replace it with narrower ones.",
+    ])
 }
 
 fn sample(pattern: &Pattern) -> String {
@@ -275,7 +283,7 @@ mod tests {
                 _ => filter.paths.push(Pattern::path(pair[1]).unwrap()),
             }
         }
-        filter.warnings()
+        filter.warnings().iter().map(Warning::to_string).collect()
     }
 
     #[test]

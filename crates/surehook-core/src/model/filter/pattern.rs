@@ -3,6 +3,9 @@
 use globset::{GlobBuilder, GlobMatcher};
 use serde::{Deserialize, Serialize};
 
+use crate::message;
+use crate::model::message::{Message, Setting};
+
 const PATTERN_BYTES_MAX: usize = 1024;
 
 /// A glob. A leading `!` makes it an exclusion. Serialized as its text.
@@ -15,27 +18,33 @@ pub struct Pattern {
 
 impl Pattern {
     /// Parses a pattern for branch names, with or without `refs/heads/`.
-    pub fn branch(text: &str) -> Result<Self, String> {
+    pub fn branch(text: &str) -> Result<Self, Message> {
         Self::short_name(text, "refs/heads/")
     }
 
     /// Parses a pattern for tag names, with or without `refs/tags/`.
-    pub fn tag(text: &str) -> Result<Self, String> {
+    pub fn tag(text: &str) -> Result<Self, Message> {
         Self::short_name(text, "refs/tags/")
     }
 
     /// Parses a pattern for full ref names.
-    pub fn full_ref(text: &str) -> Result<Self, String> {
+    pub fn full_ref(text: &str) -> Result<Self, Message> {
         let (is_exclusion, glob) = split(text.trim());
         check_ref_glob(glob)?;
         if !glob.starts_with("refs/") && !glob.starts_with(['*', '{']) {
-            return Err("a full ref name starts with refs/; use --branch or --tag for short names".into());
+            return Err(message![
+                "a full ref name starts with refs/; use ",
+                Setting::Branches,
+                " or ",
+                Setting::Tags,
+                " for short names"
+            ]);
         }
-        Self::new(is_exclusion, glob.trim_end_matches('/'))
+        Ok(Self::new(is_exclusion, glob.trim_end_matches('/'))?)
     }
 
     /// Parses a pattern for paths, which are relative to the root of the repository.
-    pub fn path(text: &str) -> Result<Self, String> {
+    pub fn path(text: &str) -> Result<Self, Message> {
         let (is_exclusion, glob) = split(text.trim());
         check_not_a_list(glob)?;
         if glob.split('/').any(|segment| segment == "..") {
@@ -43,7 +52,8 @@ impl Pattern {
         }
         let segments: Vec<_> = glob.split('/').filter(|segment| !matches!(*segment, "" | ".")).collect();
         let is_root = segments.is_empty() && !glob.is_empty();
-        Self::new(is_exclusion, &if is_root { "*".to_owned() } else { segments.join("/") })
+        let glob = if is_root { "*".to_owned() } else { segments.join("/") };
+        Ok(Self::new(is_exclusion, &glob)?)
     }
 
     pub(super) fn is_exclusion(&self) -> bool {
@@ -77,17 +87,21 @@ impl Pattern {
         self.matches(name) || name.match_indices('/').any(|(end, _)| self.matches(&name[..end]))
     }
 
-    fn short_name(text: &str, prefix: &str) -> Result<Self, String> {
+    fn short_name(text: &str, prefix: &str) -> Result<Self, Message> {
         let (is_exclusion, glob) = split(text.trim());
         let glob = glob.strip_prefix(prefix).unwrap_or(glob);
         check_ref_glob(glob)?;
         if glob.starts_with("refs/") {
-            return Err(format!("this option only matches refs under {prefix}; use --ref for others"));
+            return Err(message![
+                format!("this option only matches refs under {prefix}; use "),
+                Setting::Refs,
+                " for others"
+            ]);
         }
         if glob.ends_with('/') {
-            return Err(format!("no name ends with a slash; did you mean {glob}*?"));
+            return Err(format!("no name ends with a slash; did you mean {glob}*?").into());
         }
-        Self::new(is_exclusion, glob)
+        Ok(Self::new(is_exclusion, glob)?)
     }
 
     fn new(is_exclusion: bool, glob: &str) -> Result<Self, String> {

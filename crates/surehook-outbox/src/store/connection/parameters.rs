@@ -59,6 +59,8 @@ pub(super) const KNOWN: &[(&str, Option<&str>)] = &[
     ("user", Some("PGUSER")),
 ];
 
+const UNKNOWN_PARAMETER: &str = "unknown connection parameter";
+
 /// The connection settings are invalid or unsupported.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
@@ -67,15 +69,16 @@ pub struct SettingsError {
     message: String,
     /// The driver's error for the same mistake, if it has one. [`DatabaseError::Url`] can hold no other type.
     driver: Option<tokio_postgres::Error>,
+    is_unknown_parameter: bool,
 }
 
 impl SettingsError {
     pub(super) fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), driver: None }
+        Self { message: message.into(), driver: None, is_unknown_parameter: false }
     }
 
     pub(super) fn syntax(message: &str) -> Self {
-        Self { message: message.into(), driver: driver_error("host") }
+        Self { driver: driver_error("host"), ..Self::new(message) }
     }
 
     pub(super) fn invalid(name: &str, expected: &str) -> Self {
@@ -83,11 +86,17 @@ impl SettingsError {
             error.source().is_some_and(|cause| cause.to_string().starts_with("invalid value"))
         };
         let driver = driver_error(&format!("{name}=?")).filter(is_about_value);
-        Self { message: format!("invalid value for {name}: expected {expected}"), driver }
+        Self { driver, ..Self::new(format!("invalid value for {name}: expected {expected}")) }
     }
 
     fn unknown(name: &str) -> Self {
-        Self { message: format!("unknown connection parameter {name:?}"), driver: driver_error(&format!("{name}=?")) }
+        let message = format!("{UNKNOWN_PARAMETER} {name:?}");
+        Self { message, driver: driver_error(&format!("{name}=?")), is_unknown_parameter: true }
+    }
+
+    /// The message without the name of an unknown parameter, which may be part of a password that was not escaped.
+    pub(crate) fn without_input(&self) -> &str {
+        if self.is_unknown_parameter { UNKNOWN_PARAMETER } else { &self.message }
     }
 }
 

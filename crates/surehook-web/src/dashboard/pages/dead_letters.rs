@@ -99,7 +99,7 @@ async fn start_replay(visit: Visit) -> PageResult {
 async fn dismiss(visit: Visit) -> PageResult {
     let result = dead_letters::dismiss_many(visit.admin()?, selection(visit.params())?).await?;
     let kept = (result.stop_their_lanes > 0).then(|| {
-        format!("Kept {} blocking later deliveries. Replay or skip each one.", letters(result.stop_their_lanes))
+        format!("Kept {} blocking later deliveries. Replay or skip each one.", letters(result.stop_their_lanes)).into()
     });
     Ok(Reply::done("dead-letters", format!("Dismissed {}.", letters(result.dismissed)), Vec::from_iter(kept)))
 }

@@ -1,7 +1,7 @@
 //! Lists forge connections, and shows the state of one.
 
 use maud::{Markup, Render as _, html};
-use surehook_app::forges::{self, ForgeView, SyncForge, UpdateForge};
+use surehook_app::forges::{self, ForgeHealth, ForgeView, SyncForge, UpdateForge};
 use surehook_app::wording::count;
 
 use super::ui::{self, Field, Tone};
@@ -149,11 +149,11 @@ fn rejected_hooks(forge: &ForgeView) -> Markup {
 }
 
 fn status_badge(forge: &ForgeView) -> Markup {
-    let tone = match forge.status.as_str() {
-        "healthy" => Tone::Good,
-        "paused" => Tone::Neutral,
-        "rejected" | "unreachable" => Tone::Bad,
+    let tone = match forge.status {
+        ForgeHealth::Healthy => Tone::Good,
+        ForgeHealth::Paused => Tone::Neutral,
+        ForgeHealth::Rejected | ForgeHealth::Unreachable => Tone::Bad,
         _ => Tone::Warning,
     };
-    ui::badge(tone, ui::label(&forge.status))
+    ui::badge(tone, ui::label(&forge.status.to_string()))
 }

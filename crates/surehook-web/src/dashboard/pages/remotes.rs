@@ -2,7 +2,7 @@
 
 use maud::{Markup, Render as _, html};
 use surehook_app::remotes::{
-    self, FetchRemote, FollowRemote, RemoteAccess, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
+    self, FetchRemote, FollowRemote, RemoteAccess, RemoteHealth, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
 use surehook_app::wording::count;
 use surehook_app::{AppError, PageRequest, WithWarnings};
@@ -63,7 +63,7 @@ pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppErr
         div.row {
             (visit.button(&path("fetch"), "Fetch now"))
             @if remote.forge.is_none() { a.button href=(path("edit")) { "Edit" } }
-            @if remote.status == "refs_missing" {
+            @if remote.status == RemoteHealth::RefsMissing {
                 (visit.danger_button(&path("prune"), "Confirm deletions", "Delete the missing refs and send webhooks?"))
             }
             (visit.danger_button(&path("unfollow"), "Unfollow", "Stop following for good? The mirror will accept pushes."))
@@ -152,12 +152,12 @@ fn saved(WithWarnings { value: SavedRemote { remote, hook_secret }, warnings }: 
     };
     let instructions = format!("To fetch right after each push, add a webhook to {} in the forge.", remote.hook_url);
     Screen::new(format!("Following {}", remote.name)).show(html! {
-        (ui::warnings(&warnings))
+        (ui::warnings(&ui::spelled(&warnings)))
         (ui::secret("Webhook secret", &secret, &instructions, &next))
     })
 }
 
-fn shared_fields(current: Option<&RemoteView>) -> Markup {
+pub(super) fn shared_fields(current: Option<&RemoteView>) -> Markup {
     let url = current.map_or("", |remote| remote.remote_url.as_str());
     let interval_s = current.map_or(remotes::DEFAULT_INTERVAL_S, |remote| remote.interval_s).to_string();
     let allows_private = current.is_some_and(|remote| remote.allow_private);
@@ -189,11 +189,13 @@ fn access(form: &Params) -> RemoteAccess {
 }
 
 fn status_badge(remote: &RemoteView) -> Markup {
-    let tone = match remote.status.as_str() {
-        "healthy" => Tone::Good,
-        "paused" => Tone::Neutral,
-        "unpolled" | "overdue" | "refs_set_aside" | "hooks_rejected" => Tone::Warning,
+    let tone = match remote.status {
+        RemoteHealth::Healthy => Tone::Good,
+        RemoteHealth::Paused => Tone::Neutral,
+        RemoteHealth::Unpolled | RemoteHealth::Overdue | RemoteHealth::RefsSetAside | RemoteHealth::HooksRejected => {
+            Tone::Warning
+        }
         _ => Tone::Bad,
     };
-    ui::badge(tone, ui::label(&remote.status))
+    ui::badge(tone, ui::label(&remote.status.to_string()))
 }

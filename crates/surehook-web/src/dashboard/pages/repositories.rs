@@ -2,7 +2,9 @@
 
 use maud::{Markup, Render as _, html};
 use surehook_app::events::EventQuery;
-use surehook_app::repositories::{self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary};
+use surehook_app::repositories::{
+    self, CreateRepository, ListedOrigin, RepositoryDetails, RepositoryQuery, RepositoryStatus, RepositorySummary,
+};
 use surehook_app::wording::shell_quote;
 use surehook_app::{self as app, AppError};
 
@@ -89,7 +91,7 @@ async fn show(visit: Visit) -> PageResult {
             a.button href=(links::with_query("tokens/new", [("push", name)])) { "Create token" }
             a.button.primary href=(links::with_query("add-endpoint", [("repository", name)])) { "Add endpoint" }
         });
-    let upstream = if summary.origin == "followed" {
+    let upstream = if summary.origin == ListedOrigin::Followed {
         remotes::upstream(&visit, name).await?
     } else {
         html! {}
@@ -124,7 +126,7 @@ fn table(repositories: &[RepositorySummary]) -> Markup {
             tr data-key=(repository.repository_id) {
                 td { a.row-link href=(links::repository(&repository.name)) { (repository.name) } }
                 td { (state_badge(repository)) }
-                td { (ui::label(&repository.origin)) }
+                td { (ui::label(&repository.origin.to_string())) }
                 td { (ui::time_or(repository.last_pushed_at, "Never")) }
             }
         }
@@ -133,17 +135,17 @@ fn table(repositories: &[RepositorySummary]) -> Markup {
 }
 
 fn state_badge(repository: &RepositorySummary) -> Markup {
-    let tone = match repository.state.as_str() {
-        "active" => Tone::Good,
-        "held" | "unavailable" => Tone::Bad,
+    let tone = match repository.state {
+        RepositoryStatus::Active => Tone::Good,
+        RepositoryStatus::Held | RepositoryStatus::Unavailable => Tone::Bad,
         _ => Tone::Neutral,
     };
-    ui::badge(tone, ui::label(&repository.state))
+    ui::badge(tone, ui::label(&repository.state.to_string()))
 }
 
 fn push_instructions(repository: &RepositoryDetails) -> Markup {
     let steps = html! {
-        @if repository.summary.origin == "hosted" {
+        @if repository.summary.origin == ListedOrigin::Hosted {
             p { "Add an endpoint and create a token. Then push, with the token as the password:" }
             (ui::code(&format!("git push {} HEAD", shell_quote(&repository.clone_url))))
         } @else {
@@ -157,10 +159,10 @@ fn details(repository: &RepositoryDetails) -> Markup {
     let RepositoryDetails { summary, clone_url, default_branch, public_read, protected_branches, .. } = repository;
     let protected = html! {
         @for pattern in protected_branches { code.chip { (pattern) } " " }
-        @if protected_branches.is_empty() && summary.origin == "hosted" { span.muted { "None" } }
+        @if protected_branches.is_empty() && summary.origin == ListedOrigin::Hosted { span.muted { "None" } }
     };
     let facts = ui::facts([
-        ("Origin", ui::label(&summary.origin).render()),
+        ("Origin", ui::label(&summary.origin.to_string()).render()),
         ("Default branch", default_branch.as_deref().unwrap_or_default().render()),
         ("Public read", if *public_read { "Yes, without a token" } else { "No" }.render()),
         ("Protected branches", protected),

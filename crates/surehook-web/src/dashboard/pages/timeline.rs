@@ -40,9 +40,9 @@ fn start(delivery: &DeliveryView) -> Markup {
 }
 
 fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
-    let tone = match attempt.ends.as_deref() {
-        Some("published") => Tone::Good,
-        Some("failed") => Tone::Bad,
+    let tone = match attempt.ends {
+        Some(DeliveryStatus::Published) => Tone::Good,
+        Some(DeliveryStatus::Failed) => Tone::Bad,
         Some(_) => Tone::Neutral,
         None => Tone::Warning,
     };

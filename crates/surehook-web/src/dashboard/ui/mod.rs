@@ -7,6 +7,7 @@ mod text;
 
 use maud::{Markup, Render, html};
 use surehook_app::AppError;
+use surehook_core::model::message::{Interface, Warning};
 
 pub(super) use self::field::Field;
 pub(super) use self::icon::Icon;
@@ -72,10 +73,16 @@ pub(super) fn warnings(warnings: &[String]) -> Markup {
     html! { @for warning in warnings { (notice(Tone::Warning, prose(warning))) } }
 }
 
+/// The texts of warnings, which name settings by the labels of their fields.
+pub(super) fn spelled(warnings: &[Warning]) -> Vec<String> {
+    warnings.iter().map(|warning| warning.message.spell(Interface::Dashboard)).collect()
+}
+
 pub(super) fn problem(error: &AppError) -> Markup {
+    let hint = error.hint.as_ref().map(|hint| hint.spell(Interface::Dashboard)).unwrap_or_default();
     let content = html! {
-        strong { (masked(&error.message)) }
-        @if let Some(hint) = &error.hint { (prose(hint)) }
+        strong { (masked(&error.message.spell(Interface::Dashboard))) }
+        @if !hint.is_empty() { (prose(&hint)) }
     };
     html! { div id="problem" role="alert" { (notice(Tone::Bad, content)) } }
 }

@@ -17,7 +17,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use surehook_app::AppError;
+use surehook_app::{AppError, ErrorCode};
 use surehook_outbox::error_chain;
 use surehook_web::api::{PREFIX, Problem, REVEAL_HEADER};
 use tokio::sync::OnceCell;
@@ -154,19 +154,18 @@ impl Remote {
     }
 
     fn rejection(&self, status: StatusCode, body: &[u8]) -> AppError {
-        let (message, hint) = match serde_json::from_slice(body) {
-            Ok(Problem { detail, hint, .. }) => (detail, hint),
-            Err(_) => (
-                format!("{} responded with HTTP {status}, but not from surehook's API.", self.base_url),
-                Some("Check the URL, any proxy, and the server's version. Redirects are not followed.".into()),
-            ),
-        };
-        let error = match status {
+        let error = |message: String| match status {
             _ if status.is_server_error() => AppError::unavailable(message),
             StatusCode::NOT_FOUND => AppError::not_found(message),
             _ => AppError::invalid(message),
         };
-        AppError { hint, ..error }
+        let Ok(Problem { detail, hint, code, .. }) = serde_json::from_slice(body) else {
+            return error(format!("{} responded with HTTP {status}, but not from surehook's API.", self.base_url))
+                .hint("Check the URL, any proxy, and the server's version. Redirects are not followed.");
+        };
+        // An older server sends no code, and a newer one may send an unknown code.
+        let code = code.parse().unwrap_or(ErrorCode::Other);
+        AppError { code, hint: hint.map(Into::into), ..error(detail) }
     }
 
     fn no_response(&self, cause: &dyn std::error::Error) -> AppError {

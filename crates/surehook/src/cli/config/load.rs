@@ -76,6 +76,8 @@ impl Configuration {
             let source = |id: &clap::Id| Some((id.to_string(), matches.value_source(id.as_str())?));
             self.options.extend(matches.ids().filter_map(source));
         }
+        let add = matches.subcommand_matches("endpoint").and_then(|endpoint| endpoint.subcommand_matches("add"));
+        self.options.extend(add.and_then(|add| Some(("secret".to_owned(), add.value_source("secret")?))));
     }
 
     /// The address of `serve`, given the value of its `--listen` option.

@@ -19,7 +19,7 @@ use surehook_app::{App, AppError, ErrorKind, sessions};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::file::Config;
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, SettingsChange};
+use surehook_outbox::internal::endpoints::{self, SaveError, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::operate::database_time;
 use surehook_receiver::reports::{CONTEXT, ReportSettings};
@@ -287,7 +287,10 @@ async fn add_endpoints(
     ];
     let mut ids = [Uuid::nil(); 3];
     for (index, settings) in changes.into_iter().enumerate() {
-        ids[index] = endpoints::add(&database.session().await?, &names[index], "native", settings).await?.endpoint_id;
+        ids[index] = endpoints::add(&database.session().await?, &names[index], "native", settings)
+            .await
+            .map_err(SaveError::released)?
+            .endpoint_id;
         step("endpoint", &format!("{}: {}", names[index], roles[index]));
     }
     Ok(ids)

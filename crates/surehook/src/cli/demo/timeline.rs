@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use surehook_app::alerts::{self, AlertView};
+use surehook_app::deliveries::has_delivered;
 use surehook_app::statuses::{CommitStatus, Reporter, StatusState};
 use surehook_app::{App, PageRequest};
 use surehook_outbox::Database;
@@ -92,7 +93,7 @@ impl Progress {
     /// Whether the build has a result, the flaky receiver has recovered, and the silent one is caught.
     fn is_finished(&self) -> bool {
         let delivered = self.delivery.as_ref().is_some_and(|delivery| delivery.published_at.is_some());
-        let recovered = self.flaky_attempts.iter().any(|attempt| attempt.ends.as_deref() == Some("published"));
+        let recovered = self.flaky_attempts.iter().any(has_delivered);
         let has_result = self.statuses.first().is_some_and(|status| status.state != StatusState::Pending);
         delivered && recovered && has_result && self.alert.is_some()
     }
@@ -133,8 +134,10 @@ impl Progress {
             lines.push((since(status.created_at), status.description.clone().unwrap_or_default()));
         }
         if let Some(alert) = &self.alert {
-            let summary = alert.details.split(" for commit").next().unwrap_or_default();
-            lines.push((since(alert.opened_at), format!("alert {}: {summary}", alert.kind)));
+            lines.push((
+                since(alert.opened_at),
+                format!("alert {}: the silent receiver reported no status in time", alert.kind),
+            ));
         }
         // A stable sort keeps simultaneous entries in causal order.
         lines.sort_by(|(a, _), (b, _)| a.total_cmp(b));

@@ -2,6 +2,7 @@
 
 mod options;
 mod probe;
+mod secret;
 mod set;
 mod show;
 
@@ -10,10 +11,10 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
 use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch};
-use surehook_app::mask::Mask;
 
 pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
+pub(super) use self::secret::SecretSource;
 pub use self::set::SetArgs;
 use super::backfill::{self, BackfillArgs};
 use super::client::{Client, with_client};
@@ -34,7 +35,8 @@ pub enum EndpointCommand {
         surehook endpoint add services --repo 'team/svc-*' --repo tools/ci --url https://ci.example.com/hook\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n  \
         surehook endpoint add pager --alerts --format pagerduty --secret-file routing-key.txt\n\n\
-        If no secret is given, one is generated and printed once. The format cannot be changed later.")]
+        The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
+        generated and printed once. The format cannot be changed later.")]
     Add(Box<AddArgs>),
     /// Deliver past events that an endpoint has not received, in order
     #[command(after_help = "Examples:\n  \
@@ -124,14 +126,16 @@ pub enum EndpointCommand {
 }
 
 pub(super) async fn run(globals: &Globals, command: EndpointCommand, out: Out) -> Result<ExitCode, CliError> {
-    with_client(globals, async |client| execute(client, command, globals.mask(), out).await).await?;
+    with_client(globals, async |client| execute(client, command, globals, out).await).await?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn execute(client: Client<'_>, command: EndpointCommand, mask: Mask, out: Out) -> Result<(), CliError> {
+async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals, out: Out) -> Result<(), CliError> {
+    let mask = globals.mask();
     match command {
         EndpointCommand::Add(args) => {
-            show::saved(&client.create_endpoint(args.into_request().await?).await?, mask, out)
+            let secret_source = args.secret_source(globals);
+            show::added(&client.create_endpoint(args.into_request().await?).await?, secret_source, mask, out)
         }
         EndpointCommand::Backfill(args) => backfill::run(client, args, out).await,
         EndpointCommand::List { removed } => show::list(&client.list_endpoints(removed).await?, mask, out),

@@ -1,10 +1,11 @@
 //! Prints endpoints.
 
 use jiff::Timestamp;
+use serde::Serialize;
 use surehook_app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
 use surehook_app::mask::Mask;
 
-use super::options;
+use super::{SecretSource, options};
 use crate::cli::CliError;
 use crate::cli::job::detached_text;
 use crate::cli::output::{Out, cell, count, properties, table, warn, when, when_or};
@@ -43,24 +44,38 @@ pub(super) fn detail(detail: &EndpointDetail, mask: Mask, out: Out) -> Result<()
     out.one(detail, || describe(detail, mask))
 }
 
+pub(super) fn added(saved: &SavedEndpoint, secret_source: SecretSource, mask: Mask, out: Out) -> Result<(), CliError> {
+    #[derive(Serialize)]
+    struct AddedEndpoint<'a> {
+        #[serde(flatten)]
+        saved: &'a SavedEndpoint,
+        secret_source: SecretSource,
+    }
+    print_warnings(&saved.detail);
+    out.one(&AddedEndpoint { saved, secret_source }, || describe_saved(saved, Some(secret_source), mask))
+}
+
 pub(super) fn saved(saved: &SavedEndpoint, mask: Mask, out: Out) -> Result<(), CliError> {
     print_warnings(&saved.detail);
-    out.one(saved, || {
-        let mut parts = vec![describe(&saved.detail, mask)];
-        if let Some(secret) = &saved.secret {
-            parts.push(format!("secret  {secret}\nThe secret is shown only once. Configure the receiver with it."));
-        }
-        if saved.retried > 0 {
-            parts.push("Retrying the waiting deliveries now.".into());
-        }
-        parts.extend(saved.backfill.as_ref().map(detached_text));
-        parts.join("\n\n")
-    })
+    out.one(saved, || describe_saved(saved, None, mask))
+}
+
+fn describe_saved(saved: &SavedEndpoint, secret_source: Option<SecretSource>, mask: Mask) -> String {
+    let mut parts = vec![describe(&saved.detail, mask)];
+    parts.extend(secret_source.map(|source| source.sentence().to_owned()));
+    if let Some(secret) = &saved.secret {
+        parts.push(format!("secret  {secret}\nThe secret is shown only once. Configure the receiver with it."));
+    }
+    if saved.retried > 0 {
+        parts.push("Retrying the waiting deliveries now.".into());
+    }
+    parts.extend(saved.backfill.as_ref().map(detached_text));
+    parts.join("\n\n")
 }
 
 fn print_warnings(detail: &EndpointDetail) {
     for warning in &detail.warnings {
-        warn(&cell(warning, 1_000));
+        warn(&cell(&warning.to_string(), 1_000));
     }
 }
 

@@ -49,7 +49,7 @@ pub(super) fn list_row(remote: &RemoteView) -> Row {
     let error = remote.last_error.as_ref().or(remote.set_aside.as_ref()).or(remote.hook_error.as_ref());
     vec![
         ("NAME", remote.name.clone()),
-        ("STATUS", remote.status.clone()),
+        ("STATUS", remote.status.to_string()),
         ("URL", cell(&remote.remote_url, 70)),
         ("INTERVAL", format!("{} s", remote.interval_s)),
         ("LAST SUCCESS", when(remote.last_success_at, remote.as_of)),
@@ -61,7 +61,7 @@ pub(super) fn details(remote: &RemoteView) -> String {
     let now = remote.as_of;
     let mut rows = vec![
         ("name", remote.name.clone()),
-        ("status", remote.status.clone()),
+        ("status", remote.status.to_string()),
         ("URL", remote.remote_url.clone()),
         ("private addresses", if remote.allow_private { "allowed" } else { "blocked" }.into()),
         ("interval", format!("{} s", remote.interval_s)),

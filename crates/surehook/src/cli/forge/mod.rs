@@ -218,7 +218,7 @@ pub(super) async fn wait_for_fetches(client: Client<'_>, mut forge: ForgeView) -
 async fn fetched(client: Client<'_>, mut saved: WithWarnings<SavedForge>) -> WithWarnings<SavedForge> {
     match wait_for_fetches(client, saved.value.forge.clone()).await {
         Ok(forge) => saved.value.forge = forge,
-        Err(error) => saved.warnings.push(format!("the server will fetch the remaining repositories: {error}")),
+        Err(error) => saved.warnings.push(format!("the server will fetch the remaining repositories: {error}").into()),
     }
     saved
 }

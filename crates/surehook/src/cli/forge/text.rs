@@ -42,7 +42,7 @@ pub(super) fn removed(RemovedForge { name, mirrors_kept, mirrors_deleted }: &Rem
 pub(super) fn list_row(forge: &ForgeView) -> Row {
     vec![
         ("NAME", forge.name.clone()),
-        ("STATUS", forge.status.clone()),
+        ("STATUS", forge.status.to_string()),
         ("KIND", forge.kind.to_string()),
         ("ORGANIZATION", cell(&format!("{}/{}", forge.url, forge.org), 70)),
         ("REPOSITORIES", forge.repositories.to_string()),
@@ -58,7 +58,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
     let others = numbers.iter().filter(|(number, _)| *number > 0).map(|(number, state)| format!(", {number} {state}"));
     let mut rows = vec![
         ("name", forge.name.clone()),
-        ("status", forge.status.clone()),
+        ("status", forge.status.to_string()),
         ("kind", forge.kind.to_string()),
         ("URL", forge.url.clone()),
         ("organization", forge.org.clone()),

@@ -1,7 +1,7 @@
 //! Renders the results of `surehook repo` as text.
 
 use jiff::Timestamp;
-use surehook_app::repositories::lifecycle::{ConfirmedRepository, DeletedRepository};
+use surehook_app::repositories::lifecycle::{ConfirmedRepository, ConfirmedState, DeletedRepository};
 use surehook_app::repositories::{RepositoryDetails, RepositorySummary, TrashedRepository};
 use surehook_app::wording::count;
 use surehook_capture::repository::hosted::TRASH_DAYS;
@@ -22,7 +22,7 @@ pub(super) fn renamed(old_name: &str, details: &RepositoryDetails) -> String {
 }
 
 pub(super) fn confirmed(ConfirmedRepository { name, state, events, skipped_refs }: &ConfirmedRepository) -> String {
-    if state == "gone" {
+    if *state == ConfirmedState::Gone {
         return format!("Marked {name} as gone. Its mirror remains, and resumes if the forge lists it again.");
     }
     if *skipped_refs > 0 {
@@ -46,8 +46,8 @@ pub(super) fn deleted(DeletedRepository { name, purge_after, .. }: &DeletedRepos
 pub(super) fn list_row(repository: &RepositorySummary, now: Timestamp) -> Row {
     vec![
         ("NAME", repository.name.clone()),
-        ("ORIGIN", repository.origin.clone()),
-        ("STATE", repository.state.clone()),
+        ("ORIGIN", repository.origin.to_string()),
+        ("STATE", repository.state.to_string()),
         ("LAST PUSH", when_or(repository.last_pushed_at, now, "never")),
         ("LAST COMMIT", repository.last_commit_sha.as_deref().map_or("-".into(), |sha| cell(sha, 13))),
         ("EVENTS", repository.last_sequence.to_string()),
@@ -70,8 +70,8 @@ pub(super) fn details(details: &RepositoryDetails, now: Timestamp) -> String {
     let mut rows = vec![
         ("name", summary.name.clone()),
         ("id", summary.repository_id.to_string()),
-        ("state", summary.state.clone()),
-        ("origin", summary.origin.clone()),
+        ("state", summary.state.to_string()),
+        ("origin", summary.origin.to_string()),
         ("path", cell(&summary.path, 300)),
         ("default branch", cell(details.default_branch.as_deref().unwrap_or("-"), 300)),
         ("public read", if details.public_read { "yes" } else { "no" }.into()),

@@ -116,7 +116,7 @@ fn with_secret(SavedEndpoint { detail, secret, .. }: SavedEndpoint, title: &str,
     let path = links::endpoint(detail.endpoint.record.endpoint_id);
     let Some(secret) = secret else { return Reply::done(path, format!("{title}."), detail.warnings) };
     Screen::new(title).show(html! {
-        (ui::warnings(&detail.warnings))
+        (ui::warnings(&ui::spelled(&detail.warnings)))
         (ui::secret("Signing secret", &secret, instructions, &path))
     })
 }

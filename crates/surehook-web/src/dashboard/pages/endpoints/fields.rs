@@ -262,6 +262,8 @@ pub(super) fn retries(values: &Params) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use surehook_core::model::message::Setting;
+    use surehook_outbox::internal::endpoints::SettingError;
     use utoipa::PartialSchema as _;
 
     use super::*;
@@ -288,6 +290,35 @@ mod tests {
             missing,
             ["adaptive_timeout", "clear_filters", "end_rotation", "ordered", "replace_url", "repositories"]
         );
+    }
+
+    #[test]
+    fn messages_use_the_labels_of_the_fields() {
+        let values = Params::default();
+        let sections = [
+            repository(&values, &[]),
+            receiver(&values, "", true),
+            filters(&values),
+            builds(&values),
+            request(&values, true),
+            retries(&values),
+            crate::dashboard::pages::remotes::shared_fields(None),
+        ];
+        let forms = sections.map(Markup::into_string).concat();
+        let lacks_field =
+            |setting: &&Setting| setting.label().is_some_and(|label| !forms.contains(&format!("\">{label}</label>")));
+        // The page that adds an endpoint renders these itself.
+        let others = [Setting::Name, Setting::Format, Setting::Alerts];
+        assert_eq!(Vec::from_iter(Setting::ALL.iter().filter(lacks_field).copied()), others);
+        let page = include_str!("form.rs");
+        assert!(others.iter().filter_map(|setting| setting.label()).all(|label| page.contains(&format!("{label:?}"))));
+    }
+
+    #[test]
+    fn an_error_names_fields_instead_of_flags() {
+        let html = ui::problem(&SettingError::PrivateAddress("10.0.0.1".into()).into()).into_string();
+        assert!(html.contains("URL: 10.0.0.1 is not a public address; use “Allow private addresses” to"), "{html}");
+        assert!(html.contains("or “Allowed ranges” for") && !html.contains("--"), "{html}");
     }
 
     #[test]

@@ -57,7 +57,7 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
     let path = links::endpoint(endpoint.record.endpoint_id);
     let values = fields::values(&endpoint);
     let scopes = scopes(&visit).await?;
-    let is_for_alerts = endpoint.repository.is_none() && endpoint.scope() == "alerts";
+    let is_for_alerts = endpoint.is_for_alerts();
     let fields = html! {
         input type="hidden" name="original" value=(values.encode());
         (ui::card("Receiver", html! {

@@ -84,7 +84,7 @@ async fn show(visit: Visit) -> PageResult {
     Ok(screen.show_live(html! {
         (delay)
         (problems(&endpoint))
-        (ui::warnings(&warnings))
+        (ui::warnings(&ui::spelled(&warnings)))
         div.row { (statistics::range_tabs(&visit)) }
         (charts)
         @if latest.is_empty() {
@@ -171,9 +171,10 @@ fn scope_summary(scopes: &[String]) -> Markup {
 
 fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     let path = links::endpoint(endpoint.record.endpoint_id);
-    let verb = if endpoint.health == EndpointHealth::Paused { "resume" } else { "pause" };
+    let is_paused = endpoint.health == EndpointHealth::Paused;
+    let verb = if is_paused { "resume" } else { "pause" };
     html! {
-        @if endpoint.pending > 0 && verb == "pause" { (visit.button(&format!("{path}/retry"), "Retry all now")) }
+        @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
         (visit.button(&format!("{path}/test"), "Send test"))
         (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
         a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }

@@ -1,0 +1,148 @@
+//! Converts the errors of saving an endpoint, and names the setting that is at fault.
+
+use surehook_capture::routing::configure::ConfigureError;
+use surehook_core::message;
+use surehook_core::model::message::{Message, Part, Setting};
+use surehook_outbox::InvalidSetting;
+use surehook_outbox::internal::endpoints::{EndpointError, SaveError, SettingError};
+
+use crate::{AppError, ErrorCode};
+
+impl From<EndpointError> for AppError {
+    fn from(error: EndpointError) -> Self {
+        match error {
+            EndpointError::Database(error) => error.into(),
+            EndpointError::Invalid(error) => SettingError::Other(error).into(),
+            EndpointError::NameTaken(name) => Self::name_taken(format!("An endpoint named {name} already exists."))
+                .hint(format!("Choose another name, or inspect it with: surehook endpoint show {name}")),
+            EndpointError::NotFound(name) => Self::not_found(format!("There is no endpoint {name}."))
+                .code(ErrorCode::UnknownName)
+                .hint("List them with: surehook endpoint list"),
+        }
+    }
+}
+
+impl From<SaveError> for AppError {
+    fn from(error: SaveError) -> Self {
+        match error {
+            SaveError::Invalid(error) => error.into(),
+            SaveError::Other(error) => error.into(),
+        }
+    }
+}
+
+impl From<SettingError> for AppError {
+    fn from(error: SettingError) -> Self {
+        let InvalidSetting { setting: column, problem } = error.clone().into();
+        let mut key = None;
+        let problem = match error {
+            SettingError::PrivateAddress(host) => message![
+                format!("{host} is not a public address; use "),
+                Part::Enabled(Setting::AllowPrivate),
+                " to allow loopback and private addresses, or ",
+                Setting::AllowedRanges,
+                " for one network",
+            ],
+            SettingError::CertificateWithoutTls => Message::either(
+                problem,
+                "a client certificate needs an https:// URL; use one, or remove the certificate",
+            ),
+            SettingError::MissingClientKey => Message::either(problem, "the certificate needs its private key"),
+            SettingError::Header { name, .. } => {
+                key = Some(format!("{}.{name}", Setting::Headers.key()));
+                problem.into()
+            }
+            SettingError::Other(_) => problem.into(),
+        };
+        let message =
+            message![Message::command_line_only("Cannot save the endpoint: "), heading(column), ": ", problem, "."];
+        let hint = Message::command_line_only("Correct that setting. For all options: surehook endpoint add --help");
+        Self { key, ..Self::invalid(message).hint(hint) }
+    }
+}
+
+/// Names the setting that is stored in a column of `endpoints`.
+fn heading(column: &str) -> Message {
+    let setting = if column == "scopes" { Ok(Setting::Repositories) } else { column.parse() };
+    setting.map_or_else(|_| column.into(), |setting| Message::either(column, Part::Heading(setting)).about(setting))
+}
+
+impl From<ConfigureError> for AppError {
+    fn from(error: ConfigureError) -> Self {
+        let invalid = Self::invalid(error.to_string());
+        match error {
+            ConfigureError::Database(error) => error.into(),
+            ConfigureError::UnknownEventType { known, .. } => {
+                invalid.about(Setting::EventTypes).hint(format!("Choose from: {}.", known.join(", ")))
+            }
+            ConfigureError::FilterWithoutPushes => {
+                let refs = message![Setting::Branches, ", ", Setting::Tags, ", ", Setting::Refs];
+                invalid.hint(message!["Remove ", refs, ", ", Setting::Paths, " and ", Setting::SkipCi, "."])
+            }
+            ConfigureError::TemplateInOtherFormat(_) => {
+                let format = Part::Value(Setting::Format, "template".into());
+                invalid.about(Setting::Format).hint(message!["Add an endpoint with ", format, "."])
+            }
+            ConfigureError::TemplateMissing => {
+                let body = message![Setting::BodyTemplate, Message::command_line_only(" or --template-file")];
+                let hint = message!["Give ", body, ", or use {{ variables }} in ", Setting::Url, "."];
+                invalid.about(Setting::BodyTemplate).code(ErrorCode::MissingSetting).hint(hint)
+            }
+            ConfigureError::InvalidTemplate { setting, .. } => invalid.about(setting).hint(message![
+                "See docs/guides/templates.md for the variables. A body that is not JSON needs ",
+                Setting::ContentType,
+                ".",
+            ]),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use surehook_core::model::message::Interface;
+
+    use super::*;
+
+    fn errors() -> [(SettingError, Setting); 6] {
+        let other = |setting| SettingError::Other(InvalidSetting { setting, problem: "too large".into() });
+        [
+            (SettingError::PrivateAddress("10.0.0.1".into()), Setting::Url),
+            (SettingError::CertificateWithoutTls, Setting::Url),
+            (SettingError::MissingClientKey, Setting::ClientKey),
+            (SettingError::Header { name: "Host".into(), problem: "reserved".into() }, Setting::Headers),
+            (other("timeout_ms"), Setting::TimeoutMs),
+            (other("scopes"), Setting::Repositories),
+        ]
+    }
+
+    #[test]
+    fn the_command_line_has_the_wording_of_the_library() {
+        for (error, setting) in errors() {
+            let converted = AppError::from(error.clone());
+            assert_eq!(converted.to_string(), format!("Cannot save the endpoint: {}.", InvalidSetting::from(error)));
+            assert_eq!(converted.setting(), Some(setting));
+        }
+    }
+
+    #[test]
+    fn manifests_and_forms_get_no_flags() {
+        let routing = [
+            ConfigureError::FilterWithoutPushes,
+            ConfigureError::TemplateInOtherFormat("slack".into()),
+            ConfigureError::TemplateMissing,
+            ConfigureError::InvalidTemplate { setting: Setting::Url, problem: "syntax error".into() },
+        ];
+        let settings = errors().map(|(error, _)| AppError::from(error));
+        for error in settings.into_iter().chain(routing.map(AppError::from)) {
+            for interface in [Interface::Manifest, Interface::Dashboard] {
+                let text = error.with_hint().spell(interface);
+                assert!(!text.contains("--"), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_private_address_has_its_own_code() {
+        assert_eq!(AppError::from(SettingError::PrivateAddress("10.0.0.1".into())).code, ErrorCode::PrivateAddress);
+    }
+}
