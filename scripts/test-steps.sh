@@ -138,13 +138,13 @@ step_unit_tests() {
 
 # The tests that scripts/core-tests.txt selects.
 step_core_tests() {
-    workspace test --quiet --test product --test outbox -- --list >"$target/all-tests.txt"
+    workspace test --quiet --test '*' -- --list >"$target/all-tests.txt"
     # shellcheck disable=SC2046 # one filter per word
     set -- $(grep -v '^#' scripts/core-tests.txt)
     for filter; do
         grep -qF -e "$filter" "$target/all-tests.txt" || { echo "no test matches $filter" && return 1; }
     done
-    cargo_tests --test product --test outbox -- "$@"
+    cargo_tests --test '*' -- "$@"
 }
 
 step_upgrade() {
@@ -219,7 +219,7 @@ step_slow() {
 step_properties() {
     export PROPTEST_CASES="${PROPTEST_CASES:-200000}"
     cargo_tests --lib --test webhook
-    cargo_tests --test product capture::payloads::
+    cargo_tests --test capture capture::payloads::
 }
 
 step_fuzz() {

@@ -7,6 +7,7 @@ use std::{
     process::{Output, Stdio},
 };
 
+use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
 const SETTINGS: &str = "\
@@ -139,6 +140,19 @@ impl Checkout<'_> {
             self.directory.display(),
             output.status
         );
+        String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
+    }
+
+    /// Like [`Self::ok`], with this standard input.
+    pub async fn feed(&self, arguments: &[&str], input: &[u8]) -> String {
+        let mut command = self.command(arguments);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("git starts");
+        let mut stdin = child.stdin.take().expect("git's input");
+        stdin.write_all(input).await.expect("git reads its input");
+        drop(stdin);
+        let output = child.wait_with_output().await.expect("git ends");
+        assert!(output.status.success(), "git {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
     }
 

@@ -6,13 +6,16 @@ pub mod fault_proxy;
 pub mod forge;
 pub mod git;
 pub mod ledger;
+pub mod pager;
 pub mod postgres;
 pub mod prerequisite;
 pub mod pusher;
 pub mod receiver;
 pub mod rng;
+mod script;
 mod server_thread;
 pub mod sshd;
 mod wait;
 
+pub use script::script;
 pub use wait::{DEADLINE, eventually, try_eventually};

@@ -12,7 +12,6 @@ mod documents;
 mod embedded;
 mod follow_ssh;
 mod forges;
-mod git_http;
 mod health;
 mod history;
 mod import;

@@ -12,7 +12,7 @@ use surehook_testkit::git::{Checkout, Sandbox};
 use surehook_testkit::postgres::{Client, TestDatabase};
 use surehook_testkit::{eventually, try_eventually};
 
-pub(crate) use surehook_testkit::DEADLINE;
+pub(crate) use surehook_testkit::{DEADLINE, script};
 
 /// A loop interval that outlasts any test.
 pub(crate) const NEVER: Duration = Duration::from_secs(3600);
@@ -338,15 +338,6 @@ impl Drop for Running {
 /// The field of each payload that a receiver got.
 pub(crate) fn payloads(requests: &[surehook_testkit::receiver::Request]) -> Vec<Value> {
     requests.iter().map(|request| serde_json::from_slice(&request.body).unwrap()).collect()
-}
-
-/// An executable script.
-pub(crate) fn script(directory: &Path, name: &str, text: &str) -> PathBuf {
-    use std::os::unix::fs::PermissionsExt;
-    let path = directory.join(name);
-    std::fs::write(&path, text).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
-    path
 }
 
 /// The processes that descend from this one.

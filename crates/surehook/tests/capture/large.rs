@@ -9,7 +9,6 @@ use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, try_eventually};
 
-use super::support::feed;
 use crate::world::{Running, World, payloads};
 
 const MIB: usize = 1024 * 1024;
@@ -48,7 +47,7 @@ fn commit(name: &str, message: &str, paths: impl IntoIterator<Item = String>) ->
 async fn import(work: &Checkout<'_>, commits: &str, prefix: &str, count: usize) {
     let mut script = format!("blob\nmark :1\ndata 0\n{commits}");
     (0..count).for_each(|number| writeln!(script, "reset {prefix}/{number:04}\nfrom :2\n").unwrap());
-    feed(work, &["fast-import", "--quiet"], script.as_bytes()).await;
+    work.feed(&["fast-import", "--quiet"], script.as_bytes()).await;
 }
 
 /// Pushes all refs under `prefix`, and returns the sizes and payloads of their events, and the bytes in all formats.

@@ -1,11 +1,5 @@
-//! Capture with real git and PostgreSQL: every ref update produces exactly one event, in order.
+//! Captures that exhaust or crash a server.
 
-mod differential;
-mod faults;
-mod history;
 mod large;
-mod payloads;
-mod pushes;
-mod support;
 #[cfg(feature = "crash-points")]
 mod suspension;

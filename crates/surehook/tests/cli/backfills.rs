@@ -44,48 +44,36 @@ async fn backfill_enqueues_what_its_dry_run_counted_only_once() {
 }
 
 #[tokio::test]
-async fn invalid_backfills_fail_with_advice() {
-    let (world, _) = pushed().await;
-    let added = world.json(&["endpoint", "add", "ci", "--repo", "team/*", "--url", URL, "--backfill", "7d"]);
-    let job = text_of(&added["backfill"]["job_id"]);
-    assert_eq!((&added["backfill"]["items_total"], &added["now"]["lanes_held"]), (&3.into(), &1.into()));
-    let shown = world.text(&["endpoint", "show", "ci"]);
-    assert!(shown.contains("1 lane waits for older events"), "{shown}");
-    let (problem, advice) = world.fails(&["endpoint", "backfill", "ci", "--since", "1d"]);
-    assert!(
-        problem.contains("already") && problem.contains(&job) && advice.contains("job cancel"),
-        "{problem} {advice}"
-    );
-    let (problem, advice) = world.fails(&["endpoint", "backfill", "cj", "--since", "1d"]);
-    assert!(problem.contains("no endpoint named cj") && advice.contains("ci"), "{problem} {advice}");
-    let (problem, _) = world.fails(&["endpoint", "backfill", "ci", "--since", "2999-01-01T00:00:00Z", "--dry-run"]);
-    assert!(problem.contains("in the future"), "{problem}");
-    let (problem, _) =
-        world.fails(&["endpoint", "add", "x", "--repo", "*", "--url", URL, "--backfill", "2999-01-01T00:00:00Z"]);
-    assert!(problem.contains("in the future"), "{problem}");
-    assert_eq!(world.json(&["endpoint", "list"]).as_array().unwrap().len(), 1, "and no endpoint was added");
-
-    assert_eq!(world.json(&["job", "cancel", &job])["state"], "cancelled");
-    assert_eq!(world.json(&["job", "resume", &job])["state"], "running");
-    world.json(&["job", "cancel", &job]);
-    let id = text_of(&added["endpoint_id"]);
-    world.text(&["endpoint", "remove", "ci"]);
-    let (problem, advice) = world.fails(&["endpoint", "backfill", &id, "--since", "1d"]);
-    assert!(problem.contains("ci was removed") && advice.contains("--backfill"), "{problem} {advice}");
-    let (problem, _) = world.fails(&["job", "resume", &job]);
-    assert!(problem.contains("ci was removed"), "{problem}");
-}
-
-#[tokio::test]
 async fn a_new_endpoint_shows_its_secret_and_its_job() {
     let (world, _) = pushed().await;
     let printed = world.text(&["endpoint", "add", "ci", "--repo", "*", "--url", URL, "--backfill", "7d"]);
     for part in ["secret is shown only once", "with 3 items", "No worker is running", "surehook job show"] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
+    let shown = world.text(&["endpoint", "show", "ci"]);
+    assert!(shown.contains("1 lane waits for older events"), "{shown}");
     let paused = world.json(&["endpoint", "add", "second", "--repo", "*", "--url", URL]);
     assert!(paused.get("backfill").is_none());
     world.text(&["endpoint", "pause", "second"]);
     let printed = world.text(&["endpoint", "backfill", "second", "--since", "1h"]);
     assert!(printed.contains("3 deliveries were enqueued") && printed.contains("endpoint resume second"), "{printed}");
+}
+
+#[tokio::test]
+async fn a_backfill_warns_about_outdated_pushes_and_sends_them_with_force() {
+    let (world, app) = pushed().await;
+    world.text(&["endpoint", "add", "ci", "--repo", "team/app", "--url", URL]);
+    for name in ["0", "1"] {
+        world.push(app, "team/app", &format!(r#"{{"ref":"refs/heads/{name}"}}"#)).await;
+    }
+    let warnings = |options: &[&str]| {
+        let output = world.run(&[&["endpoint", "backfill", "ci", "--since", "1h"], options].concat());
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let warning = warnings(&[]);
+    assert!(warning.contains("2 pushes were skipped") && warning.contains("--force"), "{warning}");
+    assert_eq!(world.json(&["endpoint", "backfill", "ci", "--since", "1h", "--dry-run", "--force"])["items"], 2);
+    let warning = warnings(&["--force", "--detach"]);
+    assert!(warning.contains("will arrive after a newer event"), "{warning}");
 }

@@ -8,6 +8,8 @@ mod receive_filters;
 mod receive_reports;
 mod records;
 mod reference;
+mod remote_errors;
+mod secret_source;
 mod status;
 mod world;
 

@@ -35,8 +35,8 @@ fn points_in(directory: &Path, found: &mut BTreeSet<String>) {
 #[test]
 fn every_point_in_the_code_is_a_row_of_the_matrix() {
     let mut code = BTreeSet::new();
-    for source in ["src", "../surehook-outbox/src"] {
-        points_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), &mut code);
+    for member in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
+        points_in(&member.unwrap().path().join("src"), &mut code);
     }
     // Git hooks provide the `git.*` points.
     let tested: BTreeSet<String> =

@@ -2,14 +2,41 @@
 
 use super::references::{resolves, root};
 
-/// The alert kinds of 0.2.0, which include those of 0.1.0.
-const ALERT_KINDS: [&str; 16] = [
+/// The alert kinds of 0.3.0, which include those of earlier releases.
+const ALERT_KINDS: [&str; 47] = [
+    "alert_endpoint_failing",
+    "build_missing",
+    "capture_failing",
+    "capture_suspended",
     "circuit_open",
+    "client_certificate_expiring",
     "database_away",
+    "database_privileges",
+    "database_unwritable",
     "dead_letters",
+    "disk_full",
+    "disk_low",
     "drift",
+    "endpoint_failing",
     "endpoint_gone",
+    "endpoint_invalid",
+    "endpoint_unmatched",
+    "files_inaccessible",
+    "forge_hooks_rejected",
+    "forge_incomplete",
+    "forge_rejected",
+    "forge_unreachable",
+    "hooks_lost",
+    "hooks_rejected",
+    "job_failed",
+    "loop_failing",
     "oldest_pending",
+    "partitions_missing",
+    "polls_overdue",
+    "pushes_failing",
+    "recovery_failing",
+    "ref_locked",
+    "refs_held",
     "refs_set_aside",
     "refs_unreadable",
     "remote_refs_missing",
@@ -17,13 +44,17 @@ const ALERT_KINDS: [&str; 16] = [
     "remote_unreachable",
     "repository_held",
     "repository_unavailable",
+    "repository_unfinished",
+    "retention_failing",
     "storage_unavailable",
+    "storage_unserved",
+    "watch_skipped",
     "worker_stuck",
     "workers_away",
 ];
 
-/// Links in the Prometheus rules of 0.1.0 and 0.2.0, other than those to alert kinds.
-const IN_PROMETHEUS_RULES: [&str; 12] = [
+/// Links in the Prometheus rules of 0.1.0 to 0.3.0, other than those to alert kinds.
+const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/operating.md#a-loop-that-died",
     "docs/operating.md#retention",
     "docs/operating.md#runbook",
@@ -31,6 +62,8 @@ const IN_PROMETHEUS_RULES: [&str; 12] = [
     "docs/operating.md#upkeep-of-hosted-repositories",
     "docs/operating.md#watchdog",
     "docs/follow.md#polling-and-failures",
+    "docs/guides/follow.md#polling-and-failures",
+    "docs/reference/metrics.md",
     "docs/runbook.md#loop-restarts",
     "docs/runbook.md#maintenance-fails",
     "docs/runbook.md#retention-is-late",

@@ -1,68 +1,13 @@
-//! A server's connection when the token, the forge or single repositories fail, and when `forge add` is killed.
+//! A server's polls when a host hangs, and when `forge add` is killed.
 
 use std::process::Stdio;
 
-use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
+use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::MockResponse;
 use surehook_testkit::{DEADLINE, eventually};
 use tokio_util::sync::CancellationToken;
 
 use super::Site;
-use crate::health::support::{assert_cleared, assert_reported};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn each_failure_of_a_connection_has_one_alert() {
-    let site = Site::new(Dialect::Github).await;
-    let (world, server) = (&site.world, site.serve("alert_after_s = 1"));
-    site.create("acme/a", &[]);
-    site.create("acme/b", &[]);
-    let admin = site.run("token create --admin");
-    let remotely = |line: &str| {
-        let mut command = site.command(&format!("{line} --server http://{}", server.address));
-        command.env("SUREHOOK_TOKEN", admin["token"].as_str().unwrap()).output().unwrap()
-    };
-    assert!(!remotely("forge add acme {forge} --org acme").status.success());
-    assert_eq!(site.mock.counts().api, 0, "a private address needs permission");
-    let added = remotely("forge add acme {forge} --org acme --interval 1s --allow-private");
-    assert!(added.status.success(), "{added:?}");
-
-    site.mock.set_token("renewed");
-    assert_reported(&site.world, &server, "forge_rejected").await;
-    site.mock.set_token(TOKEN);
-    assert!(remotely("forge set acme --token-file {token}").status.success());
-    assert_cleared(world, &server, "forge_rejected").await;
-    site.mock.fail(Fault::Unavailable);
-    assert_reported(&site.world, &server, "forge_unreachable").await;
-    site.mock.recover();
-    site.sync();
-    assert_cleared(world, &server, "forge_unreachable").await;
-    assert_eq!(world.count("SELECT count(*) FROM alerts WHERE starts_with(kind, 'remote_')").await, 0);
-
-    site.mock.fail(Fault::Route("/acme/b.git", MockResponse::status(500)));
-    site.run("repo create acme/taken");
-    for name in ["acme/-invalid", "acme/taken", "acme/.github"] {
-        site.create(name, &[]);
-    }
-    world.until_push_events(1).await;
-    assert_reported(&site.world, &server, "forge_incomplete").await;
-    let all =
-        "SELECT count(*) FROM alerts WHERE resolved_at IS NULL AND details ~ 'acme/-invalid.*acme/taken.*acme/b '";
-    world.until("one alert for three repositories", all).await;
-    site.mock.delete("acme/b");
-    site.run("repo rename acme/taken hosted");
-    site.run("forge set acme --exclude=-invalid --exclude b");
-    assert_cleared(world, &server, "forge_incomplete").await;
-    world.until_push_events(2).await;
-    assert_eq!(site.events().await, ["acme/.github created main", "acme/taken created main"]);
-
-    site.mock.set_hook(site.run("forge show acme")["hook_url"].as_str().unwrap(), "wrong");
-    for _ in 0..3 {
-        site.mock.send_hook("push", "{}").await;
-    }
-    assert_reported(&site.world, &server, "forge_hooks_rejected").await;
-    assert!(site.run("forge set acme --rotate-hook-secret")["hook_secret"].is_string());
-    assert_cleared(world, &server, "forge_hooks_rejected").await;
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_server_completes_a_killed_add_and_sends_only_later_pushes() {

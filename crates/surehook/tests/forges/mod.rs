@@ -1,10 +1,8 @@
-//! Forge connections, against the mock of each forge. Most tests drive listings and polls with commands.
+//! Forge connections, through commands and servers. The tests of their rules are in `surehook-app` and `surehook-web`.
 
-mod absences;
+mod commands;
 mod costs;
 mod faults;
-mod first_pushes;
-mod lifecycle;
 mod servers;
 
 use std::cell::RefCell;
@@ -40,11 +38,6 @@ impl Site {
         id
     }
 
-    /// Copies all refs, as an import or `git push --mirror` does.
-    fn copy_refs(&self, from: &str, to: &str) {
-        self.mock.git(to, ["fetch", "--quiet", self.mock.path(from).to_str().unwrap(), "refs/*:refs/*"]);
-    }
-
     /// Splits a command line, and fills in `{token}`, `{url}` and `{forge}`, which stands for both and the kind.
     fn arguments(&self, line: &str) -> Vec<String> {
         let line =
@@ -73,23 +66,8 @@ impl Site {
         self.run("forge sync acme")
     }
 
-    fn push(&self, name: &str) {
-        self.mock.commit(name, "main");
-        self.run(&format!("repo fetch {name}"));
-    }
-
     fn id(&self, name: &str) -> Value {
         self.run(&format!("repo remotes {name}"))["repository_id"].clone()
-    }
-
-    /// An endpoint whose deliveries are only counted.
-    fn endpoint(&self, name: &str, repository: &str) {
-        self.world.endpoint(name, repository, &format!("{}/{name}", self.mock.url()), &[]);
-    }
-
-    async fn deliveries(&self, endpoint: &str) -> i64 {
-        let sql = "SELECT coalesce(sum(last_seq), 0)::bigint FROM outbox_lanes JOIN endpoints AS e USING (endpoint_id)";
-        self.world.count(&format!("{sql} WHERE e.name = '{endpoint}'")).await
     }
 
     /// The push events since the last call, sorted, as `REPOSITORY created|updated|forced|deleted REF`.
@@ -107,10 +85,6 @@ impl Site {
         }
         events.sort();
         events
-    }
-
-    async fn assert_no_events(&self) {
-        assert_eq!(self.events().await, Vec::<String>::new());
     }
 
     /// Points the forge's webhook at a server. `added` is the output of `forge add`.

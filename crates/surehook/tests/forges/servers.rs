@@ -1,12 +1,7 @@
 //! Several processes that list and poll one connection.
 
-use std::process::Stdio;
-
 use serde_json::json;
-use surehook_testkit::forge::{Dialect, Fault};
-use surehook_testkit::receiver::MockResponse;
-use surehook_testkit::{DEADLINE, eventually};
-use tokio_util::sync::CancellationToken;
+use surehook_testkit::forge::Dialect;
 
 use super::Site;
 
@@ -43,28 +38,4 @@ async fn two_servers_register_each_repository_once_and_send_each_event_once() {
     assert_eq!(site.events().await, names.map(|name| format!("{name} updated main")));
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type LIKE 'surehook.relay.%'").await, 1);
     assert_eq!((site.id("acme/e"), world.count("SELECT count(*) FROM repositories").await), (id, 4));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_stalled_listing_does_not_repeat_what_its_successor_did() {
-    let site = Site::new(Dialect::Github).await;
-    site.create("other/source", &[]);
-    site.run("forge add acme {forge} --org acme");
-    site.mock.fork("other/source", "acme/fork");
-    site.create("acme/new", &[]);
-    // It stalls while it looks up the fork's parent, after it has read which repositories are followed.
-    let release = CancellationToken::new();
-    site.mock.fail(Fault::Route("/repositories/", MockResponse::status(404).held_until(&release)));
-    let mut stalled = site.command("forge sync acme").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let has_stalled = || site.mock.requests().iter().any(|request| request.path.contains("/repositories/"));
-    eventually(DEADLINE, async || has_stalled().then_some(())).await;
-    site.mock.recover();
-    site.world.sql.execute("UPDATE forges SET claimed_until = '-infinity', claim_id = NULL", &[]).await.unwrap();
-    site.sync();
-    release.cancel();
-    stalled.wait().unwrap();
-
-    site.sync();
-    assert_eq!(site.world.count("SELECT count(*) FROM repositories").await, 2);
-    assert_eq!(site.events().await, ["acme/new created main"]);
 }

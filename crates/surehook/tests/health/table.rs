@@ -28,7 +28,8 @@ fn each_kind_that_alerts_has_a_case_or_its_own_test() {
         .filter(|line| line.contains("\", Some("));
     let mut kinds = Vec::from_iter(rows.filter_map(|row| row.split('"').nth(1)));
     assert!(CASES.iter().all(|case| kinds.contains(&case.kind)), "cannot read the table of kinds: {kinds:?}");
-    let tests = own_tests(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"));
+    let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let tests = ["tests", "../surehook-web/tests"].map(|tests| own_tests(&manifest_directory.join(tests))).concat();
     kinds.retain(|kind| CASES.iter().all(|case| case.kind != *kind) && !tests.contains(&format!("\"{kind}\"")));
     assert_eq!(kinds, [UNSTORED], "add a case to cases.rs, or a test that calls assert_reported");
 }

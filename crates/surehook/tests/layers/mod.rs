@@ -47,6 +47,9 @@ const FORBIDDEN: &[(&str, &str)] = &[
 /// The embedded server is in the store's crate, but the command line starts it.
 const ALLOWED: (&str, &str) = ("surehook::cli", "surehook_store::postgres");
 
+/// An exported macro has a path at the root of its crate, whichever module defines it.
+const MACROS: &[&str] = &["surehook_core::message"];
+
 #[test]
 fn imports_point_down() {
     let outbox = Source::read("surehook_outbox");
@@ -136,7 +139,7 @@ fn violations(source: &Source, layers: Option<Layers>, compat: &[String]) -> BTr
             "a compat path"
         } else if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
             "forbidden"
-        } else if to == from || !is_layered {
+        } else if to == from || !is_layered || MACROS.contains(&path.as_str()) {
             continue;
         } else if row(to).is_none() {
             "in no layer"

@@ -1,88 +1,29 @@
-//! Mistakes in a manifest, and the ways in which editors save one.
-
-use surehook_testkit::forge::{Dialect, MockForge};
+//! How the command reports mistakes in a manifest, and the ways in which editors save one.
 
 use super::{failure, stdout};
 use crate::world::World;
 
 const ENDPOINT: &str = "[endpoints.ci]\nurl = \"http://127.0.0.1:9/\"\nallow_private = true\n";
 
-/// Each is line 5, after a valid repository and an endpoint without scopes.
-const MALFORMED: [(&str, &str); 12] = [
-    ("repo = \"app\"", "Did you mean repositories?"),
-    ("```", "Markdown fence"),
-    ("timeout = 5", "Unknown key timeout. Did you mean timeout_ms?"),
-    ("secret_file = \"a\"", "Write secret = { file = \"PATH\" }."),
-    ("paused = true", "Pausing is not a setting"),
-    ("secret = \"hidden-value\"", "Write secret = { file"),
-    ("secret = hidden-value", "Invalid TOML"),
-    ("secret = { file = \"absent\" }", "absent: No such file"),
-    ("format = “gitea”", "typographic quotes"),
-    ("[endpoints.ci]", "duplicate key"),
-    ("[endpoint.other]", "Did you mean [endpoints.NAME]?"),
-    ("[remotes.\"app.git\"]", "already used at line 1"),
-];
-
-/// Each is the last line of an otherwise valid endpoint.
-const INVALID: [(&str, &str); 12] = [
-    ("secret = { env = \"UNSET_FOR_THIS_TEST\" }", "UNSET_FOR_THIS_TEST is not set"),
-    ("secret = { file = \"empty\" }", "the file empty is empty"),
-    ("timeout_ms = \"10s\"", "timeout_ms must be an integer"),
-    ("timeout_ms = 5", "not between 100 and 120000"),
-    ("on_dead = \"stop\"", "not one of"),
-    ("format = \"gitub\"", "Invalid format"),
-    ("branches = \"main\"", "branches must be an array"),
-    ("branches = [\"^main$\"]", "Invalid glob"),
-    ("body_template = '{\"a\": {{ nonsense }}}'", "unknown variable nonsense"),
-    ("headers.Host = \"hidden-value\"", "Host"),
-    ("headers.X-Count = 5", "must be a string"),
-    ("ca_certificates = \"text\"", "ca_certificates"),
-];
-
-#[tokio::test(flavor = "multi_thread")]
-async fn every_mistake_is_reported_with_its_line_before_anything_changes() {
-    let (world, forge) = (World::new().await, MockForge::start(Dialect::Gitea).await);
-    for (line, expected) in MALFORMED {
+#[tokio::test]
+async fn each_mistake_is_printed_with_its_file_and_line() {
+    let world = World::new().await;
+    for (line, expected) in
+        [("repo = \"app\"", "Did you mean repositories?"), ("secret = { file = \"absent\" }", "absent: No such file")]
+    {
         let error = failure(&mut world.apply_command(format!("[repositories.app]\n{ENDPOINT}{line}"), &[]));
         assert!(error.contains("manifest.toml, line 5: ") && error.contains(expected), "{line}: {error}");
-        assert!(!error.contains("hidden-value"), "{error}");
     }
 
     world.write_beside("empty", "\n");
-    world.write_beside("token", "hidden-value");
-    let access = format!("allow_private = true\nurl = '{}'\ntoken = {{ file = 'token' }}", forge.url());
-    let mut tables = Vec::from_iter(INVALID.iter().enumerate().map(|(index, (line, expected))| {
-        (format!("{}repositories = ['app']\n{line}", ENDPOINT.replace("ci", &format!("ci{index}"))), *expected)
-    }));
-    tables.extend([
-        (format!("{ENDPOINT}repositories = ['app', 'absent']"), "no repository named absent"),
-        ("[endpoints.private]\nalerts = true\nurl = 'http://127.0.0.1:9/'".into(), "use allow_private = true to"),
-        ("[repositories.other]\npublic_read = true\ndefault_branch = 'a..b'".into(), "not a valid branch name"),
-        ("[remotes.lib]".into(), "The key url is missing"),
-        (format!("[forges.acme]\norg = 'acme'\n{access}\nkind = 'gogs'"), "kind must be one of"),
-        (format!("[forges.revoked]\nkind = 'gitea'\norg = 'acme'\n{access}"), "Cannot list the repositories"),
-    ]);
-    let manifest = tables.iter().fold("[repositories.app]".to_owned(), |text, (table, _)| format!("{text}\n{table}"));
-    let errors = failure(&mut world.apply_command(manifest, &[]));
-    let mut last_line = 1;
-    for ((table, expected), error) in tables.iter().zip(errors.lines()) {
-        last_line += table.lines().count();
-        let has_line = error.contains(&format!("line {last_line}: "));
-        assert!(has_line && error.contains(expected), "{table}\n{errors}");
-    }
-    assert!(errors.lines().count() == tables.len() + 1 && !errors.contains("hidden-value"), "{errors}");
-    assert_eq!(world.audit_entries().await + world.count("SELECT count(*) FROM repositories").await, 0);
-}
-
-#[tokio::test]
-async fn dry_run_warns_about_a_glob_that_would_match_nothing() {
-    let world = World::new().await;
-    world.run(&["repo", "create", "old/app"]);
-    let scopes = r#"repositories = ["old/*", "new/*", "nwe/*", "new/*-web"]"#;
-    let preview = world.apply(&format!("{ENDPOINT}{scopes}\n[repositories.\"new/app\"]\n"), &["--dry-run"]);
-    let warnings = preview["warnings"].as_array().unwrap().iter().filter_map(|warning| warning.as_str());
-    let unmatched = warnings.filter_map(|warning| warning.strip_prefix("endpoint ci: No repository matches "));
-    assert_eq!(Vec::from_iter(unmatched), ["new/*-web.", "nwe/*."], "{preview}");
+    let table = |name, line| format!("{}repositories = ['*']\n{line}\n", ENDPOINT.replace("ci", name));
+    let unset = table("unset", "secret = { env = 'UNSET_FOR_THIS_TEST' }");
+    let empty = table("empty", "secret = { file = 'empty' }");
+    let errors = failure(&mut world.apply_command(unset + &empty, &[]));
+    let [unset, empty, hint] = Vec::from_iter(errors.lines())[..] else { panic!("{errors}") };
+    assert!(unset.contains("manifest.toml, line 5: ") && unset.contains("UNSET_FOR_THIS_TEST is not set"), "{errors}");
+    assert!(empty.contains("manifest.toml, line 10: ") && empty.contains("the file empty is empty"), "{errors}");
+    assert_eq!(hint, "Nothing was changed.");
 }
 
 #[tokio::test]

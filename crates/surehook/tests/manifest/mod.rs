@@ -1,4 +1,4 @@
-//! `surehook export` and `surehook apply`.
+//! `surehook export` and `surehook apply`. The tests that need no process are in the crate `surehook-app`.
 
 mod input;
 mod lifecycle;
@@ -26,10 +26,6 @@ impl World {
 
     fn apply(&self, manifest: &str, options: &[&str]) -> Value {
         serde_json::from_str(&stdout(self.apply_command(manifest, options).arg("--json"))).unwrap()
-    }
-
-    async fn audit_entries(&self) -> i64 {
-        self.count("SELECT count(*) FROM audit_log").await
     }
 }
 

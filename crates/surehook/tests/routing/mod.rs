@@ -1,11 +1,9 @@
-//! Formats, filters and templates, tested through the binary with real pushes.
+//! The parts of routing that need a process. The other tests of routing are in the crate `surehook-app`.
 
-mod backfill;
 mod filters;
-mod forges;
+mod flags;
 mod native;
 mod retention;
-mod scopes;
 mod templates;
 
 use serde_json::Value;
@@ -26,20 +24,7 @@ struct Site {
 
 impl Site {
     async fn new() -> Self {
-        Self::start(World::new().await).await
-    }
-
-    /// Like [`Self::new`], but the binary under test creates the schema, so that its own SQL functions run.
-    async fn with_own_schema() -> Self {
-        let mut world = World::new().await;
-        let database = surehook_testkit::postgres::empty_database().await;
-        world.database_url = database.url().to_owned();
-        world.sql = database.client().await;
-        world.database = database;
-        Self::start(world).await
-    }
-
-    async fn start(world: World) -> Self {
+        let world = World::new().await;
         let server = world.serve();
         let push_url = world.repository(&server, REPOSITORY);
         Self { server, world, receiver: Receiver::accepting().await, push_url }
@@ -58,14 +43,7 @@ impl Site {
         let add = ["endpoint", "add", name, "--url", url, "--secret", SECRET, "--allow-private"];
         let has_scope = options.iter().any(|option| ["--repo", "--aggregate", "--alerts"].contains(option));
         let scope: &[&str] = if has_scope { &[] } else { &["--repo", REPOSITORY] };
-        self.stderr(&[&add, scope, options].concat())
-    }
-
-    /// Runs a command and returns its standard error, as `Err` if it failed.
-    fn stderr(&self, arguments: &[&str]) -> Result<String, String> {
-        let output = self.world.command(&self.world.database_url, arguments).output().unwrap();
-        let stderr = String::from_utf8(output.stderr).unwrap();
-        if output.status.success() { Ok(stderr) } else { Err(stderr) }
+        stderr(&self.world, &[&add, scope, options].concat())
     }
 
     /// Waits until this many events exist and everything is delivered.
@@ -92,10 +70,13 @@ impl Site {
     fn field(&self, name: &str, field: &str) -> Vec<String> {
         self.bodies(name).iter().map(|body| body[field].as_str().unwrap().to_owned()).collect()
     }
+}
 
-    fn header(&self, name: &str, header: &str) -> Vec<String> {
-        self.requests(name).iter().map(|request| request.header(header).unwrap().to_owned()).collect()
-    }
+/// Runs a command and returns its standard error, as `Err` if it failed.
+fn stderr(world: &World, arguments: &[&str]) -> Result<String, String> {
+    let output = world.command(&world.database_url, arguments).output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    if output.status.success() { Ok(stderr) } else { Err(stderr) }
 }
 
 async fn push(work: &Checkout<'_>, refspec: &str) {
@@ -114,14 +95,4 @@ async fn push_message(work: &Checkout<'_>, message: &str) -> String {
     work.ok(["commit", "--quiet", "--allow-empty", "--message", message]).await;
     push(work, "main").await;
     work.ok(["rev-parse", "HEAD"]).await
-}
-
-/// Pushes one commit to `main` that adds more files under `bulk/` than a payload lists.
-async fn push_too_many_files(work: &Checkout<'_>) -> String {
-    std::fs::create_dir(work.path().join("bulk")).unwrap();
-    for number in 0..=surehook::payload::facts::Limits::default().files_per_commit_max {
-        std::fs::write(work.path().join(format!("bulk/{number}")), "").unwrap();
-    }
-    work.ok(["add", "bulk"]).await;
-    push_message(work, "Add many files").await
 }

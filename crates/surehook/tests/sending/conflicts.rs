@@ -1,4 +1,4 @@
-//! A 409 response counts as delivered only if it can be about a duplicate.
+//! After a restore, a 409 response can be about a duplicate, and counts as delivered.
 
 use std::collections::HashSet;
 
@@ -7,59 +7,6 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::{FAST_RETRIES, add, attempts, enqueue, outcomes};
 use crate::world::World;
-
-async fn responding_with(statuses: &[u16]) -> Receiver {
-    Receiver::with_responses(statuses.iter().copied().map(MockResponse::status), MockResponse::status(200)).await
-}
-
-#[tokio::test]
-async fn a_409_is_retried_unless_the_delivery_may_have_arrived() {
-    let world = World::new().await;
-    let _server = world.serve();
-    let status = MockResponse::status;
-    let body = br#"{"build":1,"same_body":true,"status":"seen"}"#.to_vec();
-    for (name, responses, expected) in [
-        ("busy", vec![status(409), status(409)], &["strike", "strike", "success"][..]),
-        ("throttled", vec![status(429), status(409)], &["busy", "strike", "success"]),
-        ("lost-response", vec![MockResponse::Close, status(409)], &["unanswered", "conflict"]),
-        ("failed-late", vec![status(500), status(409)], &["strike", "conflict"]),
-        ("marked", vec![MockResponse::with_header(409, "X-Webhook-Duplicate", "true")], &["conflict"]),
-        ("old-receiver", vec![MockResponse::Status { code: 409, headers: Vec::new(), body }], &["conflict"]),
-    ] {
-        let receiver = Receiver::with_responses(responses, status(200)).await;
-        add(&world, name, &receiver.url("/"), FAST_RETRIES);
-        enqueue(&world, name, "{}").await;
-        assert_eq!(outcomes(&world, name).await, expected, "{name}");
-    }
-}
-
-#[tokio::test]
-async fn expired_lease_makes_409_count_as_delivered_until_the_first_success() {
-    let world = World::new().await;
-    let receiver = responding_with(&[409, 409, 200, 409, 409]).await;
-    add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
-    for _ in 0..4 {
-        enqueue(&world, "ci", "{}").await;
-    }
-    let abandon = "UPDATE outbox_lanes SET owner = gen_random_uuid(), leased_until = now(), ready_at = now()";
-    world.sql.execute(abandon, &[]).await.unwrap();
-    let _server = world.serve();
-    assert_eq!(outcomes(&world, "ci").await, ["conflict", "conflict", "success", "strike", "strike", "success"]);
-}
-
-#[tokio::test]
-async fn replay_makes_409_count_as_delivered_unless_its_id_is_new() {
-    let world = World::new().await;
-    let _server = world.serve();
-    for (name, flags, expected) in [("same", &[][..], "conflict"), ("new", &["--new-id"], "strike")] {
-        let receiver = responding_with(&[500, 409]).await;
-        add(&world, name, &receiver.url("/"), &["--max-attempts", "1"]);
-        enqueue(&world, name, "{}").await;
-        let id = &attempts(&world, name, "delivery_id", 1).await[0];
-        world.run(&[&["dlq", "replay", id], flags].concat());
-        assert_eq!(outcomes(&world, name).await, ["strike", expected], "{name}");
-    }
-}
 
 #[tokio::test]
 async fn restore_makes_409_count_as_delivered() {
@@ -106,7 +53,7 @@ async fn restore_makes_409_count_as_delivered() {
 #[tokio::test]
 async fn a_restore_by_other_tools_is_detected() {
     let world = World::new().await;
-    let receiver = responding_with(&[409]).await;
+    let receiver = Receiver::with_responses([MockResponse::status(409)], MockResponse::status(200)).await;
     add(&world, "ci", &receiver.url("/"), FAST_RETRIES);
     enqueue(&world, "ci", "{}").await;
     let other = postgres::empty_database().await;

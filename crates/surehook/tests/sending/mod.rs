@@ -1,10 +1,11 @@
-//! Delivery to receivers as they really behave: busy, slow, self-signed, or loose with HTTP.
+//! Delivery to receivers as they really behave: busy, slow, self-signed, or loose with HTTP. The tests that need
+//! no process are in the crate `surehook-app`.
 
 mod client_certificates;
 mod conflicts;
 mod connections;
 mod diagnosis;
-mod event_headers;
+mod flags;
 mod on_call;
 mod pagerduty;
 mod requests;

@@ -1,4 +1,4 @@
-//! What an operator uses during an incident: bulk retries, explanations by commit, response headers and list filters.
+//! What an operator uses during an incident: explanations by commit, response headers and list filters.
 
 use std::process::Command;
 
@@ -26,30 +26,6 @@ fn listed(world: &World, server: &Running, token: &str, line: &str, field: &str)
 
 fn admin_token(world: &World) -> String {
     world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned()
-}
-
-#[tokio::test]
-async fn an_endpoint_retry_ends_backoffs_and_unblocks_queues() {
-    let world = World::new().await;
-    let _server = world.serve();
-    let busy = MockResponse::with_header(503, "Retry-After", "3000");
-    let receiver = Receiver::with_responses([busy, MockResponse::status(400)], MockResponse::status(200)).await;
-    add(&world, "busy", &receiver.url("/"), &[]);
-    add(&world, "blocked", &receiver.url("/"), &["--max-attempts", "1", "--on-dead", "block"]);
-    for name in ["busy", "blocked"] {
-        enqueue(&world, name, "1").await;
-        enqueue(&world, name, "2").await;
-        attempts(&world, name, "status_code", 1).await;
-    }
-    for name in ["busy", "blocked"] {
-        assert_eq!(world.json(&["endpoint", "retry", name])["retried"], 1, "{name}");
-        assert_eq!(attempts(&world, name, "status_code", 3).await[1..], ["200", "200"]);
-    }
-    world.drained().await;
-    assert!(world.run(&["endpoint", "retry", "busy"]).contains("no pending deliveries"));
-    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq WHERE state = 'delivered'").await, 1);
-    world.run(&["endpoint", "pause", "busy"]);
-    assert!(failure(&world, &["endpoint", "retry", "busy"]).contains("endpoint resume busy"));
 }
 
 #[tokio::test]

@@ -1,56 +1,10 @@
-//! PagerDuty's retry rule, and the order of `trigger` and `resolve`.
+//! PagerDuty's retry rule in the watchdog.
 
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
-use surehook_testkit::{DEADLINE, eventually};
 
-use super::{FAST_RETRIES, add, attempts, enqueue, failure, outcomes};
-use crate::world::{World, payloads};
+use crate::world::World;
 
 const ROUTING_KEY: &str = "0123456789abcdef0123456789abcdef";
-
-/// Starts a pager with these first responses, and queues a delivery whose dead letter will raise an alert.
-async fn page(world: &World, statuses: &[u16]) -> (Receiver, Receiver) {
-    let pager =
-        Receiver::with_responses(statuses.iter().copied().map(MockResponse::status), MockResponse::status(202)).await;
-    let arguments = ["endpoint", "add", "pager", "--alerts", "--format", "pagerduty", "--secret", ROUTING_KEY];
-    world.run(&[&arguments[..], &["--url", &pager.url("/"), "--allow-private"], FAST_RETRIES].concat());
-    let ci = Receiver::start(|_| MockResponse::status(404)).await;
-    add(world, "ci", &ci.url("/"), &["--max-attempts", "1"]);
-    enqueue(world, "ci", "{}").await;
-    (pager, ci)
-}
-
-#[tokio::test]
-async fn page_is_retried_through_server_errors() {
-    let world = World::new().await;
-    let (pager, _ci) = page(&world, &[500, 500, 500, 500, 500, 501, 429]).await;
-    let _server = world.serve();
-    pager.wait_for(1).await;
-    assert_eq!(outcomes(&world, "pager").await, [&["busy"; 7][..], &["success"]].concat());
-}
-
-#[tokio::test]
-async fn an_invalid_page_is_not_retried() {
-    let world = World::new().await;
-    let _receivers = page(&world, &[400]).await;
-    let _server = world.serve();
-    assert_eq!(attempts(&world, "pager", "ends", 1).await[0], "failed");
-}
-
-#[tokio::test]
-async fn a_trigger_is_not_replayed_after_its_resolve() {
-    let world = World::new().await;
-    let (pager, _ci) = page(&world, &[403; 5]).await;
-    let _server = world.serve();
-    let trigger = &attempts(&world, "pager", "delivery_id", 5).await[0];
-    world.run(&["dlq", "dismiss", &attempts(&world, "ci", "delivery_id", 1).await[0]]);
-    // The rejected trigger opens `alert_endpoint_failing`, which the pager can receive before or after the resolve.
-    let key = payloads(&pager.requests())[0]["dedup_key"].clone();
-    let is_resolve = |page: &serde_json::Value| page["dedup_key"] == key && page["event_action"] == "resolve";
-    eventually(DEADLINE, async || payloads(&pager.requests()).iter().any(is_resolve).then_some(())).await;
-    let error = failure(&world, &["dlq", "replay", trigger]);
-    assert!(error.contains("newer") && error.contains("alert"), "{error}");
-}
 
 #[tokio::test]
 async fn the_watchdog_retries_500_and_409_but_not_400() {

@@ -1,11 +1,9 @@
-//! Endpoint options that change the request or the meaning of its response.
+//! Credentials in an endpoint's URL.
 
 use surehook_testkit::receiver::{MockResponse, Receiver};
-use surehook_webhook::Secret;
-use surehook_webhook::signature::x_signature;
 
-use super::{FAST_RETRIES, add, attempts, enqueue, failure, outcomes};
-use crate::world::{SECRET, World};
+use super::{add, attempts, enqueue, failure};
+use crate::world::World;
 
 #[tokio::test]
 async fn url_credentials_become_basic_auth_and_are_never_shown() {
@@ -37,36 +35,4 @@ async fn url_credentials_become_basic_auth_and_are_never_shown() {
         world.drained().await;
         assert_eq!(receiver.requests().last().unwrap().header("authorization"), expected);
     }
-}
-
-#[tokio::test]
-async fn accepted_statuses_count_as_delivered() {
-    let world = World::new().await;
-    let receiver =
-        Receiver::with_responses([301, 404, 410, 301].map(MockResponse::status), MockResponse::status(200)).await;
-    add(&world, "ci", &receiver.url("/"), &[&["--accept-status", "3xx,410"], FAST_RETRIES].concat());
-    enqueue(&world, "ci", "1").await;
-    enqueue(&world, "ci", "2").await;
-    let _server = world.serve();
-    assert_eq!(outcomes(&world, "ci").await, ["success", "strike", "success"]);
-    for invalid in ["100", "600", "399-300", "moved"] {
-        assert!(failure(&world, &["endpoint", "set", "ci", "--accept-status", invalid]).contains("200 to 599"));
-    }
-    world.run(&["endpoint", "set", "ci", "--accept-status", "none"]);
-    enqueue(&world, "ci", "3").await;
-    assert_eq!(outcomes(&world, "ci").await[3..], ["strike", "success"]);
-}
-
-#[tokio::test]
-async fn a_native_endpoint_can_have_a_signature_prefix_and_forge_headers() {
-    let world = World::new().await;
-    let receiver = Receiver::accepting().await;
-    add(&world, "ci", &receiver.url("/"), &["--signature-prefix", "sha256=", "--header", "X-GitHub-Event: push"]);
-    assert!(failure(&world, &["endpoint", "set", "ci", "--signature-prefix", "sha1="]).contains("sha256="));
-    enqueue(&world, "ci", "{}").await;
-    let _server = world.serve();
-    let request = &receiver.wait_for(1).await[0];
-    let digest = x_signature(&Secret::parse(SECRET).unwrap(), b"{}");
-    assert_eq!(request.header("x-signature").unwrap(), format!("sha256={digest}"));
-    assert_eq!(request.header("x-github-event"), Some("push"));
 }

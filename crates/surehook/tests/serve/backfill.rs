@@ -72,31 +72,3 @@ async fn backfill_keeps_order_across_worker_kills() {
     let (_, metrics) = nodes[0].get("/metrics").await;
     assert!(metrics.contains(r#"surehook_job_items_total{ended="done",kind="backfill"}"#), "{metrics}");
 }
-
-#[tokio::test]
-async fn backfilled_pushes_arrive_before_new_pushes() {
-    let world = World::new().await;
-    let server = world.serve();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
-    let work = world.checkout(&url).await;
-    let mut heads = Vec::new();
-    for n in 0..3 {
-        work.commit("file", &n.to_string()).await;
-        work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-        heads.push(work.ok(["rev-parse", "HEAD"]).await.trim().to_owned());
-    }
-    world.endpoint("ci", "app", &receiver.url("/"), &["--backfill", "1d"]);
-    work.commit("file", "later").await;
-    work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-    heads.push(work.ok(["rev-parse", "HEAD"]).await.trim().to_owned());
-    let requests = receiver.wait_for(4).await;
-    world.drained().await;
-    let delivered: Vec<String> = requests
-        .iter()
-        .map(|request| {
-            serde_json::from_slice::<serde_json::Value>(&request.body).unwrap()["after"].as_str().unwrap().to_owned()
-        })
-        .collect();
-    assert_eq!((delivered, receiver.requests().len()), (heads, 4));
-}

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver, reserve_port};
-use surehook_webhook::signature::x_signature;
 use surehook_webhook::{Secret, Secrets, envelope};
 use tokio::io::AsyncWriteExt as _;
 
@@ -93,33 +92,6 @@ async fn post_signed(url: &str, id: uuid::Uuid, body: &[u8]) -> u16 {
 }
 
 #[tokio::test]
-async fn a_dead_letter_is_replayed_with_its_id_and_bytes() {
-    let world = World::new().await;
-    let server = world.serve();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| MockResponse::status(500)).await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "50ms"]);
-    let work = world.checkout(&url).await;
-    work.commit("caf\u{e9} \u{1f680}/1.0", "text").await;
-    work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-    world.until("the dead letter", "SELECT count(*) FROM outbox_dlq WHERE state = 'dead'").await;
-    receiver.respond_to_all(MockResponse::status(200));
-    world.run(&["dlq", "replay", "--all"]);
-    world.until("the delivered letter", "SELECT count(*) FROM outbox_dlq WHERE state = 'delivered'").await;
-    let requests = receiver.requests();
-    assert_eq!(requests.len(), 6);
-    let secrets = Secrets::from(Secret::parse(SECRET).unwrap());
-    for request in &requests {
-        assert_eq!(request.body, requests[0].body);
-        assert_eq!(request.header("x-webhook-id"), requests[0].header("x-webhook-id"));
-        assert_eq!(request.header("x-signature"), Some(x_signature(&secrets.primary, &request.body).as_str()));
-        assert_eq!(request.header("content-type"), Some("application/json"));
-    }
-    world.drained().await;
-    assert_eq!(receiver.requests().len(), 6, "once");
-}
-
-#[tokio::test]
 async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() {
     let world = World::new().await;
     let server = world.serve();
@@ -135,6 +107,7 @@ async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() 
     let letter = &world.json(&["dlq", "list"])[0];
     assert_eq!((&letter["reason"], &letter["attempts"]), (&"max_attempts".into(), &5.into()));
     assert_eq!(world.json(&["delivery", "list", "--state", "failed"]).as_array().unwrap().len(), 1);
+    assert!(world.run(&["endpoint", "list"]).contains(" 500"));
 
     // A newer push of the same ref gets through: the older one must not build over it by itself.
     receiver.respond_to_all(MockResponse::status(200));

@@ -1,50 +1,8 @@
-//! Diagnosing and fixing a failing endpoint from the command line.
+//! The command line's output about endpoints and alerts.
 
-use serde_json::{Value, json};
-use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use crate::world::{DEADLINE, World};
-
-async fn publish(world: &World) {
-    let sql = "SELECT outbox_enqueue_many(ARRAY['OrderPlaced'], ARRAY['order'], ARRAY['{}'::bytea])";
-    world.sql.batch_execute(sql).await.unwrap();
-}
-
-/// Waits until the only endpoint has this health, pending count and dead-letter count.
-async fn wait_for_status(world: &World, expected: Value) -> Value {
-    eventually(DEADLINE, async || {
-        let listed = world.json(&["endpoint", "list"])[0].take();
-        (json!([listed["health"], listed["pending"], listed["dead_letters"]]) == expected).then_some(listed)
-    })
-    .await
-}
-
-#[tokio::test]
-async fn a_dead_letter_alerts_until_its_replay_reaches_the_corrected_url() {
-    let (world, fixed) = (World::new().await, Receiver::accepting().await);
-    let broken = Receiver::start(|_| MockResponse::status(401)).await;
-    let _server = world.serve();
-    world.endpoint("ci", "*", &broken.url("/"), &["--max-attempts=1"]);
-    wait_for_status(&world, json!(["new", 0, 0])).await;
-    publish(&world).await;
-    assert_eq!(wait_for_status(&world, json!(["failing", 0, 1])).await["state"], "active");
-    assert!(world.run(&["endpoint", "list"]).contains(" 401"));
-    world.until("the alert", "SELECT count(*) FROM alerts").await;
-
-    broken.respond_to_all(MockResponse::with_header(429, "retry-after", "600"));
-    world.run(&["dlq", "replay", "--endpoint", "ci"]);
-    wait_for_status(&world, json!(["failing", 1, 0])).await;
-    let still_open = "SELECT count(*) FROM alerts WHERE resolved_at IS NULL AND details LIKE '%not delivered yet'";
-    world.until("a check during the replay", still_open).await;
-
-    assert_eq!(world.json(&["endpoint", "set", "ci", "--max-attempts=2"])["retried"], 0);
-    assert_eq!(world.json(&["endpoint", "set", "ci", "--url", &fixed.url("/")])["retried"], 1);
-    fixed.wait_for(1).await;
-    assert_eq!(wait_for_status(&world, json!(["healthy", 0, 0])).await["last_error"], Value::Null);
-    world.until("the resolution", "SELECT count(resolved_at) FROM alerts").await;
-    assert_eq!(world.count("SELECT count(*) FROM alerts").await, 1);
-}
+use crate::world::World;
 
 #[tokio::test]
 async fn text_output_hides_credentials_unless_revealed() {
@@ -61,20 +19,6 @@ async fn text_output_hides_credentials_unless_revealed() {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(text.contains("/new?key=***") && !text.contains("hush"), "{text}");
     }
-}
-
-#[tokio::test]
-async fn a_new_url_closes_the_circuit() {
-    let (world, broken) = (World::new().await, Receiver::start(|_| MockResponse::Reset).await);
-    let _server = world.serve();
-    world.endpoint("ci", "*", &broken.url("/"), &["--retry-max-delay=10ms"]);
-    publish(&world).await;
-    world.until("an open circuit", "SELECT count(*) FROM outbox_windows WHERE circuit = 'open'").await;
-    // It never responds, so no probe can close the circuit.
-    let silent = Receiver::start(|_| MockResponse::Hang).await;
-    world.run(&["endpoint", "set", "ci", "--url", &silent.url("/")]);
-    world.until("a closed circuit", "SELECT count(*) FROM outbox_windows WHERE circuit = 'closed'").await;
-    silent.wait_for(1).await;
 }
 
 #[tokio::test]

@@ -97,25 +97,3 @@ async fn detached_job_can_be_cancelled_and_resumed() {
         .await;
     assert_eq!(world.json(&["job", "list", "--state", "running"]), serde_json::json!([]));
 }
-
-/// The repository's events also stay readable.
-#[tokio::test]
-async fn pending_deliveries_survive_repository_deletion() {
-    let world = World::new().await;
-    let server = world.serve();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| MockResponse::status(503)).await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "100ms"]);
-    let work = world.checkout(&url).await;
-    for n in 0..3 {
-        work.commit("file", &n.to_string()).await;
-        work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-    }
-    receiver.wait_for(1).await;
-    world.run(&["repo", "delete", "app"]);
-    receiver.respond_to_all(MockResponse::status(200));
-    world.drained().await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_status WHERE status = 'published'").await, 3);
-    assert_eq!(world.json(&["event", "list", "--repo", "app"]).as_array().unwrap().len(), 3);
-    assert_eq!(world.json(&["endpoint", "remove", "ci"])["cancelled"], 0);
-}

@@ -3,13 +3,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use surehook::alerting::monitor::{RenderedAlert, WatchSettings, watch};
-use surehook::store::alerts::Alert;
-use surehook_outbox::Database;
 use surehook_testkit::eventually;
+use surehook_testkit::pager::Pager;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::pager::Pager;
 use crate::world::{DEADLINE, Running, World};
 
 /// Writes settings with low alert thresholds. `more` is appended to the `alerts` section.
@@ -31,7 +28,7 @@ async fn open_circuit_pages_once_and_resolves_on_recovery() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
-    pager.register(&world);
+    world.add_pager(&pager);
     let ci = Receiver::start(|_| MockResponse::Reset).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &["--retry-max-delay", "20ms"]);
@@ -49,10 +46,10 @@ async fn open_circuit_pages_once_and_resolves_on_recovery() {
     let before = circuit.split_once(" consecutive failures").map(|(before, _)| before);
     let failures: Option<u32> = before.and_then(|before| before.rsplit(' ').next()?.parse().ok());
     assert!(failures.is_some_and(|failures| failures >= 5), "fewer open no circuit: {circuit}");
-    let page = pager.until(&world, "surehook:circuit_open:", 1, 0).await;
+    let page = world.until_paged(&pager, "surehook:circuit_open:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
     ci.respond_to_all(MockResponse::status(200));
-    pager.until(&world, "surehook:circuit_open:", 1, 1).await;
+    world.until_paged(&pager, "surehook:circuit_open:", 1, 1).await;
     world
         .until(
             "what waited is delivered",
@@ -68,41 +65,22 @@ async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
     let config = config(&world, "oldest_pending_s = 1\nrunbook_url = \"https://wiki.example.com/surehook\"\n");
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
-    pager.register(&world);
+    world.add_pager(&pager);
     let ci = Receiver::start(|_| MockResponse::status(503)).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &["--retry-max-delay", "100ms"]);
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    let page = pager.until(&world, "surehook:oldest_pending:", 1, 0).await;
+    let page = world.until_paged(&pager, "surehook:oldest_pending:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
     let details = &page["payload"]["custom_details"];
     assert!(details["what to do"].as_str().unwrap().contains("surehook endpoint show ci"), "{details}");
     assert_eq!(page["links"][0]["href"], "https://wiki.example.com/surehook#oldest_pending");
     world.run_loop("alerting").await;
     ci.respond_to_all(MockResponse::status(200));
-    pager.until(&world, "surehook:oldest_pending:", 1, 1).await;
-    pager.until(&world, "surehook:", 1, 1).await;
-}
-
-#[tokio::test]
-async fn gone_endpoint_pages_until_it_is_resumed() {
-    let world = World::new().await;
-    let server = start(&world, "serve", &config(&world, ""), &[]);
-    let pager = Pager::start().await;
-    pager.register(&world);
-    let ci = Receiver::start(|_| MockResponse::status(410)).await;
-    let url = world.repository(&server, "app");
-    world.endpoint("ci", "app", &ci.url("/"), &[]);
-    let work = world.checkout(&url).await;
-    work.commit("file", "1").await;
-    work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    let page = pager.until(&world, "surehook:endpoint_gone:", 1, 0).await;
-    assert_eq!(page["payload"]["severity"], "error");
-    ci.respond_to_all(MockResponse::status(200));
-    world.run(&["endpoint", "resume", "ci"]);
-    pager.until(&world, "surehook:endpoint_gone:", 1, 1).await;
+    world.until_paged(&pager, "surehook:oldest_pending:", 1, 1).await;
+    world.until_paged(&pager, "surehook:", 1, 1).await;
 }
 
 #[tokio::test]
@@ -111,16 +89,16 @@ async fn unavailable_storage_pages_until_it_returns() {
     world.enable_loop_control();
     let server = start(&world, "serve", &config(&world, ""), &[]);
     let pager = Pager::start().await;
-    pager.register(&world);
+    world.add_pager(&pager);
     world.repository(&server, "app");
     let (there, unmounted) = (world.data().join("repositories"), world.data().join("away"));
     std::fs::rename(&there, &unmounted).unwrap();
-    let page = pager.until(&world, "surehook:storage_unavailable:", 1, 0).await;
+    let page = world.until_paged(&pager, "surehook:storage_unavailable:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "critical");
     world.run_loop("scan").await;
     world.run_loop("alerting").await;
     std::fs::rename(&unmounted, &there).unwrap();
-    pager.until(&world, "surehook:storage_unavailable:", 1, 1).await;
+    world.until_paged(&pager, "surehook:storage_unavailable:", 1, 1).await;
 }
 
 #[tokio::test]
@@ -128,7 +106,7 @@ async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, "drift_quiet_s = 3\n"), &[]);
     let pager = Pager::start().await;
-    pager.register(&world);
+    world.add_pager(&pager);
     let url = world.repository(&server, "app");
     let work = world.checkout(&url).await;
     // The scan runs each second, so that some of these pushes meet it.
@@ -143,12 +121,12 @@ async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
         .status()
         .unwrap();
     assert!(moved.success());
-    let page = pager.until(&world, "surehook:drift:", 1, 0).await;
+    let page = world.until_paged(&pager, "surehook:drift:", 1, 0).await;
     assert_eq!(page["payload"]["severity"], "warning");
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.starts_with("app: the scan found 1 ref update"), "{summary}");
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type <> 'surehook.alert'").await, 21);
-    pager.until(&world, "surehook:drift:", 1, 1).await;
+    world.until_paged(&pager, "surehook:drift:", 1, 1).await;
 }
 
 #[tokio::test]
@@ -158,7 +136,7 @@ async fn stalled_worker_pages_until_it_resumes() {
     let config = config(&world, "worker_stuck_s = 10\n");
     let server = start(&world, "serve", &config, &[]);
     let pager = Pager::start().await;
-    pager.register(&world);
+    world.add_pager(&pager);
     // Only this worker has crash points.
     let points = world.data().join("worker-points");
     std::fs::create_dir(&points).unwrap();
@@ -182,19 +160,19 @@ async fn stalled_worker_pages_until_it_resumes() {
         work.commit("file", &n.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     }
-    let page = pager.until(&world, "surehook:worker_stuck:", 1, 0).await;
+    let page = world.until_paged(&pager, "surehook:worker_stuck:", 1, 0).await;
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.contains("its claims loop is stalled"), "{summary}");
     assert!(summary.contains(&format!("(process {})", hangs.id())), "{summary}");
     world.run_loop("alerting").await;
     std::fs::remove_file(&reached).unwrap();
-    pager.until(&world, "surehook:worker_stuck:", 1, 1).await;
+    world.until_paged(&pager, "surehook:worker_stuck:", 1, 1).await;
 
     // Another worker stalls entirely: the others take over and send an alert. Drain first, because a page that this
     // worker had sent but not recorded would be sent again.
     world.drained().await;
     stopped.signal("STOP");
-    let page = pager.until(&world, "surehook:worker_stuck:", 2, 1).await;
+    let page = world.until_paged(&pager, "surehook:worker_stuck:", 2, 1).await;
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.contains(&format!("(process {})", stopped.id())), "{summary}");
     let shown = eventually(DEADLINE, async || {
@@ -204,102 +182,7 @@ async fn stalled_worker_pages_until_it_resumes() {
     .await;
     assert!(shown.contains("surehook_workers_alive 2\n"), "{shown}");
     stopped.signal("CONT");
-    pager.until(&world, "surehook:worker_stuck:", 2, 2).await;
-}
-
-#[tokio::test]
-async fn alert_about_missing_workers_is_sent_by_the_next_worker() {
-    let world = World::new().await;
-    let pager = Pager::start().await;
-    pager.register(&world);
-    let ci = Receiver::accepting().await;
-    world.endpoint("ci", "*", &ci.url("/"), &[]);
-    world.sql.batch_execute("SELECT outbox_enqueue('Happened', 'key', convert_to('{}', 'UTF8'))").await.unwrap();
-    world.sql.batch_execute("UPDATE outbox_lanes SET ready_at = now() - interval '1 minute'").await.unwrap();
-    let database = Database::connect(&world.database_url, "test", 1).unwrap();
-    let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute: Vec::new() };
-    let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
-    let alerts_sent = watch(&database, &settings, nothing).await.unwrap().told;
-    assert_eq!(alerts_sent, 1);
-    let open = world.json(&["alert", "list"]);
-    assert_eq!(open[0]["kind"], "workers_away", "{open}");
-    database.close().await;
-    // That check rendered an empty message. Mark the alert as unsent, so that the server sends it.
-    world.sql.batch_execute("DELETE FROM outbox_lanes WHERE ordering_key LIKE 'surehook.alerts%'").await.unwrap();
-    world.sql.batch_execute("UPDATE alerts SET told = NULL").await.unwrap();
-    let _server = start(&world, "serve", &config(&world, ""), &[]);
-    let page = pager.until(&world, "surehook:workers_away:outbox", 1, 1).await;
-    assert_eq!(page["payload"]["severity"], "critical");
-    world.drained().await;
-    assert_eq!(ci.requests().len(), 1);
-}
-
-/// Runs one alert check with these kinds muted, and returns the number of triggers and resolves that it sent.
-async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
-    let mute = mute.iter().map(|kind| (*kind).to_owned()).collect();
-    let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute };
-    let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
-    watch(database, &settings, nothing).await.unwrap().told
-}
-
-#[tokio::test]
-async fn resolution_is_sent_only_if_the_trigger_was_sent() {
-    let world = World::new().await;
-    world.endpoint("ci", "*", "http://127.0.0.1:9/", &[]);
-    let database = Database::connect(&world.database_url, "test", 1).unwrap();
-    let gone = "UPDATE endpoints SET state = 'paused', state_reason = 'it answered 410'";
-    let back = "UPDATE endpoints SET state = 'active', state_reason = NULL";
-    for (muted_first, muted_later, expected) in [(&[][..], &["endpoint_gone"][..], 1), (&["endpoint_gone"], &[], 0)] {
-        world.sql.batch_execute(gone).await.unwrap();
-        assert_eq!(alerts_sent(&database, muted_first).await, expected);
-        world.sql.batch_execute(back).await.unwrap();
-        assert_eq!(alerts_sent(&database, muted_later).await, expected);
-    }
-    database.close().await;
-}
-
-/// Who pages has one page for both: the end of the first must not close that of the second.
-#[tokio::test]
-async fn reopened_alert_is_not_closed_by_the_earlier_resolution() {
-    let world = World::new().await;
-    let database = Database::connect(&world.database_url, "test", 1).unwrap();
-    let begins = "INSERT INTO alerts (kind, subject, details, opened_at) VALUES ('storage_unavailable', 'disk', 'away', clock_timestamp())";
-    let ends = "UPDATE alerts SET resolved_at = clock_timestamp() WHERE resolved_at IS NULL";
-    let sent_states = "SELECT string_agg(convert_from(payload, 'UTF8'), ' ' ORDER BY created_at, position_in_call) FROM outbox_events";
-    let states = async || {
-        let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute: Vec::new() };
-        let state = |alert: &Alert| if alert.resolved_at.is_some() { b"end".to_vec() } else { b"begin".to_vec() };
-        let render = |alert: &Alert| RenderedAlert { native: state(alert), pagerduty: b"{}".to_vec() };
-        watch(&database, &settings, render).await.unwrap();
-        world.sql.query_one(sent_states, &[]).await.unwrap().get::<_, String>(0)
-    };
-    for sql in [begins, ends, begins] {
-        world.sql.batch_execute(sql).await.unwrap();
-    }
-    assert_eq!(states().await, "begin", "of the first one nobody has heard");
-    for sql in [ends, begins] {
-        world.sql.batch_execute(sql).await.unwrap();
-    }
-    assert_eq!(states().await, "begin end begin");
-    assert_eq!(states().await, "begin end begin");
-    database.close().await;
-}
-
-#[tokio::test]
-async fn open_circuit_alert_resolves_when_another_worker_succeeds() {
-    let world = World::new().await;
-    world.endpoint("ci", "*", "http://127.0.0.1:9/", &[]);
-    let database = Database::connect(&world.database_url, "test", 1).unwrap();
-    let open = "INSERT INTO outbox_workers (worker_id, node) VALUES ('6f2f3c4e-0000-4000-8000-000000000001', 'idle');
-                INSERT INTO outbox_windows (endpoint_id, worker_id, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at)
-                SELECT endpoint_id, worker_id, 0, 1, 5, 'open', now() - interval '5 minutes', now(), now() - interval '5 minutes' FROM endpoints, outbox_workers";
-    world.sql.batch_execute(open).await.unwrap();
-    assert_eq!(alerts_sent(&database, &[]).await, 1);
-    let by_another = "INSERT INTO endpoint_successes SELECT endpoint_id, now() - interval '1 minute' FROM endpoints";
-    world.sql.batch_execute(by_another).await.unwrap();
-    assert_eq!(alerts_sent(&database, &[]).await, 1, "it ends");
-    assert_eq!(world.json(&["alert", "list"]), serde_json::json!([]));
-    database.close().await;
+    world.until_paged(&pager, "surehook:worker_stuck:", 2, 2).await;
 }
 
 #[tokio::test]
@@ -307,7 +190,7 @@ async fn muted_alerts_are_listed_but_not_sent() {
     let world = World::new().await;
     let server = start(&world, "serve", &config(&world, "mute = [\"endpoint_gone\"]\n"), &[]);
     let pager = Pager::start().await;
-    pager.register(&world);
+    world.add_pager(&pager);
     let ci = Receiver::start(|_| MockResponse::status(410)).await;
     let url = world.repository(&server, "app");
     world.endpoint("ci", "app", &ci.url("/"), &[]);

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use surehook_testkit::pager::{Pager, ROUTING_KEY, violations};
 use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
-use super::pager::{Pager, ROUTING_KEY, violations};
 use crate::world::{NEVER, Running, SECRET, World, payloads};
 
 const KEY: &str = "surehook:watchdog:";
@@ -48,7 +48,7 @@ async fn database_outage_pages_and_resolves_on_recovery() {
     let key = "surehook:watchdog:database_away:node-1";
     // At startup it resolves incidents that an earlier process of this name may have left open.
     for kind in ["database_away", "workers_away", "worker_stuck", "oldest_pending"] {
-        pager.until(&world, &format!("{KEY}{kind}:node-1"), 0, 1).await;
+        world.until_paged(&pager, &format!("{KEY}{kind}:node-1"), 0, 1).await;
     }
 
     // Two checks that are the threshold apart are enough for a page.
@@ -57,7 +57,7 @@ async fn database_outage_pages_and_resolves_on_recovery() {
     world.run_loop("watchdog").await;
     tokio::time::sleep(Duration::from_secs(2)).await;
     world.run_loop("watchdog").await;
-    let page = pager.until(&world, key, 1, 1).await;
+    let page = world.until_paged(&pager, key, 1, 1).await;
     world.set_loop_interval("watchdog", Duration::from_secs(1));
     assert!(page["payload"]["summary"].as_str().unwrap().contains("for more than 2 s"), "{page}");
     assert_eq!(page["payload"]["severity"], "critical");
@@ -66,7 +66,7 @@ async fn database_outage_pages_and_resolves_on_recovery() {
     let (status, text) = server.get("/metrics").await;
     assert_eq!((status, text.as_str()), (503, "the database is unavailable\n"), "no zeros, and no stale numbers");
     cluster.resume().await;
-    pager.until(&world, key, 1, 2).await;
+    world.until_paged(&pager, key, 1, 2).await;
 
     // A stalled database neither responds nor refuses connections. PagerDuty is busy at first.
     let mut refusals = 2;
@@ -78,10 +78,10 @@ async fn database_outage_pages_and_resolves_on_recovery() {
         MockResponse::status(202)
     });
     cluster.pause();
-    pager.until(&world, key, 4, 2).await;
+    world.until_paged(&pager, key, 4, 2).await;
     cluster.unpause().await;
-    pager.until(&world, key, 4, 3).await;
-    pager.until(&world, KEY, 4, 6).await;
+    world.until_paged(&pager, key, 4, 3).await;
+    world.until_paged(&pager, KEY, 4, 6).await;
     // The refused ones and the accepted one are one message.
     let requests = pager.receiver.requests();
     let ids: std::collections::HashSet<_> = requests.iter().filter_map(|r| r.header("x-webhook-id")).collect();
@@ -102,12 +102,12 @@ async fn stalled_worker_pages_without_the_outbox() {
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    let page = pager.until(&world, "surehook:watchdog:worker_stuck:node-1", 1, 1).await;
+    let page = world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 1).await;
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.contains("claims for "), "{summary}");
     assert!(ci.requests().is_empty());
     std::fs::remove_file(points.join("claim.chosen.reached")).unwrap();
-    pager.until(&world, "surehook:watchdog:worker_stuck:node-1", 1, 2).await;
+    world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 2).await;
     ci.wait_for(1).await;
 }
 
@@ -124,15 +124,15 @@ async fn due_deliveries_without_a_worker_page() {
     let mut lock = world.database.client().await;
     let holder = lock.transaction().await.unwrap();
     holder.execute("SELECT FROM outbox_workers FOR UPDATE", &[]).await.unwrap();
-    pager.until(&world, "surehook:watchdog:worker_stuck:node-1", 1, 1).await;
+    world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 1).await;
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    let page = pager.until(&world, "surehook:watchdog:workers_away:node-1", 1, 1).await;
+    let page = world.until_paged(&pager, "surehook:watchdog:workers_away:node-1", 1, 1).await;
     assert_eq!(page["payload"]["severity"], "critical");
     holder.rollback().await.unwrap();
-    pager.until(&world, "surehook:watchdog:workers_away:node-1", 1, 2).await;
-    pager.until(&world, "surehook:watchdog:worker_stuck:node-1", 1, 2).await;
+    world.until_paged(&pager, "surehook:watchdog:workers_away:node-1", 1, 2).await;
+    world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 2).await;
     ci.wait_for(1).await;
 }
 

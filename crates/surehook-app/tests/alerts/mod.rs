@@ -1,0 +1,5 @@
+//! Alerts are opened, sent and resolved.
+
+mod endpoints;
+mod paging;
+mod transitions;

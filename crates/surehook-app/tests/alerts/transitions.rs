@@ -1,0 +1,72 @@
+//! Which changes of an alert become events.
+
+use serde_json::{Value, json};
+use surehook_capture::alerting::monitor::{RenderedAlert, WatchSettings, watch};
+use surehook_core::model::alert::Alert;
+use surehook_outbox::Database;
+use surehook_test_app::TestApp;
+use surehook_testkit::receiver::Receiver;
+
+/// Runs one alert check with these kinds muted, and returns the number of triggers and resolves that it sent.
+async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
+    let mute = mute.iter().map(|kind| (*kind).to_owned()).collect();
+    let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute };
+    let nothing = |_: &_| RenderedAlert { native: b"{}".to_vec(), pagerduty: b"{}".to_vec() };
+    watch(database, &settings, nothing).await.unwrap().told
+}
+
+#[tokio::test]
+async fn resolution_is_sent_only_if_the_trigger_was_sent() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::accepting().await;
+    test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "*" })).await;
+    let gone = "UPDATE endpoints SET state = 'paused', state_reason = 'it answered 410'";
+    let back = "UPDATE endpoints SET state = 'active', state_reason = NULL";
+    for (muted_first, muted_later, expected) in [(&[][..], &["endpoint_gone"][..], 1), (&["endpoint_gone"], &[], 0)] {
+        test.execute(gone).await;
+        assert_eq!(alerts_sent(&test.database, muted_first).await, expected);
+        test.execute(back).await;
+        assert_eq!(alerts_sent(&test.database, muted_later).await, expected);
+    }
+}
+
+/// Both occurrences share one incident in the pager, so the resolution of the first must not close the second.
+#[tokio::test]
+async fn reopened_alert_is_not_closed_by_the_earlier_resolution() {
+    let test = TestApp::new().await;
+    let begins = "INSERT INTO alerts (kind, subject, details, opened_at) VALUES ('storage_unavailable', 'disk', 'away', clock_timestamp())";
+    let ends = "UPDATE alerts SET resolved_at = clock_timestamp() WHERE resolved_at IS NULL";
+    let sent_states = "SELECT string_agg(convert_from(payload, 'UTF8'), ' ' ORDER BY created_at, position_in_call) FROM outbox_events";
+    let states = async || {
+        let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute: Vec::new() };
+        let state = |alert: &Alert| if alert.resolved_at.is_some() { b"end".to_vec() } else { b"begin".to_vec() };
+        let render = |alert: &Alert| RenderedAlert { native: state(alert), pagerduty: b"{}".to_vec() };
+        watch(&test.database, &settings, render).await.unwrap();
+        test.sql.query_one(sent_states, &[]).await.unwrap().get::<_, String>(0)
+    };
+    for sql in [begins, ends, begins] {
+        test.execute(sql).await;
+    }
+    assert_eq!(states().await, "begin", "the first occurrence was never sent");
+    for sql in [ends, begins] {
+        test.execute(sql).await;
+    }
+    assert_eq!(states().await, "begin end begin");
+    assert_eq!(states().await, "begin end begin");
+}
+
+#[tokio::test]
+async fn open_circuit_alert_resolves_when_another_worker_succeeds() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::accepting().await;
+    test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "*" })).await;
+    let open = "INSERT INTO outbox_workers (worker_id, node) VALUES ('6f2f3c4e-0000-4000-8000-000000000001', 'idle');
+                INSERT INTO outbox_windows (endpoint_id, worker_id, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at)
+                SELECT endpoint_id, worker_id, 0, 1, 5, 'open', now() - interval '5 minutes', now(), now() - interval '5 minutes' FROM endpoints, outbox_workers";
+    test.execute(open).await;
+    assert_eq!(alerts_sent(&test.database, &[]).await, 1);
+    let by_another = "INSERT INTO endpoint_successes SELECT endpoint_id, now() - interval '1 minute' FROM endpoints";
+    test.execute(by_another).await;
+    assert_eq!(alerts_sent(&test.database, &[]).await, 1, "it ends");
+    assert_eq!(test.open_alerts().await, Vec::<Value>::new());
+}

@@ -1,0 +1,51 @@
+//! The schedule of a connection's listings, and their claims.
+
+use serde_json::json;
+use surehook_testkit::forge::{Dialect, Fault};
+use surehook_testkit::receiver::MockResponse;
+use surehook_testkit::{DEADLINE, eventually};
+use tokio_util::sync::CancellationToken;
+
+use super::new_site;
+
+#[tokio::test]
+async fn a_large_organization_is_listed_less_often() {
+    let site = new_site(Dialect::Github).await;
+    for number in 0..1000 {
+        site.mock.create(&format!("acme/app-{number}"));
+    }
+    site.connect(json!({ "excludes": ["app-*"] })).await;
+    let before = site.mock.counts().api;
+    site.sync().await;
+    let requests = (site.mock.counts().api - before) as i64;
+    let interval_s =
+        site.test.count("SELECT extract(epoch FROM next_listing_at - last_listing_at)::bigint FROM forges").await;
+    assert!(requests * 3600 / interval_s <= 150, "{requests} requests every {interval_s} s");
+}
+
+#[tokio::test]
+async fn a_stalled_listing_does_not_repeat_what_its_successor_did() {
+    let site = new_site(Dialect::Github).await;
+    site.create("other/source", &[]);
+    site.connect(json!({})).await;
+    site.mock.fork("other/source", "acme/fork");
+    site.create("acme/new", &[]);
+    // It stalls while it looks up the fork's parent, after it has read which repositories are followed.
+    let release = CancellationToken::new();
+    site.mock.fail(Fault::Route("/repositories/", MockResponse::status(404).held_until(&release)));
+    let stalled = site.test.sync_forge("acme", json!({}));
+    let successor = async {
+        let has_stalled = || site.mock.requests().iter().any(|request| request.path.contains("/repositories/"));
+        eventually(DEADLINE, async || has_stalled().then_some(())).await;
+        site.mock.recover();
+        site.test.execute("UPDATE forges SET claimed_until = '-infinity', claim_id = NULL").await;
+        site.sync().await;
+        release.cancel();
+    };
+    // The stalled listing may fail, because it has lost its claim.
+    let _ = tokio::join!(stalled, successor);
+
+    site.sync().await;
+    assert_eq!(site.test.count("SELECT count(*) FROM repositories").await, 2);
+    assert_eq!(site.events().await, ["acme/new created main"]);
+}

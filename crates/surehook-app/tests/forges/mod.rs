@@ -1,0 +1,13 @@
+//! Forge connections, against the mock of each forge.
+
+mod absences;
+mod first_pushes;
+mod lifecycle;
+mod listings;
+
+use surehook_test_app::{ForgeSite, TestApp};
+use surehook_testkit::forge::Dialect;
+
+async fn new_site(dialect: Dialect) -> ForgeSite {
+    ForgeSite::new(TestApp::new().await, dialect).await
+}

@@ -1,0 +1,33 @@
+//! Searching events by commit and by ref.
+
+use serde_json::json;
+use surehook_app::{PageRequest, events};
+use surehook_test_app::{TestApp, request};
+
+#[tokio::test]
+async fn a_search_matches_fields_and_no_payload_breaks_its_indexes() {
+    let app = TestApp::new().await;
+    let push =
+        br#"{"ref":"refs/heads/fix/\"main","before":"aaaaaaa1","after":"bbbbbbb2","head_commit":{"id":"ccccccc3"},
+                    "commits":[{"id":"ddddddd4","message":"fixes eeeeeee5 \u0000"}]}"#;
+    let noise: String = (0..400).map(|_| uuid::Uuid::new_v4().to_string()).collect();
+    let long = json!({ "ref": noise, "sequence": noise, "commits": 1 }).to_string();
+    let enqueue = "SELECT outbox_enqueue($1, 'app', $2)";
+    for payload in
+        [&push[..], b"", b"\xff\0", b"[1]", b"7", br#"{"ref":"\ud800"}"#, long.as_bytes(), &vec![b'['; 200_000]]
+    {
+        app.sql.execute(enqueue, &[&"RepositoryPushed", &payload]).await.unwrap();
+    }
+    app.sql.execute(enqueue, &[&"Mirrored", &&br#"{"ref":"refs/heads/x","after":"fffffff6"}"#[..]]).await.unwrap();
+    let found = async |field: &str, terms: &[&str]| {
+        let mut counts = Vec::new();
+        for term in terms {
+            let page = events::list(&app.app, request(json!({ field: term })), PageRequest::first(50)).await.unwrap();
+            counts.push(page.items.len());
+        }
+        counts
+    };
+    let commits = ["aaaaaaa", "BBBBBBB", "ccccccc3", "ccccccc9", "ddddddd", "eeeeeee", "fffffff"];
+    assert_eq!(found("commit", &commits).await, [0, 1, 1, 0, 1, 0, 1]);
+    assert_eq!(found("ref", &["\"main", "fix/\"main", "refs/heads/fix/\"main"]).await, [0, 1, 1]);
+}

@@ -1,0 +1,13 @@
+//! The integration tests of this crate, in one binary so that they link once and run concurrently.
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests run programs and SQL, and fail by panicking")]
+
+mod alerts;
+mod backfills;
+mod forges;
+mod history;
+mod manifest;
+mod operations;
+mod pushed_deliveries;
+mod redeliveries;
+mod routing;
+mod sending;

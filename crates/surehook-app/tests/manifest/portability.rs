@@ -1,0 +1,115 @@
+//! Manifests whose installation or forge has changed since they were written.
+
+use serde_json::json;
+use surehook_app::forges::{self, SyncForge};
+use surehook_app::remotes::{self, FetchRemote};
+use surehook_app::repositories::lifecycle::{self, DeleteRepository};
+use surehook_test_app::{request, view};
+use surehook_testkit::forge::{MockForge, TOKEN};
+
+use super::{Site, changes, forge_with};
+use crate::operations::{set_endpoint, warnings};
+
+// These futures are boxed because several of them in one test overflow its stack in a debug build.
+async fn delete(site: &Site, repository: &str) {
+    Box::pin(lifecycle::delete(&site.app.app, repository, DeleteRepository::default())).await.unwrap();
+}
+
+async fn fetch(site: &Site, repository: &str) {
+    Box::pin(remotes::fetch(&site.app.app, repository, FetchRemote::default())).await.unwrap();
+}
+
+async fn exclude(site: &Site, glob: &str) {
+    Box::pin(forges::update(&site.app.app, "acme", request(json!({ "excludes": [glob] })))).await.unwrap();
+    site.finish_first_fetches().await;
+}
+
+fn connection(site: &mut Site, forge: &MockForge) -> String {
+    site.add_file("token", TOKEN);
+    let access = format!("url = '{}'\ntoken = {{ file = 'token' }}\nallow_private = true", forge.url());
+    format!("[forges.acme]\nkind = 'gitea'\norg = 'acme'\n{access}\n")
+}
+
+fn endpoint(forge: &MockForge, scopes: &str) -> String {
+    format!("[endpoints.ci]\nurl = '{}/ci'\nallow_private = true\nrepositories = [{scopes}]\n", forge.url())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_applies_although_its_scopes_name_repositories_that_it_does_not_create() {
+    let mut first = Site::new().await;
+    let second = Site::new().await;
+    let forge = forge_with(&["acme/api", "acme/excluded", "acme/gone"]).await;
+    let scopes = "'acme/api', 'acme/excluded', 'acme/gone', 'old'";
+    let connection = connection(&mut first, &forge);
+    first.apply(&format!("[repositories.old]\n{connection}{}", endpoint(&forge, scopes)), json!({})).await;
+    forge.delete("acme/gone");
+    exclude(&first, "excluded").await;
+    delete(&first, "old").await;
+    let exported = first.export().await;
+    assert_eq!(first.apply(&exported, json!({ "prune": true })).await["changes"], json!([]));
+
+    let references = json!({ "env:SUREHOOK_FORGE_ACME_TOKEN": TOKEN, "env:SUREHOOK_ENDPOINT_CI_SECRET": "a-secret" });
+    let applied = second.apply(&exported, json!({ "references": references })).await;
+    for name in ["acme/excluded", "acme/gone", "old (deleted)"] {
+        assert_eq!(warnings(&applied).iter().filter(|text| text.contains(name)).count(), 1, "{name}: {applied}");
+    }
+    assert_eq!(second.export().await, exported);
+    assert_eq!(second.apply(&exported, json!({ "prune": true })).await["changes"], json!([]));
+
+    // The name can be written back, and matches once the repository is followed.
+    set_endpoint(&second.app, "ci", json!({ "repository": "acme/excluded" })).await;
+    exclude(&second, "other").await;
+    forge.commit("acme/excluded", "main");
+    fetch(&second, "acme/excluded").await;
+    assert!(second.app.count("SELECT count(*) FROM outbox_lanes WHERE last_seq > done_seq").await > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repository_that_is_new_upstream_is_found_and_a_misspelled_one_is_reported() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api"]).await;
+    let connection = connection(&mut site, &forge);
+    site.apply(&connection, json!({})).await;
+    let manifest = |scopes: &str| format!("{connection}{}", endpoint(&forge, scopes));
+    let error = site.failure(&manifest("'acne/api'"), json!({})).await;
+    assert!(error.contains("Did you mean acme/api?") && error.contains("allow_missing"), "{error}");
+
+    forge.create("acme/new");
+    for (dry_run, repositories) in [(true, 1), (false, 2)] {
+        let applied = site.apply(&manifest("'acme/new', 'acme/apj'"), json!({ "dry_run": dry_run })).await;
+        assert_eq!(changes(&applied), ["create endpoint ci"]);
+        let missing = Vec::from_iter(warnings(&applied).into_iter().filter(|text| text.contains("no repository")));
+        assert!(matches!(missing[..], [text] if text.ends_with("Did you mean acme/api?")), "{applied}");
+        assert_eq!(site.app.count("SELECT count(*) FROM repositories").await, repositories);
+    }
+    forge.rename("acme/new", "acme/renamed");
+    forges::sync(&site.app.app, "acme", SyncForge::default()).await.unwrap();
+    assert_eq!(site.exported_tables().await["endpoints"]["ci"]["repositories"], json!(["acme/apj", "acme/renamed"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renaming_a_connection_keeps_its_identity_and_secrets() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api"]).await;
+    let connection = connection(&mut site, &forge);
+    site.apply(&format!("{connection}{}", endpoint(&forge, "'acme/api'")), json!({})).await;
+    let before = view(forges::show(&site.app.app, "acme").await.unwrap());
+    let renamed = site.export().await.replace("[forges.acme]", "[forges.acme2]\ninterval_s = 600");
+    let error = site.failure(&renamed, json!({ "references": { "env:SUREHOOK_FORGE_ACME_TOKEN": TOKEN } })).await;
+    assert!(error.contains("apply with --prune"), "{error}");
+
+    for dry_run in [true, false] {
+        let applied = site.apply(&renamed, json!({ "prune": true, "dry_run": dry_run })).await;
+        assert_eq!(changes(&applied), ["update forge acme2"]);
+        assert_eq!(
+            applied["changes"][0]["settings"][1],
+            json!({ "key": "name", "old": "\"acme\"", "new": "\"acme2\"" })
+        );
+    }
+    let after = view(forges::show(&site.app.app, "acme2").await.unwrap());
+    for key in ["connection_id", "hook_url", "repositories"] {
+        assert_eq!(after[key], before[key], "{key}");
+    }
+    assert_eq!(after["interval_s"], 600);
+    assert_eq!(site.apply(&renamed, json!({ "prune": true })).await["changes"], json!([]));
+}

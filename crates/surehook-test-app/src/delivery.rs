@@ -1,0 +1,50 @@
+//! Endpoints, and a worker that delivers to them.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use surehook_app::{AppError, endpoints};
+use surehook_outbox::internal::WorkerParts;
+use surehook_outbox::maintenance::retention::RetentionSettings;
+use surehook_outbox::{Loops, WorkerBuilder, WorkerHandle, WorkerSettings};
+
+use crate::{TestApp, request, view};
+
+/// The secret of an endpoint whose settings have no other.
+pub const SECRET: &str = "s3cret";
+
+/// A capture wakes the worker. It finds other work by polling, which saves the listener's connection.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl TestApp {
+    /// Adds an endpoint that may have a loopback address, and returns its view. `options` has the API's settings, and
+    /// may also have `format`, `alerts` and `backfill_since`.
+    pub async fn try_add_endpoint(&self, name: &str, url: &str, options: Value) -> Result<Value, AppError> {
+        let mut create = json!({ "name": name, "settings": { "url": url, "secret": SECRET, "allow_private": true } });
+        for (key, value) in options.as_object().expect("the options are an object") {
+            match key.as_str() {
+                "format" | "alerts" | "backfill_since" => create[key] = value.clone(),
+                _ => create["settings"][key] = value.clone(),
+            }
+        }
+        endpoints::create(&self.app, request(create)).await.map(view)
+    }
+
+    /// Like [`Self::try_add_endpoint`], but must succeed.
+    pub async fn add_endpoint(&self, name: &str, url: &str, options: Value) -> Value {
+        self.try_add_endpoint(name, url, options).await.expect("the endpoint is added")
+    }
+
+    /// Starts a worker, which runs until the handle is dropped.
+    pub fn start_worker(&self) -> WorkerHandle {
+        let settings = WorkerSettings { poll: POLL_INTERVAL, ..WorkerSettings::default() };
+        let builder = WorkerBuilder::new(self.database.clone(), settings, RetentionSettings::default());
+        let parts = WorkerParts { count: 1, wake: self.wake.clone(), loops: Loops::default(), listener: None };
+        parts.start(builder.without_retention())
+    }
+
+    /// Waits until no delivery is pending.
+    pub async fn drained(&self) {
+        self.until("NOT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)").await;
+    }
+}

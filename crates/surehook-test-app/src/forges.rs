@@ -1,0 +1,91 @@
+//! Forge connections, and single runs of their listings and polls.
+//!
+//! The futures of these use cases are boxed, because a test that awaits many of them would overflow its stack.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use surehook_app::forges::{self, ForgeView, SavedForge, listing};
+use surehook_app::{AppError, remotes};
+use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::repository::maintenance::Preemption;
+use surehook_capture::repository::remote::{PollMode, Poller};
+use surehook_store::remotes::polls;
+use surehook_testkit::forge::{MockForge, TOKEN};
+
+use crate::{TestApp, request, view};
+
+/// The first failure of a listing or a poll already has an alert.
+const ALERT_AFTER: Duration = Duration::ZERO;
+
+impl TestApp {
+    /// Adds a connection to a mock, and waits for the first fetches. `settings` is the API's request without `url` and
+    /// `token`.
+    pub async fn add_forge(&self, mock: &MockForge, mut settings: Value) -> Result<Value, AppError> {
+        settings["url"] = mock.url().into();
+        settings["token"] = TOKEN.into();
+        let saved = Box::pin(forges::add(&self.app, request(settings))).await?.value;
+        Ok(view(SavedForge { forge: self.finish_first_fetches(saved.forge).await, ..saved }))
+    }
+
+    /// Changes a connection, and waits for the first fetches.
+    pub async fn update_forge(&self, name: &str, changes: Value) -> Result<Value, AppError> {
+        let saved = Box::pin(forges::update(&self.app, name, request(changes))).await?.value;
+        Ok(view(SavedForge { forge: self.finish_first_fetches(saved.forge).await, ..saved }))
+    }
+
+    /// Lists a connection now, and waits for the first fetches.
+    pub async fn sync_forge(&self, name: &str, options: Value) -> Result<Value, AppError> {
+        let forge = Box::pin(forges::sync(&self.app, name, request(options))).await?;
+        Ok(view(self.finish_first_fetches(forge).await))
+    }
+
+    /// Polls a followed repository now.
+    pub async fn fetch_remote(&self, name: &str) -> Result<Value, AppError> {
+        Box::pin(remotes::fetch(&self.app, name, request(json!({})))).await.map(view)
+    }
+
+    /// Runs the listings, and then the polls, that are due or that a webhook or a failure has triggered.
+    pub async fn run_triggered_polls(&self) {
+        // A trigger takes effect only a second after the last run.
+        self.execute("UPDATE forges SET last_listing_at = last_listing_at - interval '1 minute'").await;
+        while let Some(claim) = listing::claim_due(&self.app).await.expect("the claim succeeds") {
+            // A failure is recorded in the connection.
+            let _ = Box::pin(listing::run(&self.app, &claim, false, ALERT_AFTER)).await;
+        }
+        self.execute("UPDATE remotes SET last_poll_at = last_poll_at - interval '1 minute'").await;
+        self.poll_due_remotes().await;
+    }
+
+    /// Runs the listings, and then the polls, as if their intervals had passed.
+    pub async fn run_scheduled_polls(&self) {
+        self.execute("UPDATE forges SET next_listing_at = now(); UPDATE remotes SET next_poll_at = now()").await;
+        self.run_triggered_polls().await;
+    }
+
+    async fn poll_due_remotes(&self) {
+        let poller = Poller {
+            storage: self.storage.clone(),
+            capturer: Arc::new(Capturer::of_command(&self.database, &self.storage.root)),
+            preemption: Preemption::default(),
+            alert_after: ALERT_AFTER,
+        };
+        let storage_id = self.storage.storage_id;
+        let session = self.database.session().await.expect("a connection");
+        for due in polls::list_due(&session, storage_id).await.expect("the due remotes are listed") {
+            let remote = polls::find_due(&session, storage_id, due.repository_id).await.expect("the remote is read");
+            let Some(remote) = remote else { continue };
+            let mode = if remote.signals > 0 { PollMode::Fetch } else { PollMode::Check };
+            // A failure is recorded in the remote.
+            let _ = Box::pin(poller.poll(&remote, mode)).await.expect("the poll is recorded");
+        }
+    }
+
+    async fn finish_first_fetches(&self, mut forge: ForgeView) -> ForgeView {
+        while forge.pending > 0 {
+            forge = Box::pin(forges::advance(&self.app, &forge.name)).await.expect("the fetches are recorded");
+        }
+        forge
+    }
+}

@@ -1,0 +1,45 @@
+//! A client of the dashboard.
+
+use axum::body::Body;
+use axum::http::Request;
+use serde_json::json;
+use surehook_test_app::{TestApp, TestResponse};
+
+/// An administrator who is signed in to the dashboard.
+pub(crate) struct Browser<'a> {
+    test: &'a TestApp,
+    cookie: String,
+}
+
+impl<'a> Browser<'a> {
+    pub(crate) async fn sign_in(test: &'a TestApp) -> Self {
+        let token = test.token(json!({ "is_admin": true })).await;
+        let anonymous = Self { test, cookie: String::new() };
+        let response = anonymous.submit("/-/sign-in", &format!("token={token}")).await;
+        let cookie = response.headers["set-cookie"].to_str().unwrap();
+        Self { test, cookie: cookie.split(';').next().unwrap().to_owned() }
+    }
+
+    /// The HTML of a page.
+    pub(crate) async fn page(&self, path: &str) -> String {
+        String::from_utf8(self.send("GET", path, "").await.body.to_vec()).unwrap()
+    }
+
+    pub(crate) async fn submit(&self, path: &str, form: &str) -> TestResponse {
+        self.send("POST", path, form).await
+    }
+
+    /// The request must succeed or redirect.
+    async fn send(&self, method: &str, path: &str, form: &str) -> TestResponse {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", "127.0.0.1")
+            .header("sec-fetch-site", "same-origin")
+            .header("content-type", "application/x-www-form-urlencoded")
+            .header("cookie", &self.cookie);
+        let response = self.test.send(request.body(Body::from(form.to_owned())).unwrap()).await;
+        assert!(response.status < 400, "{path}: {response:?}");
+        response
+    }
+}

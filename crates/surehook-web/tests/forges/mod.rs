@@ -1,0 +1,15 @@
+//! Forge connections, with their inbound hooks and alerts, against the mock of each forge.
+
+mod alerts;
+mod builds;
+mod hooks;
+mod relay;
+
+use surehook_test_app::ForgeSite;
+use surehook_testkit::forge::Dialect;
+
+use crate::problems::observed_app;
+
+async fn new_site(dialect: Dialect) -> ForgeSite {
+    ForgeSite::new(observed_app().await, dialect).await
+}

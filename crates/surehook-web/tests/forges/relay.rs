@@ -1,0 +1,299 @@
+//! Webhooks that are relayed from a forge connection, and their recovery on GitHub.
+
+use std::collections::BTreeSet;
+
+use axum::body::Body;
+use futures_util::future::join_all;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+use surehook_app::doctor;
+use surehook_app::forges::{self, recovery};
+use surehook_core::config::file::RetentionConfig;
+use surehook_test_app::{ForgeSite, SECRET, TestApp, TestListener, TestResponse, view};
+use surehook_testkit::forge::{Delivery, Dialect, Fault, MockForge};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
+
+use super::new_site;
+use crate::problems::{assert_cleared, assert_reported};
+
+const RELAYED: &str = "SELECT count(*) FROM outbox_events WHERE event_type LIKE 'surehook.relay.%'";
+const HOUR_MS: i64 = 3_600_000;
+
+/// A connection to `acme`, whose polls and listings only webhooks trigger. Each endpoint has the path `/NAME`.
+struct RelaySite {
+    listener: TestListener,
+    test: TestApp,
+    forge: MockForge,
+    receiver: Receiver,
+    path: String,
+    secret: String,
+}
+
+impl RelaySite {
+    /// The forge's webhook is not configured yet.
+    async fn new(dialect: Dialect) -> Self {
+        let site = new_site(dialect).await;
+        for name in ["acme/app", "acme/lib", "acme/secret"] {
+            site.create(name, &[]);
+        }
+        let added = site.connect(json!({ "interval_s": 86_400, "excludes": ["acme/secret"] })).await;
+        let ForgeSite { test, mock: forge, .. } = site;
+        Self {
+            listener: test.listen().await,
+            test,
+            forge,
+            receiver: Receiver::accepting().await,
+            path: format!("/-/hooks/{}", added["connection_id"].as_str().unwrap()),
+            secret: added["hook_secret"].as_str().unwrap().to_owned(),
+        }
+    }
+
+    fn set_hook(&self, secret: &str) {
+        self.forge.set_hook(&format!("{}{}", self.listener.url, self.path), secret);
+    }
+
+    /// Adds an endpoint and returns its warnings.
+    async fn add(&self, name: &str, scope: &str, mut options: Value) -> String {
+        options["repository"] = scope.into();
+        self.test.add_endpoint(name, &self.receiver.url(&format!("/{name}")), options).await["warnings"].to_string()
+    }
+
+    /// A body that re-serializing would change.
+    fn body(&self, repository: &str, number: usize) -> String {
+        format!(
+            "{{\"number\":  {number}, \"title\": \"\\u00e9\",\n \"repository\": {}}}",
+            self.forge.repository_json(repository)
+        )
+    }
+
+    fn received(&self, name: &str) -> Vec<Request> {
+        self.receiver.requests().into_iter().filter(|request| request.path == format!("/{name}")).collect()
+    }
+
+    /// The distinct `number`s that an endpoint has received, in order.
+    fn numbers(&self, name: &str) -> Vec<u64> {
+        let mut ids = BTreeSet::new();
+        let requests = self.received(name);
+        let first = requests.iter().filter(|request| ids.insert(request.header("x-webhook-id").unwrap().to_owned()));
+        first.filter_map(|request| serde_json::from_slice::<Value>(&request.body).ok()?["number"].as_u64()).collect()
+    }
+
+    /// Sends a request with these header lines to the hook.
+    async fn post(&self, headers: &str, body: &str) -> TestResponse {
+        let mut request = axum::http::Request::post(&self.path);
+        for line in headers.lines() {
+            let (name, value) = line.split_once(": ").unwrap();
+            request = request.header(name, value);
+        }
+        self.test.send(request.body(Body::from(body.to_owned())).unwrap()).await
+    }
+
+    /// Runs the recovery as if its interval had passed.
+    async fn recover(&self) {
+        self.test.execute("UPDATE forge_recovery SET started_at = now() - interval '1 hour'").await;
+        recovery::run_due(&self.test.app, false).await.unwrap();
+    }
+
+    fn redelivery_requests(&self) -> usize {
+        self.forge.requests().iter().filter(|request| request.path.ends_with("/attempts")).count()
+    }
+}
+
+fn sign(secret: &str, body: &[u8]) -> String {
+    hex::encode(
+        Hmac::<sha2::Sha256>::new_from_slice(secret.as_bytes()).unwrap().chain_update(body).finalize().into_bytes(),
+    )
+}
+
+fn text(response: TestResponse) -> String {
+    String::from_utf8(response.body.to_vec()).unwrap()
+}
+
+#[tokio::test]
+async fn an_event_reaches_only_the_endpoints_that_select_it_and_only_once() {
+    let site = RelaySite::new(Dialect::Github).await;
+    let RelaySite { test, forge, .. } = &site;
+    let _worker = test.start_worker();
+    site.set_hook(&site.secret);
+    let opt_in = json!({ "format": "github", "event_types": ["pull_request"] });
+    let warnings =
+        site.add("all", "acme/*", json!({ "format": "github", "event_types": ["pull_request", "push"] })).await;
+    assert!(warnings.contains("Outsiders can open pull requests"), "{warnings}");
+    let filtered = json!({ "format": "github", "event_types": ["pull_request"], "branches": ["other"] });
+    let warnings = site.add("lib", "acme/lib", filtered).await;
+    assert!(warnings.contains("receives no pushes") && warnings.contains("applies only to pushes"), "{warnings}");
+    test.create_repository("hosted").await;
+    assert!(site.add("hosted", "hosted", opt_in).await.contains("none of its repositories"));
+    let warnings = site.add("gitea", "*", json!({ "format": "gitea", "event_types": ["pull_request"] })).await;
+    assert!(warnings.contains("until there is a gitea connection"), "{warnings}");
+    let by_type = json!({ "event_types": ["pull_request", "surehook.relay.github.pull_request"] });
+    assert!(site.add("named", "*", by_type).await.contains("relayed only with --format"));
+    site.add("native", "*", json!({})).await;
+    site.add("unset", "*", json!({ "format": "github" })).await;
+    test.execute("UPDATE endpoints SET event_types = NULL WHERE name = 'unset'").await;
+    site.add("release", "*", json!({ "format": "github", "event_types": ["release"] })).await;
+
+    let first = forge.send_hook("pull_request", site.body("acme/app", 1) + &" ".repeat(1 << 20)).await;
+    assert_eq!(first.status, 202);
+    assert_eq!(test.count(RELAYED).await, 1);
+    let second = Delivery { guid: "another".into(), body: site.body("acme/lib", 2).into_bytes(), ..first.clone() };
+    for duplicate in join_all([&first, &second, &second, &second, &second].map(|hook| forge.resend(hook))).await {
+        assert_eq!(duplicate.status, 202);
+    }
+    for name in ["acme/new", "bob/app"] {
+        forge.create(name);
+    }
+    for (number, name) in [(3, "acme/new"), (4, "acme/secret"), (5, "bob/app")] {
+        assert_eq!(forge.send_hook("pull_request", site.body(name, number)).await.status, 202);
+    }
+    assert_eq!(forge.send_hook("membership", r#"{"number": 6}"#).await.status, 202);
+    assert_eq!(forge.send_hook("pull_request", "not JSON").await.status, 422);
+    assert_eq!(test.count(RELAYED).await, 3);
+    test.run_triggered_polls().await;
+    assert_eq!(test.count("SELECT count(*) FROM repositories WHERE name = 'acme/new'").await, 1);
+
+    let commit = forge.commit("acme/app", "main");
+    assert_eq!(forge.send_hook("push", site.body("acme/app", 7)).await.status, 202);
+    test.run_triggered_polls().await;
+    assert_eq!(test.count("SELECT count(*) FROM outbox_events WHERE event_type = 'RepositoryPushed'").await, 1);
+    test.drained().await;
+    assert_eq!(BTreeSet::from_iter(site.numbers("all")), BTreeSet::from([1, 2, 3]));
+    assert_eq!(site.numbers("all").len(), 3);
+    assert_eq!(site.numbers("lib"), [2]);
+    for name in ["hosted", "gitea", "named", "native", "unset", "release"] {
+        assert!(site.numbers(name).is_empty(), "{name}");
+    }
+    assert!(site.received("all").iter().any(|request| request.text().contains(&commit)));
+    let relayed = site.received("all").into_iter().find(|request| request.body == first.body).unwrap();
+    assert_eq!(relayed.header("x-github-event"), Some("pull_request"));
+    assert_eq!(relayed.header("x-hub-signature-256").unwrap(), format!("sha256={}", sign(SECRET, &first.body)));
+    let report = view(doctor::check(&test.app).await).to_string();
+    assert!(!report.contains("can never select"), "{report}");
+
+    // Ids outlast the forge's redeliveries, and expire with the retention period.
+    test.execute("UPDATE forge_hooks SET changed_at = now() - interval '13 days'").await;
+    test.execute("UPDATE forge_hooks SET changed_at = now() - interval '10 years' WHERE delivery_id = 'another'").await;
+    recovery::remove_expired(&test.app, RetentionConfig::default().published_days).await.unwrap();
+    assert_eq!(test.count("SELECT count(*) FROM forge_hooks WHERE delivery_id = 'another'").await, 0);
+    assert_eq!(forge.resend(&first).await.status, 202);
+    assert_eq!(test.count(RELAYED).await, 3);
+}
+
+#[tokio::test]
+async fn a_form_from_gitea_keeps_its_bytes_and_headers_in_a_replay_and_a_backfill() {
+    let site = RelaySite::new(Dialect::Gitea).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let json = site.body("acme/app", 1);
+    let mut options = json!({ "format": "gitea", "event_types": ["pull_request"], "max_attempts": 1 });
+    site.add("ci", "acme/app", options.clone()).await;
+    site.receiver.respond_to_all(MockResponse::status(400));
+    let form = url::form_urlencoded::Serializer::new(String::new()).append_pair("payload", &json).finish();
+    let headers = |secret| {
+        let signature = sign(secret, json.as_bytes());
+        format!(
+            "X-Gitea-Event: pull_request\r\nX-Gitea-Event-Type: pull_request_sync\r\nX-Gitea-Delivery: 1\r\nX-Gitea-Signature: {signature}"
+        )
+    };
+    assert_eq!(site.post(&headers("wrong"), &form).await.status, 401);
+    assert_eq!(forges::show(&test.app, "acme").await.unwrap().hooks_rejected, 1);
+    assert!(text(site.post(&headers(&site.secret), &form).await).contains("Stored"));
+    test.until("(SELECT count(*) FROM outbox_dlq) = 1").await;
+
+    site.receiver.respond_to_all(MockResponse::status(200));
+    test.replay_many(json!({ "filter": { "endpoint": "ci" } })).await;
+    site.receiver.wait_for(2).await;
+    // The backfill must render it, as if no endpoint had selected it before.
+    test.drained().await;
+    test.execute("DELETE FROM outbox_bodies").await;
+    options["backfill_since"] = HOUR_MS.into();
+    site.add("later", "acme/*", options).await;
+    test.run_jobs().await;
+    for request in site.receiver.wait_for(3).await {
+        assert_eq!(request.text(), form);
+        let names = ["content-type", "x-gitea-event", "x-gitea-event-type", "x-gitea-signature"];
+        let signature = sign(SECRET, form.as_bytes());
+        let expected = ["application/x-www-form-urlencoded", "pull_request", "pull_request_sync", signature.as_str()];
+        assert_eq!(names.map(|name| request.header(name).unwrap()), expected);
+    }
+}
+
+#[tokio::test]
+async fn gitlab_hooks_are_deduplicated_with_and_without_an_idempotency_key() {
+    let site = RelaySite::new(Dialect::Gitlab).await;
+    let _worker = site.test.start_worker();
+    site.add("ci", "acme/*", json!({ "format": "gitlab", "event_types": ["pull_request"] })).await;
+    for (number, id, is_new) in [
+        (1, "Idempotency-Key: a", true),
+        (1, "Idempotency-Key: a\r\nX-Gitlab-Event-UUID: x", false),
+        (2, "X-Gitlab-Event-UUID: x", true),
+        (3, "X-Gitlab-Event-UUID: x", true),
+        (3, "X-Gitlab-Event-UUID: x", false),
+        (4, "Accept: */*", true),
+        (4, "Accept: */*", false),
+    ] {
+        let body = json!({ "number": number, "project": site.forge.repository_json("acme/app") }).to_string();
+        let headers = format!("X-Gitlab-Event: Merge Request Hook\r\nX-Gitlab-Token: {}\r\n{id}", site.secret);
+        let response = text(site.post(&headers, &body).await);
+        assert!(response.contains(if is_new { "Stored" } else { "already accepted" }), "{number}: {response}");
+    }
+    for (kind, response) in [("merge_request", "Stored"), ("push", "Ref updates")] {
+        let body = json!({ "number": 5, "object_kind": kind, "project": site.forge.repository_json("acme/app") });
+        let headers = format!("X-Gitlab-Event: System Hook\r\nX-Gitlab-Token: {}", site.secret);
+        assert!(text(site.post(&headers, &body.to_string()).await).contains(response), "{kind}");
+    }
+    site.test.drained().await;
+    assert_eq!(site.numbers("ci"), [1, 2, 3, 4, 5]);
+    let request = &site.received("ci")[0];
+    let headers = ["x-gitlab-event", "x-gitlab-token", "x-gitlab-instance"].map(|name| request.header(name).unwrap());
+    assert_eq!(headers, ["Merge Request Hook", SECRET, site.forge.url().as_str()]);
+}
+
+#[tokio::test]
+async fn recovery_reports_what_it_cannot_recover() {
+    let site = RelaySite::new(Dialect::Github).await;
+    let RelaySite { test, forge, .. } = &site;
+    site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request"] })).await;
+    forge.fail(Fault::Route("/hooks", MockResponse::status(404)));
+    site.recover().await;
+    assert_eq!(
+        test.count("SELECT count(*) FROM forge_recovery WHERE failures = 0").await,
+        1,
+        "no webhook is configured"
+    );
+
+    site.set_hook(&site.secret);
+    forge.send_hook("ping", "{}").await;
+    site.recover().await;
+    site.recover().await;
+    let alert = assert_reported(&site.test, "recovery_failing").await;
+    assert!(alert.to_string().contains("cannot manage"), "{alert}");
+    forge.recover();
+    site.recover().await;
+    assert_cleared(test, "recovery_failing").await;
+
+    // A webhook that never arrives is requested with growing pauses, until GitHub discards it.
+    site.set_hook("wrong");
+    forge.send_hook("pull_request", site.body("acme/app", 1)).await;
+    for (minutes_later, requests) in [(0, 1), (2, 2), (3, 3), (0, 3)] {
+        let earlier = format!("interval '{minutes_later} minutes'");
+        test.execute(&format!("UPDATE forge_hooks SET requested_at = requested_at - {earlier}")).await;
+        site.recover().await;
+        assert_eq!(site.redelivery_requests(), requests);
+    }
+    assert_reported(&site.test, "recovery_failing").await;
+    test.execute("UPDATE forge_hooks SET requested_at = requested_at - interval '2 minutes'").await;
+    forge.set_clock_offset(SignedDuration::from_hours(4 * 24));
+    site.recover().await;
+    let alert = assert_reported(&site.test, "hooks_lost").await;
+    assert!(alert.to_string().contains("more than three days"), "{alert}");
+    assert_eq!(test.count("SELECT count(*) FROM forge_hooks WHERE state = 'lost'").await, 1);
+    test.execute("UPDATE forge_recovery SET gap_found_at = now() - interval '25 hours'").await;
+    let lost =
+        "SELECT count(*) FROM alerts WHERE resolved_at IS NULL AND details LIKE '%1 webhook did not arrive within%'";
+    test.check_health().await;
+    assert_eq!(test.count(lost).await, 1);
+    test.execute("UPDATE forge_hooks SET changed_at = now() - interval '25 hours'").await;
+    assert_cleared(test, "hooks_lost").await;
+}

@@ -1,0 +1,82 @@
+//! Observes a kind of problem everywhere that it is shown.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use serde_json::{Value, json};
+use surehook_app::{alerts, doctor};
+use surehook_capture::alerting::loops::LoopHealth;
+use surehook_core::config::file::Config;
+use surehook_core::model::problem::LocalProblems;
+use surehook_core::telemetry::metrics::Metrics;
+use surehook_outbox::{Liveness, Loops};
+use surehook_test_app::{TestApp, view};
+use surehook_testkit::{DEADLINE, eventually};
+use surehook_web::WebState;
+use surehook_web::health::{Health, metrics_router};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::browser::Browser;
+
+/// An empty installation that also serves `/metrics`, which the other functions here need.
+pub(crate) async fn observed_app() -> TestApp {
+    let mut test = TestApp::new().await;
+    let problems = LocalProblems::default();
+    test.app = test.app.with_problems(problems.clone());
+    let health = Health {
+        database: test.database.clone(),
+        metrics: Metrics::new(Liveness::default()).unwrap(),
+        loops: LoopHealth::new(Loops::default(), Liveness::default(), &Config::default()),
+        storage: None,
+        lease: None,
+        problems,
+        endpoints_max: 0,
+        ready: Arc::new(AtomicBool::new(true)),
+    };
+    test.with_router(|app| {
+        let state = WebState::new(app, String::new(), TaskTracker::new(), CancellationToken::new());
+        surehook_web::router(state).merge(metrics_router(health))
+    })
+}
+
+/// Runs the health checks, asserts that every place reports this kind, and returns its alert.
+pub(crate) async fn assert_reported(test: &TestApp, kind: &str) -> Value {
+    assert_everywhere(test, kind, true).await;
+    view(alerts::show(&test.app, kind).await.unwrap())
+}
+
+/// Runs the health checks, and asserts that no place reports this kind.
+pub(crate) async fn assert_cleared(test: &TestApp, kind: &str) {
+    assert_everywhere(test, kind, false).await;
+}
+
+async fn assert_everywhere(test: &TestApp, kind: &str, is_present: bool) {
+    test.check_health().await;
+    let open = test.open_alerts().await;
+    assert_eq!(open.iter().any(|alert| alert["kind"] == kind), is_present, "{kind} in the alerts: {open:#?}");
+
+    let admin = test.token(json!({ "is_admin": true })).await;
+    assert_eq!(gauge(test, &admin, kind).await > 0, is_present, "{kind} in the metric");
+    let overview = Browser::sign_in(test).await.page("/-/").await;
+    assert_eq!(overview.contains(&format!("data-problem=\"{kind}\"")), is_present, "{kind} in the dashboard");
+
+    let local = view(Box::pin(doctor::check(&test.app)).await);
+    let remote = test.call(&admin, "GET", "/api/v1/doctor", None).await.json();
+    for report in [local, remote] {
+        let is_found = report["findings"].as_array().unwrap().iter().any(|finding| finding["kind"] == kind);
+        assert_eq!(is_found, is_present, "{kind} in the doctor's report: {report:#}");
+    }
+}
+
+async fn gauge(test: &TestApp, token: &str, kind: &str) -> u32 {
+    let series = format!("surehook_problems{{kind=\"{kind}\",");
+    // On a busy machine, a scrape's query can time out.
+    let page = eventually(DEADLINE, async || {
+        let response = test.call(token, "GET", "/metrics", None).await;
+        (response.status == 200).then(|| String::from_utf8(response.body.to_vec()).unwrap())
+    })
+    .await;
+    let line = page.lines().find(|line| line.starts_with(&series)).unwrap_or_else(|| panic!("no {series}"));
+    line.rsplit(' ').next().unwrap().parse().unwrap()
+}

@@ -1,0 +1,43 @@
+//! A command prints the same errors and warnings with `--server` as without it.
+
+use crate::world::World;
+
+#[tokio::test]
+async fn errors_and_warnings_have_the_same_text_through_a_server() {
+    let world = World::new().await;
+    let server = world.serve();
+    let server_url = format!("http://{}", server.address);
+    let token = world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned();
+    let url = "http://127.0.0.1:9/";
+    world.run(&["endpoint", "add", "ci", "--repo", "*", "--url", url, "--allow-private", "--tag", "v1..2"]);
+    let path = world.git.path().join("manifest.toml");
+    let manifest = path.to_str().unwrap();
+    let table = format!("[endpoints.ci]\nrepositories = ['*']\nurl = '{url}'");
+    std::fs::write(&path, &table).unwrap();
+    let doubtful = world.git.path().join("doubtful.toml");
+    std::fs::write(&doubtful, format!("{table}\nallow_private = true\ntags = ['v2..3']")).unwrap();
+
+    let cases: [(&[&str], &str); 6] = [
+        (&["endpoint", "set", "ci", "--allow-private", "false"], "use --allow-private to allow"),
+        (
+            &["endpoint", "add", "pager", "--repo", "*", "--url", url, "--format", "pagerduty"],
+            "Use --alerts instead of --repo.",
+        ),
+        (
+            &["repo", "follow", "http://127.0.0.1:9/a.git", "--allow-private=false"],
+            "the remote needs --allow-private true",
+        ),
+        (&["endpoint", "show", "ci"], "warning: --tag 'v1..2' never matches"),
+        (&["apply", "-f", manifest], "manifest.toml, line 3: endpoint ci: url: 127.0.0.1 is not"),
+        (&["apply", "--dry-run", "-f", doubtful.to_str().unwrap()], "endpoint ci: tags = [\"v2..3\"] never matches"),
+    ];
+    for (arguments, expected) in cases {
+        let local = world.command(&world.database_url, arguments).output().unwrap();
+        let local = String::from_utf8(local.stderr).unwrap();
+        assert!(local.contains(expected), "{arguments:?}: {local}");
+        let mut remote = world.command(&world.database_url, arguments);
+        remote.env_remove("SUREHOOK_DATA").env_remove("SUREHOOK_DATABASE_URL");
+        remote.env("SUREHOOK_SERVER", &server_url).env("SUREHOOK_TOKEN", &token);
+        assert_eq!(String::from_utf8(remote.output().unwrap().stderr).unwrap(), local);
+    }
+}

@@ -1,0 +1,64 @@
+//! The options and exit codes of `surehook forge`, and the server's settings for connections.
+
+use jiff::SignedDuration;
+use serde_json::json;
+use surehook_testkit::forge::{Dialect, Fault};
+use surehook_testkit::receiver::Receiver;
+
+use super::Site;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_option_reaches_the_connection() {
+    let site = Site::new(Dialect::Github).await;
+    for name in ["acme/app", "acme/deleted", "acme/old-site"] {
+        site.mock.create(name);
+    }
+    site.assert_fails("forge add acme {forge} --org nobody", "no organization, group or user named nobody");
+    let added = site.run("forge add acme {forge} --org acme --exclude=-invalid --exclude old-*");
+    assert_eq!(added["excludes"], json!(["-invalid", "old-*"]));
+    assert_eq!([&added["repositories"], &added["pending"], &added["excluded"]], [2, 0, 1], "{added}");
+    assert_eq!(site.run("forge set acme --exclude=")["repositories"], 3);
+    site.create("acme/imported", &["v1"]);
+    site.mock.update("acme/imported", |repository| repository.created_at += SignedDuration::from_hours(1));
+    site.mock.delete("acme/deleted");
+    assert_eq!(site.run("forge sync acme --prune")["gone"], json!(["acme/deleted"]));
+    assert_eq!(site.run("repo confirm acme/imported --skip")["skipped_refs"], 1);
+
+    site.mock.set_token("renewed");
+    site.assert_fails("forge set acme --token-file {token}", "token");
+    std::fs::write(site.world.data().join("token"), "renewed\n").unwrap();
+    assert!(site.run("forge set acme --token-file {token} --rotate-hook-secret")["hook_secret"].is_string());
+    assert_eq!(site.run("forge remove acme --delete-mirrors")["mirrors_deleted"], 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_adds_a_connection_reads_its_statuses_and_reports_its_failure() {
+    let site = Site::new(Dialect::Github).await;
+    let world = &site.world;
+    let server = site.serve("alert_after_s = 1");
+    site.create("acme/app", &[]);
+    let admin = site.run("token create --admin");
+    let remotely = |line: &str| {
+        let mut command = site.command(&format!("{line} --server http://{}", server.address));
+        command.env("SUREHOOK_TOKEN", admin["token"].as_str().unwrap()).output().unwrap()
+    };
+    assert!(!remotely("forge add acme {forge} --org acme").status.success());
+    let added = remotely("forge add acme {forge} --org acme --interval 1s --allow-private");
+    assert!(added.status.success(), "{added:?}");
+    assert!(remotely("forge set acme --token-file {token}").status.success());
+
+    let receiver = Receiver::accepting().await;
+    world.endpoint("ci", "*", &receiver.url("/"), &["--expect-status", "ci/*", "--expect-within", "1h"]);
+    let sha = site.mock.commit("acme/app", "main");
+    world.until_push_events(1).await;
+    site.mock.add_status("acme/app", &sha, "ci/test", "success");
+    world.until("the expected build", "SELECT count(*) FROM expected_builds").await;
+    let overdue = "UPDATE expected_builds SET counted_from = counted_from - interval '2 hours'";
+    world.sql.batch_execute(overdue).await.unwrap();
+    world.until("the read of the status", "SELECT count(*) FROM commit_statuses").await;
+    let shown = world.run(&["status", &sha, "--repo", "acme/app"]);
+    assert!(shown.contains("passed") && shown.contains("ci/test"), "{shown}");
+
+    site.mock.fail(Fault::Unavailable);
+    world.until("a lasting failure", "SELECT count(*) FROM forges WHERE failure_persists").await;
+}

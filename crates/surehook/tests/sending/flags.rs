@@ -1,0 +1,58 @@
+//! The flags that change requests and retries. No server runs.
+
+use serde_json::json;
+
+use super::{add, enqueue, failure};
+use crate::world::World;
+
+/// No worker runs, so nothing connects to this address.
+const URL: &str = "http://127.0.0.1:9/";
+
+#[tokio::test]
+async fn flags_set_the_options_of_requests_and_retries() {
+    let world = World::new().await;
+    let flags = [
+        "--accept-status=3xx,410",
+        "--signature-prefix=sha256=",
+        "--header=X-GitHub-Event: push",
+        "--timeout=2m",
+        "--retry-max-delay=50ms",
+        "--max-transient-failures=1",
+        "--count-all-failures",
+        "--conflict=success",
+        "--rate-max=1",
+        "--json",
+    ];
+    let added: serde_json::Value = serde_json::from_str(&add(&world, "ci", URL, &flags)).unwrap();
+    for (field, expected) in [
+        ("accept_statuses", json!(Vec::from_iter((300..=399).chain([410])))),
+        ("signature_prefix", json!("sha256=")),
+        ("headers", json!({ "X-GitHub-Event": "push" })),
+        ("timeout_ms", json!(120_000)),
+        ("adaptive_timeout", json!(false)),
+        ("retry_max_delay_ms", json!(50)),
+        ("max_unanswered", json!(1)),
+        ("count_every_silence", json!(true)),
+        ("conflict", json!("success")),
+        ("rate_max_per_s", json!(1)),
+    ] {
+        assert_eq!(added[field], expected, "{field}");
+    }
+
+    for invalid in ["100", "600", "399-300", "moved"] {
+        assert!(failure(&world, &["endpoint", "set", "ci", "--accept-status", invalid]).contains("200 to 599"));
+    }
+    let changed = world.json(&["endpoint", "set", "ci", "--accept-status", "none", "--adaptive-timeout"]);
+    assert_eq!(changed["accept_statuses"], json!([]));
+    assert_eq!(changed["adaptive_timeout"], true);
+}
+
+#[tokio::test]
+async fn an_endpoint_retry_prints_its_result() {
+    let world = World::new().await;
+    add(&world, "ci", URL, &[]);
+    assert!(world.run(&["endpoint", "retry", "ci"]).contains("no pending deliveries"));
+    enqueue(&world, "ci", "{}").await;
+    world.sql.execute("UPDATE outbox_lanes SET ready_at = now() + interval '1 hour'", &[]).await.unwrap();
+    assert_eq!(world.json(&["endpoint", "retry", "ci"])["retried"], 1);
+}
