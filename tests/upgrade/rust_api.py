@@ -67,6 +67,7 @@ class Api:
             for item_id, summary in document["paths"].items()
             if item_id in document["index"]
         }
+        self.foreign_impls = foreign_impls([*documents, *internal_documents])
         self.mentions, self.public_paths, self.lines = [], defaultdict(set), defaultdict(list)
         for document in documents:
             for line in self.describe(Scope(document), document["root"], ""):
@@ -203,6 +204,8 @@ class Api:
                 if complete and not is_open:
                     yield f"{path} exactly {' '.join(sorted(each['name'] for each in items))}"
                 members = members + inner.get("impls", [])
+                for other, impl_id in self.foreign_impls.get(scope.owner, []) if kind != "variant" else []:
+                    yield from self.describe(other._replace(owner=scope.owner), impl_id, path)
             case "trait":
                 members = inner["items"]
                 items = [scope.item(member) for member in members]
@@ -227,6 +230,19 @@ class Api:
                 raise NotImplementedError(f"{path} is a {kind}, which this check cannot describe")
         for member in members:
             yield from self.describe(scope, member, path)
+
+
+def foreign_impls(documents):
+    """Maps a type to the implementations of `From<TYPE>` in other crates, which rustdoc does not list with it."""
+    found = defaultdict(list)
+    for scope in map(Scope, documents):
+        for item_id, item in scope.document["index"].items():
+            match item["inner"].get("impl"):
+                case {"blanket_impl": None, "trait": {"path": "From", "args": {"angle_bracketed": {"args": [source]}}}}:
+                    source_id = source["type"].get("resolved_path", {}).get("id")
+                    if source_id is not None and not scope.item(source_id):
+                        found[scope.definition(source_id)].append((scope, item_id))
+    return found
 
 
 def crate_name(document):

@@ -1,5 +1,5 @@
 //! The health checks. `doctor` runs them on request, and the server's health loop runs them to open and resolve alerts.
-//! Each [`Check`] is one submodule.
+//! Each `Check` is one submodule.
 
 mod alerts;
 mod builds;

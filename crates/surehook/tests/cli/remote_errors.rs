@@ -37,7 +37,9 @@ async fn errors_and_warnings_have_the_same_text_through_a_server() {
         assert!(local.contains(expected), "{arguments:?}: {local}");
         let mut remote = world.command(&world.database_url, arguments);
         remote.env_remove("SUREHOOK_DATA").env_remove("SUREHOOK_DATABASE_URL");
-        remote.env("SUREHOOK_SERVER", &server_url).env("SUREHOOK_TOKEN", &token);
-        assert_eq!(String::from_utf8(remote.output().unwrap().stderr).unwrap(), local);
+        remote.args(["--server", &server_url]).env("SUREHOOK_TOKEN", &token);
+        let remote = String::from_utf8(remote.output().unwrap().stderr).unwrap();
+        // A suggested command repeats the option.
+        assert_eq!(remote.replace(&format!("--server {server_url} "), ""), local);
     }
 }
