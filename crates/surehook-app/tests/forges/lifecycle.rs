@@ -24,7 +24,7 @@ async fn prune(site: &ForgeSite) -> Value {
 }
 
 async fn remove(site: &ForgeSite, options: Value) -> Value {
-    view(forges::remove(&site.test.app, "acme", request(options)).await.unwrap())
+    view(Box::pin(forges::remove(&site.test.app, "acme", request(options))).await.unwrap())
 }
 
 async fn id_of(site: &ForgeSite, name: &str) -> Uuid {
@@ -139,9 +139,10 @@ async fn mirrors_are_taken_over_guarded_and_kept() {
     let site = new_site(Dialect::Github).await;
     site.create("acme/app", &[]);
     site.create("acme/site", &[]);
+    // The large futures are boxed, because together they would overflow the stack.
     let app = &site.test.app;
     let follow = json!({ "url": format!("{}/acme/app.git", site.mock.url()), "access": { "token": TOKEN } });
-    remotes::follow(app, request(follow)).await.unwrap();
+    Box::pin(remotes::follow(app, request(follow))).await.unwrap();
     add_endpoint(&site, "ci", "acme/app").await;
     site.mock.commit("acme/app", "main");
     site.connect(json!({})).await;
@@ -150,10 +151,10 @@ async fn mirrors_are_taken_over_guarded_and_kept() {
     assert_eq!(site.test.count("SELECT count(*) FROM remote_secrets WHERE kind = 'credential'").await, 0);
     assert_fails(site.try_connect(json!({ "name": "again", "org": "ACME" })).await, "already follows");
     let other_url = json!({ "url": format!("{}/acme/site.git", site.mock.url()) });
-    assert_fails(remotes::update(app, "acme/app", request(other_url)).await, "forge connection acme");
-    assert_fails(remotes::unfollow(app, "acme/app").await, "forge connection acme");
-    assert_fails(lifecycle::rename(app, "acme/app", "b").await, "forge connection acme");
-    assert_fails(lifecycle::delete(app, "acme/app", request(json!({}))).await, "forge connection acme");
+    assert_fails(Box::pin(remotes::update(app, "acme/app", request(other_url))).await, "forge connection acme");
+    assert_fails(Box::pin(remotes::unfollow(app, "acme/app")).await, "forge connection acme");
+    assert_fails(Box::pin(lifecycle::rename(app, "acme/app", "b")).await, "forge connection acme");
+    assert_fails(Box::pin(lifecycle::delete(app, "acme/app", request(json!({})))).await, "forge connection acme");
 
     for name in ["acme/app", "acme/site"] {
         site.mock.update(name, |repository| repository.is_listed = false);

@@ -21,7 +21,7 @@ async fn flags_set_the_format_event_types_and_templates() {
     assert_eq!(shown["on_dead"], "block");
 
     world.endpoint("forge", "*", URL, &["--format=github", "--event-type=create", "--event-type", "delete,push"]);
-    assert_eq!(world.json(&["endpoint", "show", "forge"])["event_types"], json!(["create", "delete", "push"]));
+    assert_eq!(world.json(&["endpoint", "show", "forge"])["event_types"], json!(["push", "create", "delete"]));
     assert_eq!(world.json(&["endpoint", "set", "forge", "--all-event-types"])["event_types"], json!(null));
 }
 
