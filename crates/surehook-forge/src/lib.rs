@@ -1,6 +1,6 @@
 //! Reads the APIs of GitHub, Gitea and GitLab.
 //!
-//! [`Client`] has the operations, `api` makes the requests, and each forge's routes and fields are one [`Dialect`].
+//! [`Client`] has the operations, `api` makes the requests, and each forge's routes and fields are one `Dialect`.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]

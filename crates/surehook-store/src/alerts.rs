@@ -79,7 +79,7 @@ pub(crate) async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertC
     open_named(client, problem.kind.name(), &problem.subject, &problem.name, &problem.details).await
 }
 
-/// Resolves an alert that [`raise`] opened. Idempotent.
+/// Resolves an alert that `raise` opened. Idempotent.
 pub async fn clear(client: &impl Sql, kind: Kind, subject: &str) -> Result<AlertChange, DatabaseError> {
     resolve_named(client, &[kind.name()], subject).await
 }

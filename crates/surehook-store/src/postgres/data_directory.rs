@@ -53,7 +53,7 @@ pub(super) fn create_parents(path: &Path) -> io::Result<()> {
     if geteuid().is_root() { fs::set_permissions(parent, Permissions::from_mode(0o755)) } else { Ok(()) }
 }
 
-/// Like [`create_parents`], but root creates them as the account that owns the enclosing directory.
+/// Like `create_parents`, but root creates them as the account that owns the enclosing directory.
 pub fn create_parents_for_account(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     match path.parent().and_then(enclosing_account).filter(|_| geteuid().is_root()) {
