@@ -22,7 +22,9 @@ async fn flags_set_the_format_event_types_and_templates() {
 
     world.endpoint("forge", "*", URL, &["--format=github", "--event-type=create", "--event-type", "delete,push"]);
     assert_eq!(world.json(&["endpoint", "show", "forge"])["event_types"], json!(["push", "create", "delete"]));
-    assert_eq!(world.json(&["endpoint", "set", "forge", "--all-event-types"])["event_types"], json!(null));
+    assert_eq!(world.json(&["endpoint", "set", "forge", "--event-type", "create"])["event_types"], json!(["create"]));
+    let all = world.json(&["endpoint", "set", "forge", "--all-event-types"]);
+    assert_eq!(all["event_types"], json!(["push", "create", "delete"]));
 }
 
 #[tokio::test]
