@@ -22,7 +22,7 @@ async fn a_dead_letter_is_replayed_with_its_id_and_bytes() {
     test.push(&work, "HEAD:main").await;
     test.until("(SELECT count(*) FROM outbox_dlq WHERE state = 'dead') = 1").await;
     receiver.respond_to_all(MockResponse::status(200));
-    test.replay_many(json!({ "all": true })).await;
+    test.replay_many(json!({ "filter": { "all": true } })).await;
     test.until("(SELECT count(*) FROM outbox_dlq WHERE state = 'delivered') = 1").await;
     let requests = receiver.requests();
     assert_eq!(requests.len(), 6);
