@@ -73,7 +73,7 @@ async fn every_mistake_is_reported_with_its_line_before_anything_changes() {
     assert_eq!(site.audit_entries().await + site.app.count("SELECT count(*) FROM repositories").await, 0);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn dry_run_warns_about_a_glob_that_would_match_nothing() {
     let site = Site::new().await;
     site.app.create_repository("old/app").await;

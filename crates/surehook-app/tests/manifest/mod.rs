@@ -5,11 +5,14 @@ mod lifecycle;
 mod portability;
 
 use serde_json::{Value, json};
-use surehook_app::{forges, manifest};
+use surehook_app::{App, forges, manifest};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::forge::{Dialect, MockForge};
 
 use crate::operations::error_text;
+
+/// The stack of a command's main thread.
+const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// An installation, and the files that a client would read for its manifests.
 struct Site {
@@ -26,6 +29,17 @@ impl Site {
         self.references[format!("file:{name}")] = json!(content);
     }
 
+    /// Runs a use case on a larger stack, because in a debug build those that reach a forge nearly fill a test's. It blocks,
+    /// so the test needs a multi-threaded runtime.
+    fn run<T: Send>(&self, use_case: impl AsyncFnOnce(&App) -> T + Send) -> T {
+        let runtime = tokio::runtime::Handle::current();
+        let app = &self.app.app;
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+            thread.spawn_scoped(scope, || runtime.block_on(use_case(app))).unwrap().join().unwrap()
+        })
+    }
+
     /// Applies a manifest and fetches its new repositories. `options` has the other fields of the API's request, and its
     /// `references` replace the files.
     async fn try_apply(&self, manifest: &str, mut options: Value) -> Result<Value, String> {
@@ -33,7 +47,7 @@ impl Site {
         if options.get("references").is_none() {
             options["references"] = self.references.clone();
         }
-        let applied = Box::pin(manifest::apply(&self.app.app, request(options))).await.map_err(error_text)?;
+        let applied = self.run(async |app| manifest::apply(app, request(options)).await).map_err(error_text)?;
         if !applied.dry_run {
             self.finish_first_fetches().await;
         }
@@ -53,7 +67,7 @@ impl Site {
     async fn finish_first_fetches(&self) {
         for mut forge in forges::list(&self.app.app).await.unwrap() {
             while forge.pending > 0 {
-                forge = Box::pin(forges::advance(&self.app.app, &forge.name)).await.unwrap();
+                forge = self.run(async |app| forges::advance(app, &forge.name).await).unwrap();
             }
         }
     }

@@ -10,17 +10,8 @@ use surehook_testkit::forge::{MockForge, TOKEN};
 use super::{Site, changes, forge_with};
 use crate::operations::{set_endpoint, warnings};
 
-// These futures are boxed because several of them in one test overflow its stack in a debug build.
-async fn delete(site: &Site, repository: &str) {
-    Box::pin(lifecycle::delete(&site.app.app, repository, DeleteRepository::default())).await.unwrap();
-}
-
-async fn fetch(site: &Site, repository: &str) {
-    Box::pin(remotes::fetch(&site.app.app, repository, FetchRemote::default())).await.unwrap();
-}
-
 async fn exclude(site: &Site, glob: &str) {
-    Box::pin(forges::update(&site.app.app, "acme", request(json!({ "excludes": [glob] })))).await.unwrap();
+    site.run(async |app| forges::update(app, "acme", request(json!({ "excludes": [glob] }))).await).unwrap();
     site.finish_first_fetches().await;
 }
 
@@ -44,7 +35,7 @@ async fn an_export_applies_although_its_scopes_name_repositories_that_it_does_no
     first.apply(&format!("[repositories.old]\n{connection}{}", endpoint(&forge, scopes)), json!({})).await;
     forge.delete("acme/gone");
     exclude(&first, "excluded").await;
-    delete(&first, "old").await;
+    first.run(async |app| lifecycle::delete(app, "old", DeleteRepository::default()).await).unwrap();
     let exported = first.export().await;
     assert_eq!(first.apply(&exported, json!({ "prune": true })).await["changes"], json!([]));
 
@@ -60,7 +51,7 @@ async fn an_export_applies_although_its_scopes_name_repositories_that_it_does_no
     set_endpoint(&second.app, "ci", json!({ "repository": "acme/excluded" })).await;
     exclude(&second, "other").await;
     forge.commit("acme/excluded", "main");
-    fetch(&second, "acme/excluded").await;
+    second.run(async |app| remotes::fetch(app, "acme/excluded", FetchRemote::default()).await).unwrap();
     assert!(second.app.count("SELECT count(*) FROM outbox_lanes WHERE last_seq > done_seq").await > 0);
 }
 
@@ -83,7 +74,7 @@ async fn a_repository_that_is_new_upstream_is_found_and_a_misspelled_one_is_repo
         assert_eq!(site.app.count("SELECT count(*) FROM repositories").await, repositories);
     }
     forge.rename("acme/new", "acme/renamed");
-    forges::sync(&site.app.app, "acme", SyncForge::default()).await.unwrap();
+    site.run(async |app| forges::sync(app, "acme", SyncForge::default()).await).unwrap();
     assert_eq!(site.exported_tables().await["endpoints"]["ci"]["repositories"], json!(["acme/apj", "acme/renamed"]));
 }
 
