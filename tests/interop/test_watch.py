@@ -1,12 +1,13 @@
 """`repo watch` on plain bare repositories. The tests share a server, and each watches its own directory."""
 
+import fcntl
 import itertools
 import os
 import shutil
 import subprocess
 import time
 import urllib.request
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 import pytest
@@ -60,6 +61,16 @@ def push(clone, to=None):
 def move(source, target):
     target.parent.mkdir(exist_ok=True)
     return source.rename(target)
+
+
+@contextmanager
+def locked(directory):
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def trigger_capture(bare):
@@ -217,8 +228,12 @@ def test_an_unmounted_volume_is_not_a_deletion(watcher, root):
     assert [repository["state"] for repository in watcher.repositories().values()] == ["unavailable"] * 2
     assert "2 repositories watched" in watcher.problems(status=1)
     assert "--force" in stderr_of(watcher, "repo", "unwatch", root)
-    pushes = {name: push(clone, volume / f"{name}.git") for name, clone in clones.items()}
-    move(volume, root)
+    # The last pass before the volume returns finds the directory locked, as it does during a command.
+    with locked(root):
+        (root / "start-a-pass").mkdir()
+        pushes = {name: push(clone, volume / f"{name}.git") for name, clone in clones.items()}
+        (root / "start-a-pass").rmdir()
+        move(volume, root)
     for name, update in pushes.items():
         assert watcher.expect(name, update)[0]["repository"]["id"] == ids[name]
     assert watcher.surehook("alert", "list") == []

@@ -177,7 +177,10 @@ impl Discoverer {
         let Some(_lock) = WatchLock::acquire(&listed.path, Duration::ZERO).await else {
             snapshot.is_settled = false;
             self.report_lock(listed).await?;
-            return watches::members(&self.database, self.storage.storage_id, Some(watch_id)).await;
+            let mut members = watches::members(&self.database, self.storage.storage_id, Some(watch_id)).await?;
+            // The ref monitor captures a repository when it joins the list, which must not happen before it is back.
+            members.retain(|member| !member.is_unavailable);
+            return Ok(members);
         };
         self.locked_since.remove(&watch_id);
         let storage = &self.storage;
