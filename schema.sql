@@ -1823,6 +1823,7 @@ END $function$;
 --  23. crates/surehook-store/migrations/20261230_forges.sql
 --  24. crates/surehook-store/migrations/20261230_relay.sql
 --  25. crates/surehook-store/migrations/20261230_departures.sql
+--  26. crates/surehook-store/migrations/20261231_forge_comparisons.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -2013,6 +2014,34 @@ CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id
     WHERE state = ANY (ARRAY['expected'::text, 'running'::text, 'missing'::text]);
 CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) WHERE forge_is_running;
 
+-- The schedule and position of the comparison of each connection's pull requests.
+CREATE TABLE forge_comparisons (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- Since when relayed events are in forge_pull_requests. NULL: the connection is older than that table, and no
+    -- server that fills it has run yet.
+    tracked_since timestamp with time zone,
+    -- When a comparison is due.
+    next_run_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- Since when each endpoint selects the connection's pull requests, by its id.
+    selections jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The start of the comparison that recorded all open pull requests. NULL: none has yet.
+    baseline_at timestamp with time zone,
+    -- All changes before this time, by the clock of the forge, have been compared.
+    listed_until timestamp with time zone,
+    -- When the first of the consecutive failed comparisons finished.
+    failing_since timestamp with time zone,
+    -- Whether they have lasted long enough for an alert, although the repositories can be listed.
+    failure_persists boolean NOT NULL DEFAULT false,
+    -- The cause of the last of them.
+    last_error text,
+    CONSTRAINT forge_comparisons_pkey PRIMARY KEY (connection_id),
+    CONSTRAINT forge_comparisons_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_comparisons_check CHECK ((baseline_at IS NULL) = (listed_until IS NULL)),
+    CONSTRAINT forge_comparisons_check1 CHECK ((failing_since IS NULL) = (last_error IS NULL))
+) WITH (fillfactor=70);
+
 -- The webhooks that a forge is known to have sent. Bodies are in outbox_events.
 CREATE TABLE forge_hooks (
     -- The connection.
@@ -2045,6 +2074,78 @@ CREATE TABLE forge_hooks (
 CREATE INDEX forge_hooks_by_age ON forge_hooks (changed_at);
 CREATE INDEX forge_hooks_not_stored ON forge_hooks (connection_id, sent_at) WHERE state <> 'stored'::text;
 CREATE INDEX forge_hooks_requested ON forge_hooks (connection_id, requested_at) WHERE requested_at IS NOT NULL;
+
+-- Which changes the webhook of each connection is expected to report.
+CREATE TABLE forge_listeners (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The kinds of changes that it has reported since its secret was created.
+    topics text[] NOT NULL DEFAULT '{}'::text[],
+    -- Since when webhooks have been accepted without an interruption.
+    listening_since timestamp with time zone NOT NULL DEFAULT now(),
+    -- When a server last confirmed that.
+    listening_until timestamp with time zone NOT NULL DEFAULT '-infinity'::timestamp with time zone,
+    CONSTRAINT forge_listeners_pkey PRIMARY KEY (connection_id),
+    CONSTRAINT forge_listeners_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_listeners_topics_check CHECK (topics <@ '{default_branch,other_branch,pull_request}'::text[])
+) WITH (fillfactor=70);
+
+-- The state of each pull request that was last relayed. It commits with that event.
+CREATE TABLE forge_pull_requests (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge.
+    upstream_id bigint NOT NULL,
+    -- The number of the pull request in that repository.
+    number bigint NOT NULL,
+    -- The id of its head commit.
+    head text NOT NULL,
+    -- False if it is closed or merged.
+    is_open boolean NOT NULL,
+    -- The time of that state, by the clock of the forge.
+    updated_at timestamp with time zone NOT NULL,
+    -- hook: the forge's event was relayed. reconstructed: surehook built the event. unsent: there was no event for this
+    -- state.
+    source text NOT NULL,
+    -- When that state was stored. A closed pull request expires two weeks later.
+    recorded_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- The updated_at of the last reconstructed event, which replaces all events up to that time.
+    reconstructed_until timestamp with time zone,
+    -- The time of the last change that a comparison has covered, by the clock of the forge. NULL: it must be compared.
+    compared_until timestamp with time zone,
+    -- Why the missing event for this state could not be built. It is reported for a day.
+    error text,
+    CONSTRAINT forge_pull_requests_pkey PRIMARY KEY (connection_id, upstream_id, number),
+    CONSTRAINT forge_pull_requests_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_pull_requests_source_check CHECK (source = ANY (ARRAY['hook'::text, 'reconstructed'::text,
+        'unsent'::text]))
+);
+
+-- The account that a signed webhook names for a ref update. A row is deleted by the capture of that update, or after a
+-- day.
+CREATE TABLE forge_pushers (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge.
+    upstream_id bigint NOT NULL,
+    -- The full name of the ref.
+    ref bytea NOT NULL,
+    -- Its new object id. Empty for a deletion.
+    value bytea NOT NULL,
+    -- The user name of the account.
+    name text NOT NULL,
+    -- Its id in the forge.
+    account_id bigint,
+    -- Its email address.
+    email text,
+    -- When the webhook arrived.
+    received_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    CONSTRAINT forge_pushers_pkey PRIMARY KEY (connection_id, upstream_id, ref, value),
+    CONSTRAINT forge_pushers_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE
+);
 
 -- The position of each GitHub connection in the deliveries of its webhook, and the last period in which a connection
 -- may have lost some.
@@ -2098,6 +2199,22 @@ CREATE TABLE forge_secrets (
     CONSTRAINT forge_secrets_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT forge_secrets_kind_check CHECK (kind = ANY (ARRAY['credential'::text, 'hook'::text])),
     CONSTRAINT forge_secrets_secret_check CHECK (secret <> ''::text)
+);
+
+-- The changes that a poll or a comparison found, and that the webhook should have reported. The next webhook of the
+-- repository deletes them.
+CREATE TABLE forge_unreported_changes (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge.
+    upstream_id bigint NOT NULL,
+    -- Distinguishes the changes of one repository.
+    change_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- When a poll found it, or when the pull request changed.
+    found_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT forge_unreported_changes_pkey PRIMARY KEY (connection_id, upstream_id, change_id),
+    CONSTRAINT forge_unreported_changes_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE
 );
 
 -- The forge connections, with the state of their listings and inbound hooks.

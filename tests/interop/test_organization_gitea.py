@@ -188,7 +188,14 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
         with recorder(port) as (_, requests):
 
             def relayed(hook):
-                return {request.headers["x-gitea-delivery"] for request in requests if request.body == hook.body}
+                """A reconstructed event replaces a webhook that Gitea sends very late."""
+                same = [request for request in requests if request.body == hook.body]
+                pull_id = hook.payload["pull_request"]["id"]
+                reconstructed = [request for request in requests if "x-event-reconstructed" in request.headers]
+                same += [
+                    request for request in reconstructed if request.payload.get("pull_request", {}).get("id") == pull_id
+                ]
+                return {request.headers["x-gitea-delivery"] for request in same}
 
             def is_complete():
                 surehook("endpoint", "retry", "ci")

@@ -141,6 +141,13 @@ impl Api {
         Ok(page)
     }
 
+    /// Reads an object that is too large, and too rarely needed again, to cache.
+    pub(super) async fn get_once(&self, route: &str) -> Result<Value, ForgeError> {
+        let response = self.send(Method::GET, route, None).await?;
+        let body = serde_json::from_slice(response.body()).ok().filter(Value::is_object);
+        body.ok_or_else(|| ForgeError::Unreachable(format!("{} did not return a JSON object", path_of(route))))
+    }
+
     pub(super) async fn post(&self, route: &str) -> Result<(), ForgeError> {
         self.send(Method::POST, route, None).await.map(drop)
     }
@@ -196,8 +203,8 @@ impl Api {
             300..=399 => ForgeError::Rejected(
                 format!("redirects are not followed; check the URL and the name ({failure})").into(),
             ),
-            // GitHub has no such commit.
-            422 if route.contains("/commits/") => ForgeError::NotFound(failure),
+            // GitHub has no such commit, or does not let the token search this owner.
+            422 if route.contains("/commits/") || route.starts_with("/search/") => ForgeError::NotFound(failure),
             404 | 410 => ForgeError::NotFound(failure),
             _ => ForgeError::Unreachable(failure),
         })

@@ -9,6 +9,7 @@ mod api;
 mod gitea;
 mod github;
 mod gitlab;
+mod pull_requests;
 mod rate_limit;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeS
 use uuid::Uuid;
 
 use self::api::{Api, Paging};
+pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);

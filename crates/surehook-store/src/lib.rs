@@ -75,6 +75,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261230_forges",
     "20261230_relay",
     "20261230_departures",
+    "20261231_forge_comparisons",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

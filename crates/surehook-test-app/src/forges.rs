@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surehook_app::forges::{self, ForgeView, SavedForge, listing};
+use surehook_app::forges::{self, ForgeView, SavedForge, comparison, listing};
 use surehook_app::{AppError, remotes};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::maintenance::Preemption;
@@ -62,6 +62,14 @@ impl TestApp {
     pub async fn run_scheduled_polls(&self) {
         self.execute("UPDATE forges SET next_listing_at = now(); UPDATE remotes SET next_poll_at = now()").await;
         self.run_triggered_polls().await;
+    }
+
+    /// Compares the pull requests of each connection, as if its interval had passed.
+    pub async fn compare_pull_requests(&self) {
+        self.execute("UPDATE forge_comparisons SET next_run_at = now()").await;
+        for run in comparison::claim_due(&self.app, &[]).await.expect("the claim succeeds") {
+            Box::pin(comparison::run(&self.app, run)).await.expect("the comparison is recorded");
+        }
     }
 
     async fn poll_due_remotes(&self) {

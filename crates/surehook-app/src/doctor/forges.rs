@@ -1,8 +1,8 @@
-//! Checks that forge connections are listed on time, follow all their repositories, and accept their inbound hooks.
+//! Checks that forge connections are listed on time, follow all their repositories, and receive their inbound hooks.
 
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
-use surehook_store::forges::{self, members};
+use surehook_store::forges;
 
 use super::Finding;
 use crate::AppError;
@@ -10,14 +10,14 @@ use crate::forges::{ForgeHealth, ForgeView};
 use crate::wording::{count, when};
 
 const NAMED_MAX: usize = 3;
+const SILENT_NAMED_MAX: usize = 10;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let session = database.session().await?;
     let mut findings = Vec::new();
     for forge in forges::list(&session).await? {
-        let members = members::of(&session, &[forge.connection_id]).await?;
         let failure_persists = forge.failure_persists;
-        let forge = ForgeView::new(forge, &members);
+        let forge = ForgeView::read(&session, forge).await?;
         let followed = count(forge.repositories, "repository", "repositories");
         let summary = format!("{}: {followed} followed, {} gone", forge.name, forge.gone.len());
         if forge.paused {
@@ -63,6 +63,15 @@ fn skipped(forge: &ForgeView) -> Option<Problem> {
 }
 
 fn hooks(forge: &ForgeView) -> Option<Problem> {
-    let details = format!("inbound webhooks are rejected: {}", forge.hook_error.as_ref()?);
+    let details = match &forge.hook_error {
+        Some(error) => format!("inbound webhooks are rejected: {error}"),
+        None if forge.silent.is_empty() => return None,
+        None => {
+            let mut names = Vec::from_iter(forge.silent.iter().take(SILENT_NAMED_MAX).cloned());
+            let others = forge.silent.len() - names.len();
+            names.extend((others > 0).then(|| format!("and {others} more")));
+            format!("the forge's webhook is silent: it has not reported the latest changes in {}", names.join(", "))
+        }
+    };
     Some(problem(Kind::ForgeHooksRejected, forge, &details))
 }

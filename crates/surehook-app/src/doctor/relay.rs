@@ -5,11 +5,15 @@ use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
+use surehook_store::forges::comparisons;
+use surehook_store::forges::pull_requests::{self, UnsentPull};
 use surehook_store::relay::{self, RelayHealth};
 
 use super::Finding;
 use crate::AppError;
 use crate::wording::count;
+
+const NAMED_MAX: usize = 5;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let connections = relay::health(&database.session().await?).await?;
@@ -18,9 +22,14 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     }
     let endpoints = endpoints::list(database, false).await?;
     let kinds = Vec::from_iter(endpoints.iter().filter_map(relayed_events).map(|(forge, _)| forge.as_str()));
+    let failures = comparisons::failures(&database.session().await?).await?;
+    let unsent = pull_requests::unsent(&database.session().await?).await?;
     let mut findings = Vec::new();
     // Without such an endpoint, a missed webhook only delays a poll.
     for connection in connections.iter().filter(|connection| kinds.contains(&connection.kind.as_str())) {
+        let failure = failures.get(&connection.connection_id);
+        findings.extend(failure.map(|error| Finding::problem(comparison_failure(connection, error))));
+        findings.extend(unsent_pull_requests(connection, &unsent).map(Finding::problem));
         if connection.kind == ForgeKind::Github.as_str() {
             findings.extend(problems(connection).map(Finding::problem));
         } else if connection.has_received_hooks {
@@ -28,7 +37,9 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         }
         if !connection.has_received_hooks {
             let name = &connection.name;
-            let found = format!("forge {name} has sent no webhook yet, so none of its events has been relayed");
+            let found = format!(
+                "forge {name} has sent no webhook yet, so pull requests are late, and other events are not relayed"
+            );
             findings.push(Finding::warn(
                 "relay",
                 found,
@@ -39,13 +50,36 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     Ok(findings)
 }
 
+fn comparison_failure(connection: &RelayHealth, error: &str) -> Problem {
+    let RelayHealth { connection_id, name, .. } = connection;
+    let details = format!("forge {name}: missed pull requests cannot be found, because these cannot be read: {error}");
+    Problem::new(Kind::RecoveryFailing, format!("{connection_id}/pull_requests"), name, details)
+}
+
+fn unsent_pull_requests(connection: &RelayHealth, all: &[UnsentPull]) -> Option<Problem> {
+    let RelayHealth { connection_id, name, .. } = connection;
+    let unsent = Vec::from_iter(all.iter().filter(|pull| pull.connection_id == *connection_id));
+    let describe = |pull: &&UnsentPull| format!("{}#{} ({})", pull.repository, pull.number, pull.error);
+    let mut parts = Vec::from_iter(unsent.iter().take(NAMED_MAX).map(describe));
+    parts.extend((unsent.len() > NAMED_MAX).then(|| format!("and {} more", unsent.len() - NAMED_MAX)));
+    let details = format!("forge {name}: a missed webhook cannot be reconstructed for {}", parts.join("; "));
+    // The newest is part of the subject, so that an open alert does not hide it.
+    let newest = unsent.first()?;
+    Some(Problem::new(
+        Kind::HooksLost,
+        format!("{connection_id}/{}#{}", newest.repository, newest.number),
+        name,
+        details,
+    ))
+}
+
 /// Each outage is a subject of its own, so that a second one within the day is not hidden by the first one's alert.
 fn outage(connection: &RelayHealth) -> Option<Problem> {
     let RelayHealth { connection_id, name, gap_since, gap_found_at, .. } = connection;
     let (since, until) = gap_since.zip(*gap_found_at)?;
     let details = format!(
-        "forge {name}: pull requests and other events that it sent between {since:.0} and {until:.0} may be lost, \
-         because no server was available or the database was restored"
+        "forge {name}: comments, releases and other events that it sent between {since:.0} and {until:.0} may be lost, \
+         because no server was available or the database was restored; pushes and the heads of pull requests are not"
     );
     Some(Problem::new(Kind::HooksLost, format!("{connection_id}/{}", until.as_second()), name, details))
 }

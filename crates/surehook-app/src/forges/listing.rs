@@ -19,7 +19,7 @@ use crate::{App, AppError};
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(120);
 const CLAIM_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// A forge reports its time in whole seconds, so a smaller difference between the clocks is not measurable.
-const CLOCK_ERROR: SignedDuration = SignedDuration::from_secs(3);
+pub(super) const CLOCK_ERROR: SignedDuration = SignedDuration::from_secs(3);
 
 /// A complete listing.
 pub(super) struct Listing {

@@ -2,7 +2,9 @@
 //!
 //! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
 
+pub mod comparison;
 pub mod listing;
+mod push_hooks;
 mod reconcile;
 pub mod recovery;
 pub mod relay;
@@ -20,7 +22,7 @@ use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::Client;
-use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, members};
+use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, members, silence};
 use surehook_store::storages::{self, StorageStatus};
 use surehook_store::{remotes, repositories};
 use uuid::Uuid;
@@ -109,6 +111,9 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
             return Err(AppError::conflict(format!("Another command has changed {name}.")).hint("Try again."));
         }
         forges::update(&transaction, id, &settings).await?;
+        if hook_secret.is_some() {
+            silence::reset(&transaction, id).await?;
+        }
         for (kind, secret) in [(SecretKind::Credential, &new_token), (SecretKind::Hook, &hook_secret)] {
             if let Some(secret) = secret {
                 forges::set_secret(&transaction, id, kind, secret).await?;
@@ -245,8 +250,7 @@ pub(crate) async fn find(app: &App, name: &str) -> Result<Forge, AppError> {
 }
 
 async fn view(app: &App, forge: Forge) -> Result<ForgeView, AppError> {
-    let members = members::of(&app.database.session().await?, &[forge.connection_id]).await?;
-    Ok(ForgeView::new(forge, &members))
+    Ok(ForgeView::read(&app.database.session().await?, forge).await?)
 }
 
 /// The result of a saved change. A failed listing must not hide the hook's secret, which is shown once.

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forge::{ForgeError, Hook, HookDelivery};
 use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
-use surehook_store::forges;
+use surehook_store::forges::{self, silence};
 use surehook_store::relay::{self, ID_BYTES_MAX, Position, Run};
 use uuid::Uuid;
 
@@ -46,6 +46,11 @@ pub async fn run_due(app: &App, is_forced: bool) -> Result<(), AppError> {
 /// Records that this server accepts webhooks, so that an outage of all servers is noticed afterwards.
 pub async fn beat(app: &App) -> Result<(), AppError> {
     Ok(relay::beat(&app.database.session().await?).await?)
+}
+
+/// Records since when this server has accepted webhooks, so that an interruption is not taken for a silent webhook.
+pub async fn listen(app: &App, was_interrupted: bool) -> Result<(), AppError> {
+    Ok(silence::listen(&app.database.session().await?, was_interrupted).await?)
 }
 
 /// Deletes the expired ids of all connections.

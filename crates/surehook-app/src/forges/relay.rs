@@ -5,16 +5,21 @@ use sha2::{Digest as _, Sha256};
 use surehook_capture::payload::formats::Forge as ForgeFormat;
 use surehook_capture::payload::relayed::{self, Change, Relayed, Subject};
 use surehook_capture::routing::EventRouter;
+use surehook_core::model::comparison::{HookVerdict, PullSource, judge_hook};
 use surehook_core::model::forge::{ForgeKind, name_in};
+use surehook_forge::PullHook;
 use surehook_outbox::store::enqueue::NewEvent;
-use surehook_outbox::store::routing::enqueue_routed;
-use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::forges::{self, Forge, SecretKind, members};
+use surehook_outbox::store::routing::{Router, enqueue_routed};
+use surehook_outbox::{DatabaseError, Sql, Transaction};
+use surehook_store::forges::pull_requests::{self, PullKey};
+use surehook_store::forges::silence::{self, HookTopic};
+use surehook_store::forges::{self, Forge, SecretKind, members, pushers};
 use surehook_store::relay::{self, ID_BYTES_MAX};
 use surehook_store::remotes;
 use uuid::Uuid;
 
 use super::Coverage;
+use super::push_hooks::PushHook;
 use crate::remotes::hook::{Proof, SECRET_DISCARDED, Verifier, unknown};
 use crate::{App, AppError};
 
@@ -32,6 +37,10 @@ pub enum HookOutcome {
     Stored,
     #[strum(to_string = "This delivery was already accepted.")]
     Duplicate,
+    #[strum(
+        to_string = "Accepted, but not relayed: this change of the pull request, or a newer one, was already sent."
+    )]
+    Superseded,
     #[strum(to_string = "Accepted. Ref updates are sent after a fetch.")]
     RefUpdate,
     #[strum(to_string = "Accepted, but not relayed: no endpoint can select this event.")]
@@ -47,11 +56,11 @@ pub struct ConnectionHook {
 }
 
 /// The repository to which an event belongs.
-struct Target {
-    upstream_id: i64,
+pub(super) struct Target {
+    pub(super) upstream_id: i64,
     /// `None` until a listing has found it.
-    repository_id: Option<Uuid>,
-    name: String,
+    pub(super) repository_id: Option<Uuid>,
+    pub(super) name: String,
 }
 
 impl ConnectionHook {
@@ -96,29 +105,25 @@ impl ConnectionHook {
         };
         // These precede the transaction, which would otherwise lock the connection's row against its other webhooks.
         forges::record_hook(&session, id).await?;
+        let upstream_id = request.subject.as_ref().and_then(|subject| subject.id);
+        if let Some(upstream_id) = upstream_id {
+            // Before the poll is triggered, so that its capture finds the account.
+            note_contents(&session, &forge, upstream_id, &request).await?;
+        }
         let target = locate(&session, &forge, &request).await?;
+        silence::refute(&session, id, upstream_id, forge.last_hook_at).await?;
 
         let transaction = session.transaction().await?;
         let outcome = match (relay::store_id(&transaction, id, &request.delivery_id).await?, request.relayed(), target)
         {
             (false, ..) => HookOutcome::Duplicate,
             (true, Some(relayed), Some(target)) => {
-                // A lane of its own, so that outsiders' events cannot delay pushes. It stays when the mirror appears.
-                let key = format!("{id}/{}", target.upstream_id);
-                let aggregate_id = target.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
-                let event_type = relayed.event_type();
-                let event = NewEvent {
-                    event_type: &event_type,
-                    aggregate_id: &aggregate_id,
-                    payload: body,
-                    // Receivers see the same id if it is recovered after a restore of the database.
-                    event_id: Some(Uuid::new_v5(&id, request.delivery_id.as_bytes())),
-                    aggregate_name: Some(&target.name),
-                    ordering_key: Some(&key),
-                    idempotency_key: None,
-                };
-                enqueue_routed(&transaction, &EventRouter, &[event], &[]).await?;
-                HookOutcome::Stored
+                if is_superseded(&transaction, id, &target, &request, body).await? {
+                    HookOutcome::Superseded
+                } else {
+                    target.enqueue(&transaction, &EventRouter, id, &request.delivery_id, relayed, body).await?;
+                    HookOutcome::Stored
+                }
             }
             (true, _, None) => HookOutcome::OtherRepository,
             (true, None, _) if request.is_ref_update() => HookOutcome::RefUpdate,
@@ -130,6 +135,90 @@ impl ConnectionHook {
             app.wake_workers().await;
         }
         Ok(outcome)
+    }
+}
+
+impl Target {
+    /// Adds an event to the outbox. Its id follows from `name`, so receivers see the same one after a restore of the
+    /// database.
+    pub(super) async fn enqueue(
+        &self,
+        transaction: &Transaction<'_>,
+        router: &dyn Router,
+        connection_id: Uuid,
+        name: &str,
+        relayed: Relayed<'_>,
+        body: &[u8],
+    ) -> Result<(), DatabaseError> {
+        // A lane of its own, so that outsiders' events cannot delay pushes. It stays when the mirror appears.
+        let key = format!("{connection_id}/{}", self.upstream_id);
+        let aggregate_id = self.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
+        let event_type = relayed.event_type();
+        let event = NewEvent {
+            event_type: &event_type,
+            aggregate_id: &aggregate_id,
+            payload: body,
+            event_id: Some(Uuid::new_v5(&connection_id, name.as_bytes())),
+            aggregate_name: Some(&self.name),
+            ordering_key: Some(&key),
+            idempotency_key: None,
+        };
+        enqueue_routed(transaction, router, &[event], &[]).await.map(drop)
+    }
+}
+
+/// The format of the endpoints that can receive the events of such a forge.
+pub(super) fn format_of(kind: ForgeKind) -> ForgeFormat {
+    match kind {
+        ForgeKind::Github => ForgeFormat::GitHub,
+        ForgeKind::Gitea => ForgeFormat::Gitea,
+        ForgeKind::Gitlab => ForgeFormat::GitLab,
+    }
+}
+
+/// Stores the account of a ref update, and what the webhook is shown to subscribe to.
+async fn note_contents(
+    client: &impl Sql,
+    forge: &Forge,
+    upstream_id: i64,
+    request: &Request<'_>,
+) -> Result<(), DatabaseError> {
+    let id = forge.connection_id;
+    if let Some((pushed, pusher)) =
+        request.push.as_ref().and_then(|push| push.pusher(forge.settings.kind, &request.name))
+    {
+        pushers::record(client, id, upstream_id, &pushed, &pusher).await?;
+    }
+    let topics: &[HookTopic] = match (&request.push, &request.pull) {
+        (Some(push), _) => push.topics(),
+        (None, Some(_)) => &[HookTopic::PullRequest],
+        (None, None) => &[],
+    };
+    if topics.is_empty() { Ok(()) } else { silence::expect(client, id, topics).await }
+}
+
+/// Whether a webhook reports a change of a pull request that must not be sent. Otherwise it stores the new state.
+async fn is_superseded(
+    transaction: &Transaction<'_>,
+    connection_id: Uuid,
+    target: &Target,
+    request: &Request<'_>,
+    body: &[u8],
+) -> Result<bool, DatabaseError> {
+    let Some(PullHook { number, action, state }) = &request.pull else { return Ok(false) };
+    let key = PullKey { connection_id, upstream_id: target.upstream_id, number: *number };
+    let recorded = pull_requests::lock(transaction, key).await?;
+    // Gitea gives a replay a new delivery id. Somebody has asked for it, so it is sent.
+    let is_replay = request.format == ForgeFormat::Gitea
+        && !relay::store_id(transaction, connection_id, &format!("body {}", hex::encode(Sha256::digest(body)))).await?;
+    match judge_hook(recorded.as_ref(), *action, state) {
+        _ if is_replay => Ok(false),
+        HookVerdict::Advance => {
+            pull_requests::save(transaction, key, state, PullSource::Hook, None).await.map(|()| false)
+        }
+        HookVerdict::RelayOnly => Ok(false),
+        // The next comparison confirms that nothing is missing.
+        HookVerdict::Superseded => pull_requests::set_compared(transaction, key, None).await.map(|()| true),
     }
 }
 
@@ -197,6 +286,8 @@ struct Request<'a> {
     subtype: Option<&'a str>,
     delivery_id: String,
     subject: Option<Subject>,
+    push: Option<PushHook>,
+    pull: Option<PullHook>,
 }
 
 impl<'a> Request<'a> {
@@ -204,14 +295,13 @@ impl<'a> Request<'a> {
     fn read(kind: ForgeKind, headers: &'a HeaderMap, body: &[u8]) -> Result<Self, (&'static str, AppError)> {
         let first =
             |names: &[&str]| -> Option<&'a str> { names.iter().find_map(|name| headers.get(*name)?.to_str().ok()) };
-        let (format, event, id) = match kind {
-            ForgeKind::Github => (ForgeFormat::GitHub, first(&["x-github-event"]), first(&["x-github-delivery"])),
-            ForgeKind::Gitea => (
-                ForgeFormat::Gitea,
-                first(&["x-gitea-event", "x-forgejo-event"]),
-                first(&["x-gitea-delivery", "x-forgejo-delivery"]),
-            ),
-            ForgeKind::Gitlab => (ForgeFormat::GitLab, first(&["x-gitlab-event"]), first(&["idempotency-key"])),
+        let format = format_of(kind);
+        let (event, id) = match kind {
+            ForgeKind::Github => (first(&["x-github-event"]), first(&["x-github-delivery"])),
+            ForgeKind::Gitea => {
+                (first(&["x-gitea-event", "x-forgejo-event"]), first(&["x-gitea-delivery", "x-forgejo-delivery"]))
+            }
+            ForgeKind::Gitlab => (first(&["x-gitlab-event"]), first(&["idempotency-key"])),
         };
         let name = event.map(|event| relayed::normalize(format, event)).ok_or_else(|| {
             let error = AppError::invalid(format!("The webhook has no event header of {kind}."));
@@ -230,7 +320,15 @@ impl<'a> Request<'a> {
                 hex::encode(Sha256::new().chain_update(format!("{name}\n{id}\n")).chain_update(body).finalize())
             }
         };
-        Ok(Self { format, name, subtype: first(&["x-gitea-event-type", "x-forgejo-event-type"]), delivery_id, subject })
+        let mut push = None;
+        let mut pull = None;
+        if REF_EVENTS.contains(&name.as_str()) {
+            push = serde_json::from_slice(&relayed::json_of(body)).ok();
+        } else if name == Relayed::pull_request(format).name() {
+            pull = serde_json::from_slice(&relayed::json_of(body)).ok().and_then(|body| PullHook::read(kind, &body));
+        }
+        let subtype = first(&["x-gitea-event-type", "x-forgejo-event-type"]);
+        Ok(Self { format, name, subtype, delivery_id, subject, push, pull })
     }
 
     fn is_ref_update(&self) -> bool {

@@ -4,8 +4,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::remote::RemoteProblem;
-use surehook_store::forges::members::{Member, Stopped};
-use surehook_store::forges::{Forge, Unfollowed};
+use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::forges::members::{self, Member, Stopped};
+use surehook_store::forges::{Forge, Unfollowed, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -26,6 +27,7 @@ pub enum ForgeHealth {
     Overdue,
     Incomplete,
     HooksRejected,
+    HooksSilent,
 }
 
 /// A forge connection and the state of its repositories.
@@ -38,7 +40,7 @@ pub struct ForgeView {
     pub url: String,
     /// The organization, group or user.
     pub org: String,
-    /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete` or `hooks_rejected`.
+    /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected` or `hooks_silent`.
     #[schema(value_type = String)]
     pub status: ForgeHealth,
     /// The time between polls of each repository.
@@ -70,6 +72,9 @@ pub struct ForgeView {
     pub hooks_rejected: i32,
     /// Why they were rejected. Null unless three in a row were.
     pub hook_error: Option<String>,
+    /// The repositories whose recent changes the forge's webhook should have reported, and did not.
+    #[serde(default)]
+    pub silent: Vec<String>,
     pub(crate) last_listing_at: Timestamp,
     /// When the last successful listing started.
     pub last_success_at: Timestamp,
@@ -113,7 +118,13 @@ pub struct RemovedForge {
 }
 
 impl ForgeView {
-    pub(crate) fn new(forge: Forge, members: &[Member]) -> Self {
+    pub(crate) async fn read(client: &impl Sql, forge: Forge) -> Result<Self, DatabaseError> {
+        let members = members::of(client, &[forge.connection_id]).await?;
+        let silent = silence::repositories(client, forge.connection_id).await?;
+        Ok(Self::new(forge, &members, silent))
+    }
+
+    fn new(forge: Forge, members: &[Member], silent: Vec<String>) -> Self {
         let Forge { connection_id, settings, unfollowed, next_listing_at, as_of, .. } = forge;
         let skipped = skipped(unfollowed.values(), members);
         let status = match &forge.last_error {
@@ -123,6 +134,7 @@ impl ForgeView {
             Some(_) => ForgeHealth::Unreachable,
             None if forge.missing > 0 || !skipped.is_empty() => ForgeHealth::Incomplete,
             None if forge.hook_error.is_some() => ForgeHealth::HooksRejected,
+            None if !silent.is_empty() => ForgeHealth::HooksSilent,
             None => ForgeHealth::Healthy,
         };
         let gone = members.iter().filter(|member| member.stopped == Some(Stopped::Gone));
@@ -148,6 +160,7 @@ impl ForgeView {
             last_hook_at: forge.last_hook_at,
             hooks_rejected: forge.hooks_rejected,
             hook_error: forge.hook_error,
+            silent,
             last_listing_at: forge.last_listing_at,
             last_success_at: forge.last_success_at,
             next_listing_at: (!settings.paused).then_some(next_listing_at),

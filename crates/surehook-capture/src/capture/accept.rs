@@ -57,13 +57,21 @@ pub async fn accept_push(
 ) -> Result<Accepted, DatabaseError> {
     let repository = sequence::lock(transaction, repository_id).await?;
     let numbering = Numbering::from_mark(repository.committed, high_water);
-    let planned: Vec<Planned<'_>> = updates.iter().map(|update| (*update, Detail::Full)).collect();
+    let planned =
+        Vec::from_iter(updates.iter().map(|&update| Planned { update, detail: Detail::Full, pusher_id: None }));
     let batch = Batch::render(transaction, &repository, &planned, numbering, limits, usize::MAX).await?;
     batch.write(transaction, &repository).await
 }
 
-/// An update, and how much its payload lists.
-pub(super) type Planned<'a> = (RefUpdate<'a>, Detail);
+/// An update to render.
+#[derive(Clone, Copy)]
+pub(super) struct Planned<'a> {
+    pub(super) update: RefUpdate<'a>,
+    /// How much its payload lists.
+    pub(super) detail: Detail,
+    /// The id of the pusher's account in the forge.
+    pub(super) pusher_id: Option<i64>,
+}
 
 /// Events that are rendered for all endpoints, but not written yet.
 pub(super) struct Batch<'a> {
@@ -90,10 +98,11 @@ impl<'a> Batch<'a> {
         let identity = &repository.identity;
         let mut events = Vec::new();
         let mut bytes = 0;
-        for ((update, detail), sequence) in updates.iter().zip(repository.committed.sequence + 1..) {
+        for (Planned { update, detail, pusher_id }, sequence) in updates.iter().zip(repository.committed.sequence + 1..)
+        {
             let event_id = update.event_id(repository.id);
             let numbers = Numbers { event_id, sequence, sequence_epoch: epoch, repository_name: &identity.name };
-            let payload = render_with_urls(&update.push, &numbers, Some(identity), limits, *detail);
+            let payload = render_with_urls(&update.push, &numbers, Some(identity), *pusher_id, limits, *detail);
             bytes += payload.len();
             events.push((event_id, payload));
             if bytes >= bytes_max {
@@ -104,7 +113,7 @@ impl<'a> Batch<'a> {
         let aggregate_id = repository.id.to_string();
         routed.route(transaction, &EventRouter, &new_events(&events, &aggregate_id, &identity.name), bytes_max).await?;
         events.truncate(routed.sizes().len());
-        let updates = updates.iter().take(events.len()).map(|(update, _)| *update).collect();
+        let updates = updates.iter().take(events.len()).map(|planned| planned.update).collect();
         Ok(Self { updates, events, routed, numbering, epoch })
     }
 

@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 
 use surehook_core::model::cursor::HighWater;
 use surehook_outbox::crash::point;
-use surehook_outbox::store::Transaction;
+use surehook_outbox::store::{DatabaseError, Transaction};
 use surehook_store::evidence;
+use surehook_store::forges::pushers::{self, PushedRef};
 use surehook_store::sequence::LockedRepository;
 
 use super::accept::{Accepted, Batch, Planned, RefUpdate};
@@ -17,6 +18,7 @@ use super::directory;
 use super::numbering::Numbering;
 use super::prepare::PreparedUpdate;
 use super::provenance::Provenance;
+use super::read::PushRecords;
 use super::reservation::Reservation;
 use super::run::Run;
 use crate::payload::native::{Detail, Push};
@@ -40,9 +42,7 @@ impl Run<'_> {
         let prepared = &backlog.batch;
         // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
         let push_records = self.read_push_records(&transaction).await?;
-        let provenance =
-            |update| if repository.is_mirror { Provenance::FETCHED } else { Provenance::of(update, &push_records) };
-        let provenances: Vec<Provenance<'_>> = prepared.steps.iter().map(provenance).collect();
+        let provenances = provenances(&transaction, repository, &prepared.steps, &push_records).await?;
         let pushed: Vec<Pushed<'_>> = prepared
             .steps
             .iter()
@@ -56,7 +56,7 @@ impl Run<'_> {
             .map(|(at, (update, provenance))| {
                 let is_default = branch.is_some() && update.step.name.strip_prefix(b"refs/heads/") == branch;
                 let detail = if at < exceeding && !is_default { Detail::Brief } else { Detail::Full };
-                (self.update(update, provenance, branch), detail)
+                Planned { update: self.update(update, provenance, branch), detail, pusher_id: provenance.pusher_id }
             })
             .collect();
         let Some(batch) = self.render(&transaction, repository, &planned, prepared.high_water, locked_first).await?
@@ -69,6 +69,7 @@ impl Run<'_> {
             Accepted::Written { high_water, event_ids } => {
                 let zero = self.repository.hash_kind().null();
                 evidence::advance_records(&transaction, id, zero, &record_times_ns(backlog, batch.updates())).await?;
+                remove_used_accounts(&transaction, repository, batch.updates()).await?;
                 let reservation = Reservation::new(high_water, &event_ids);
                 self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
                 point("accept_push.written");
@@ -83,7 +84,7 @@ impl Run<'_> {
                     event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
                 tracing::info!(
                     repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids,
-                    pusher = pushers(batch.updates()).as_deref(),
+                    pusher = pusher_names(batch.updates()).as_deref(),
                     over_budget = (exceeding > 0).then_some(true), "push recorded"
                 );
                 Ok(Some((event_ids.len(), high_water)))
@@ -108,7 +109,7 @@ impl Run<'_> {
             let numbering = match &reservation {
                 Some(reservation) => {
                     let is_reserved_order =
-                        reservation.arrange(committed, &mut updates, |(update, _)| update.event_id(repository.id));
+                        reservation.arrange(committed, &mut updates, |planned| planned.update.event_id(repository.id));
                     if !is_reserved_order && !locked_first {
                         // Another process may have reserved updates that happened after this one read the refs.
                         return Ok(None);
@@ -150,6 +151,32 @@ impl Run<'_> {
     }
 }
 
+async fn provenances<'n>(
+    transaction: &Transaction<'_>,
+    repository: &LockedRepository,
+    updates: &[PreparedUpdate],
+    push_records: &'n PushRecords,
+) -> Result<Vec<Provenance<'n>>, DatabaseError> {
+    if !repository.is_mirror {
+        return Ok(updates.iter().map(|update| Provenance::of(update, push_records)).collect());
+    }
+    let accounts = pushers::of(transaction, repository.id).await?;
+    let account =
+        |update: &PreparedUpdate| accounts.get(&PushedRef::new(&update.step.name, update.step.transition.after));
+    Ok(updates.iter().map(|update| Provenance::fetched(account(update))).collect())
+}
+
+/// A ref can return to a value, and that update may be another account's.
+async fn remove_used_accounts(
+    transaction: &Transaction<'_>,
+    repository: &LockedRepository,
+    updates: &[RefUpdate<'_>],
+) -> Result<(), DatabaseError> {
+    let attributed = updates.iter().filter(|update| repository.is_mirror && update.push.pusher.is_some());
+    let captured = Vec::from_iter(attributed.map(|update| PushedRef::new(update.push.name, update.push.after)));
+    if captured.is_empty() { Ok(()) } else { pushers::remove_captured(transaction, repository.id, &captured).await }
+}
+
 /// The time of the last hook record that `updates` capture for each ref.
 fn record_times_ns(backlog: &Backlog, updates: &[RefUpdate<'_>]) -> BTreeMap<Vec<u8>, i64> {
     let mut times_ns = BTreeMap::new();
@@ -160,7 +187,7 @@ fn record_times_ns(backlog: &Backlog, updates: &[RefUpdate<'_>]) -> BTreeMap<Vec
 }
 
 /// The known pushers of a batch, which can span several pushes.
-fn pushers(updates: &[RefUpdate<'_>]) -> Option<String> {
+fn pusher_names(updates: &[RefUpdate<'_>]) -> Option<String> {
     let names: BTreeSet<&str> = updates.iter().filter_map(|update| Some(update.push.pusher?.name.as_str())).collect();
     (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }

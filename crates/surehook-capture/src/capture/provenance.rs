@@ -1,10 +1,11 @@
 //! Determines who made a ref update and with which options: from this server's push records, then from the records of
-//! hooks, then from the reflog. Pure.
+//! hooks, then from the reflog. For a mirror, only the forge's webhook can say. Pure.
 
 use std::sync::Arc;
 
 use surehook_core::model::push::NotedPush;
 use surehook_core::text::Encoding;
+use surehook_store::forges::pushers::ForgePusher;
 use uuid::Uuid;
 
 use super::prepare::PreparedUpdate;
@@ -17,6 +18,8 @@ pub(super) struct Provenance<'n> {
     /// Known if the push went through this server.
     pub(super) push_id: Option<Uuid>,
     pub(super) pusher: Option<Person>,
+    /// The id of the pusher's account in the forge.
+    pub(super) pusher_id: Option<i64>,
     pub(super) options: &'n [Vec<u8>],
     /// The event may stand for several updates.
     pub(super) reconstructed: bool,
@@ -24,7 +27,15 @@ pub(super) struct Provenance<'n> {
 
 impl<'n> Provenance<'n> {
     /// A fetch shows only the latest value of a ref, not who pushed it or in how many steps.
-    pub(super) const FETCHED: Self = Self { push_id: None, pusher: None, options: &[], reconstructed: true };
+    pub(super) fn fetched(account: Option<&ForgePusher>) -> Self {
+        Self {
+            push_id: None,
+            pusher: account.map(|account| Person { name: account.name.clone(), email: account.email.clone() }),
+            pusher_id: account.and_then(|account| account.account_id),
+            options: &[],
+            reconstructed: true,
+        }
+    }
 
     pub(super) fn of(prepared: &PreparedUpdate, push_records: &'n PushRecords) -> Self {
         let RefTransition { name, transition } = &prepared.step;
@@ -50,6 +61,7 @@ impl<'n> Provenance<'n> {
         Self {
             push_id: push.map(|push| push.push_id),
             pusher: from_push.or_else(from_hook).or_else(from_reflog),
+            pusher_id: None,
             options: options.unwrap_or_default(),
             reconstructed,
         }

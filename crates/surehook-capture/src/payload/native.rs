@@ -71,7 +71,7 @@ pub fn event_id(repository_id: Uuid, name: &[u8], seq: i64, before: ObjectId, af
 
 /// Renders an event. The same input gives the same bytes.
 pub fn render(push: &Push<'_>, numbers: &Numbers<'_>, limits: &Limits) -> Vec<u8> {
-    render_with_urls(push, numbers, None, limits, Detail::Full)
+    render_with_urls(push, numbers, None, None, limits, Detail::Full)
 }
 
 /// How much of its commits and files a payload lists.
@@ -83,11 +83,12 @@ pub(crate) enum Detail {
     Brief,
 }
 
-/// Like [`render`], with the URLs of the repository.
+/// Like [`render`], with the URLs of the repository and the id of the pusher's account.
 pub(crate) fn render_with_urls(
     push: &Push<'_>,
     numbers: &Numbers<'_>,
     identity: Option<&RepositoryIdentity>,
+    pusher_id: Option<i64>,
     limits: &Limits,
     detail: Detail,
 ) -> Vec<u8> {
@@ -95,12 +96,13 @@ pub(crate) fn render_with_urls(
         Detail::Full => (&LEVELS[..], level(0, 0, 64), limits.payload_bytes_max),
         Detail::Brief => (&BRIEF_LEVELS[..], MINIMAL, limits.payload_bytes_max.min(BRIEF_BYTES_MAX)),
     };
+    let event = |level: &Level| PushEvent { pusher_id, ..shorten(push, numbers, identity, level) };
     let fitting = levels.iter().find_map(|level| {
         let mut output = Bounded { bytes: Vec::new(), bytes_max };
-        serde_json::to_writer(&mut output, &shorten(push, numbers, identity, level)).ok().map(|()| output.bytes)
+        serde_json::to_writer(&mut output, &event(level)).ok().map(|()| output.bytes)
     });
     fitting.unwrap_or_else(|| {
-        serde_json::to_vec(&shorten(push, numbers, identity, &last))
+        serde_json::to_vec(&event(&last))
             .unwrap_or_else(|error| unreachable!("strings and numbers always serialise: {error}"))
     })
 }
@@ -196,6 +198,7 @@ fn shorten(push: &Push<'_>, numbers: &Numbers<'_>, identity: Option<&RepositoryI
         commits: commits.iter().map(|commit| body(commit, level)).collect(),
         head_commit: facts.head_commit.as_ref().map(|commit| body(commit, level)),
         pusher: push.pusher.map(|pusher| person(pusher, level)),
+        pusher_id: None,
         push_options: options.iter().take(level.options_max).map(option).collect(),
     }
 }

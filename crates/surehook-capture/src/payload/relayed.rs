@@ -8,6 +8,7 @@ use bytes::Bytes;
 use percent_encoding::percent_decode;
 use serde::Deserialize;
 use serde_json::Value;
+use surehook_core::model::comparison::PullAction;
 use surehook_outbox::model::routing::Webhook;
 
 use super::formats::{Forge, gitea};
@@ -16,6 +17,8 @@ use super::formats::{Forge, gitea};
 pub const FORM_PREFIX: &[u8] = b"payload=";
 /// The SQL function `outbox_subscribes_to` knows it too.
 const TYPE_PREFIX: &str = "surehook.relay.";
+/// The last part of the type of an event that surehook has built. It follows a subtype, where 0.3.0 ignores it.
+const RECONSTRUCTED: &str = "reconstructed";
 const SUBTYPE_BYTES_MAX: usize = 64;
 
 const GITHUB_EVENTS: &str = "branch_protection_configuration branch_protection_rule check_run check_suite \
@@ -56,6 +59,8 @@ pub struct Relayed<'a> {
     pub(crate) name: &'a str,
     /// `X-Gitea-Event-Type`, if it differs from the name.
     subtype: Option<&'a str>,
+    /// The forge's webhook was missing, and surehook has built the body from the API.
+    is_reconstructed: bool,
 }
 
 impl<'a> Relayed<'a> {
@@ -66,14 +71,36 @@ impl<'a> Relayed<'a> {
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         };
         let subtype = subtype.filter(|subtype| forge == Forge::Gitea && *subtype != name).filter(is_word);
-        names(forge).any(|known| known == name).then_some(Self { forge, name, subtype })
+        names(forge).any(|known| known == name).then_some(Self { forge, name, subtype, is_reconstructed: false })
+    }
+
+    /// The forge's event for pull requests.
+    pub fn pull_request(forge: Forge) -> Self {
+        let name = if forge == Forge::GitLab { "merge_request" } else { "pull_request" };
+        Self { forge, name, subtype: None, is_reconstructed: false }
+    }
+
+    /// The event that replaces a missing webhook of a pull request.
+    pub fn reconstructed(forge: Forge, action: PullAction) -> Self {
+        let event = Self::pull_request(forge);
+        let is_sync = forge == Forge::Gitea && action == PullAction::Synchronized;
+        Self { subtype: Some(if is_sync { "pull_request_sync" } else { event.name }), is_reconstructed: true, ..event }
+    }
+
+    pub fn name(self) -> &'a str {
+        self.name
     }
 
     /// `None` unless this is the type of an event that was relayed from such a forge.
     pub(crate) fn parse(forge: Forge, event_type: &'a str) -> Option<Self> {
         let mut parts = event_type.strip_prefix(TYPE_PREFIX)?.split('.');
         parts.next().filter(|format| *format == forge.as_str())?;
-        Some(Self { forge, name: parts.next()?, subtype: parts.next() })
+        Some(Self {
+            forge,
+            name: parts.next()?,
+            subtype: parts.next(),
+            is_reconstructed: parts.next() == Some(RECONSTRUCTED),
+        })
     }
 
     pub(crate) fn is_event_type(event_type: &str) -> bool {
@@ -82,7 +109,8 @@ impl<'a> Relayed<'a> {
 
     pub fn event_type(self) -> String {
         let subtype = self.subtype.map(|subtype| format!(".{subtype}")).unwrap_or_default();
-        format!("{TYPE_PREFIX}{}.{}{subtype}", self.forge.as_str(), self.name)
+        let mark = if self.is_reconstructed { format!(".{RECONSTRUCTED}") } else { String::new() };
+        format!("{TYPE_PREFIX}{}.{}{subtype}{mark}", self.forge.as_str(), self.name)
     }
 
     /// The request that the forge made, without its signature and delivery id.
@@ -90,6 +118,9 @@ impl<'a> Relayed<'a> {
         let mut webhook = Webhook::new(self.name, body.clone());
         if body.starts_with(FORM_PREFIX) {
             webhook = webhook.with_header("Content-Type", "application/x-www-form-urlencoded");
+        }
+        if self.is_reconstructed {
+            webhook = webhook.with_header("X-Event-Reconstructed", "true");
         }
         match self.forge {
             Forge::GitHub => webhook.with_header("X-GitHub-Event", self.name),
@@ -145,7 +176,7 @@ impl Subject {
             path_with_namespace: Option<Value>,
             r#ref: Option<Value>,
         }
-        let json = body.strip_prefix(FORM_PREFIX).map_or(Cow::Borrowed(body), |value| decode_form(value).into());
+        let json = json_of(body);
         let Fields { repository, forkee, project, project_id, action, event_name, path_with_namespace, r#ref } =
             serde_json::from_slice(&json)?;
         let text = |value: Option<Value>| value?.as_str().map(str::to_owned);
@@ -174,6 +205,11 @@ impl Subject {
         let url = self.web_url.as_deref()?.strip_suffix(self.full_name.as_deref()?)?.strip_suffix('/')?;
         url.bytes().all(|byte| byte.is_ascii_graphic()).then_some(url)
     }
+}
+
+/// The JSON of a body, which may be a form.
+pub fn json_of(body: &[u8]) -> Cow<'_, [u8]> {
+    body.strip_prefix(FORM_PREFIX).map_or(Cow::Borrowed(body), |value| decode_form(value).into())
 }
 
 /// Decodes the value of a form's field. Unlike `form_urlencoded`, it keeps bytes that are not UTF-8.

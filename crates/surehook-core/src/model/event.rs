@@ -61,6 +61,9 @@ pub struct PushEvent {
     pub head_commit: Option<Commit>,
     /// Who pushed, if known.
     pub pusher: Option<Person>,
+    /// The id of the pusher's account in the forge, if the forge's webhook named it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pusher_id: Option<i64>,
     /// The values given to `git push -o`.
     pub push_options: Vec<String>,
 }

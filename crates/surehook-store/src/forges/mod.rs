@@ -1,7 +1,11 @@
 //! The table `forges`: connections that follow all repositories of an organization.
 
+pub mod comparisons;
 pub mod listings;
 pub mod members;
+pub mod pull_requests;
+pub mod pushers;
+pub mod silence;
 
 use std::collections::BTreeMap;
 
@@ -189,6 +193,7 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
                 WHERE connection_id = $1";
     let ForgeSettings { org, interval_s, excludes, allow_private, ca_certificates, paused, .. } = settings;
     transaction.execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused]).await?;
+    comparisons::forget_failure(transaction, id).await?;
     members::copy_settings(transaction, id).await?;
     members::retry_failing(transaction, id).await
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::Dialect::{Gitea, Github, Gitlab};
-use super::{Fault, HOURLY_ALLOWANCE, Repository, State, bodies, hooks, repositories};
+use super::{Fault, HOURLY_ALLOWANCE, Repository, State, bodies, hooks, pulls, repositories};
 use crate::receiver::{MockResponse, Request};
 
 const USERS: [&str; 2] = ["ada", "bob"];
@@ -185,8 +185,53 @@ fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &
                 tokio::spawn(async move { hooks::send(&shared, first.guid, first.event, first.body, true).await });
             Reply { code: 202, ..Reply::ok(json!({})) }
         }
+        (_, "GET", segments) => pull_requests(state, call, segments)?,
         _ => return None,
     })
+}
+
+fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Reply> {
+    let (repository, rest) = match (state.dialect, segments) {
+        (Github, ["search", "issues"]) => {
+            let term = |name: &str| call.parameter("q")?.split('+').find_map(|term| term.strip_prefix(name));
+            let reply = search(state, call, term("org:")?, term("updated:%3E%3D"));
+            return Some(Reply { body: json!({ "incomplete_results": false, "items": reply.body }), ..reply });
+        }
+        (Gitea, ["repos", "issues", "search"]) => {
+            return Some(search(state, call, call.parameter("owner")?, call.parameter("since")));
+        }
+        (Gitlab, ["groups", org, "merge_requests"]) => {
+            return Some(search(state, call, &org.replace("%2F", "/"), call.parameter("updated_after")));
+        }
+        (Gitlab, ["projects", _, "repository", "commits", sha]) => return Some(Reply::ok(json!({ "id": sha }))),
+        (Github | Gitea, ["repos", owner, name, "pulls", rest @ ..]) => {
+            (named(state, &format!("{owner}/{name}"))?, rest)
+        }
+        (Gitlab, ["projects", id, "merge_requests", rest @ ..]) => {
+            (visible(state).find(|repository| repository.id.to_string() == *id)?, rest)
+        }
+        _ => return None,
+    };
+    if let [number] = rest {
+        let pull = repository.pulls.iter().find(|pull| pull.number.to_string() == *number)?;
+        return Some(Reply::ok(pulls::details(state, repository, pull)));
+    }
+    let has_closed = call.parameter("state") == Some("all");
+    let mut found = Vec::from_iter(repository.pulls.iter().filter(|pull| pull.is_open || has_closed));
+    found.sort_by_key(|pull| std::cmp::Reverse(pull.updated_at));
+    Some(page(state, call, found, |pull| pulls::details(state, repository, pull)))
+}
+
+/// The pull requests of an owner that have changed since an escaped time, or else the open ones.
+fn search(state: &State, call: &Call<'_>, owner: &str, since: Option<&str>) -> Reply {
+    let since = since.map(|text| text.replace("%3A", ":").parse::<Timestamp>().expect("a time"));
+    let mut found = Vec::new();
+    for repository in visible(state).filter(|repository| name_below(repository, owner).is_some()) {
+        let matching =
+            repository.pulls.iter().filter(|pull| since.map_or(pull.is_open, |since| pull.updated_at >= since));
+        found.extend(matching.map(|pull| pulls::search_result(state, repository, pull)));
+    }
+    page(state, call, found, Value::clone)
 }
 
 fn visible(state: &State) -> impl Iterator<Item = &Repository> {

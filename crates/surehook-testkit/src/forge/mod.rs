@@ -6,6 +6,7 @@
 mod api;
 mod bodies;
 mod hooks;
+mod pulls;
 mod repositories;
 
 use std::ffi::OsStr;
@@ -19,6 +20,7 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 pub use self::hooks::Delivery;
+pub use self::pulls::PullRequest;
 pub use self::repositories::Repository;
 use crate::receiver::{MockResponse, Receiver, Request};
 

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use jiff::Timestamp;
 
-use super::{Dialect, State};
+use super::{Dialect, PullRequest, State};
 use crate::receiver::{MockResponse, Request};
 
 /// A repository of the mock.
@@ -40,6 +40,7 @@ pub struct Repository {
     pub clone_url: Option<String>,
     pub(super) path: PathBuf,
     pub(super) reports: Vec<Report>,
+    pub(super) pulls: Vec<PullRequest>,
 }
 
 /// A status or a check run.
@@ -78,6 +79,7 @@ impl State {
             clone_url: None,
             path,
             reports: Vec::new(),
+            pulls: Vec::new(),
         });
         id
     }

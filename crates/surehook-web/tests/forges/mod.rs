@@ -3,6 +3,8 @@
 mod alerts;
 mod builds;
 mod hooks;
+mod pull_requests;
+mod push_hooks;
 mod relay;
 
 use surehook_test_app::ForgeSite;

@@ -25,6 +25,7 @@ use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 
 use super::builds::{DeadlineChecks, ForgeStatusReads};
+use super::comparisons::PullRequestComparisons;
 use super::drift::Drift;
 use super::follow::Follower;
 use super::forges::ForgeListings;
@@ -121,6 +122,7 @@ impl StorageContext {
         start(runner, self, ForgeListings::new);
         start(runner, self, WebhookRecovery::new);
         start(runner, self, RecoveryBeat::new);
+        start(runner, self, PullRequestComparisons::new);
         start(runner, self, DeadlineChecks::new);
         start(runner, self, ForgeStatusReads::new);
         let found = SharedTargets::default();

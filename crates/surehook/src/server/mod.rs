@@ -8,6 +8,7 @@
 
 mod backend;
 mod builds;
+mod comparisons;
 mod drift;
 mod follow;
 mod forges;

@@ -25,6 +25,8 @@ pub(super) struct WebhookRecovery {
 /// Records that this server accepts webhooks.
 pub(super) struct RecoveryBeat {
     app: App,
+    /// The server has just started, or could not reach the database.
+    was_interrupted: bool,
 }
 
 impl WebhookRecovery {
@@ -60,7 +62,7 @@ impl PeriodicTask for WebhookRecovery {
 
 impl RecoveryBeat {
     pub(super) fn new(context: &StorageContext) -> Self {
-        Self { app: context.app.clone() }
+        Self { app: context.app.clone(), was_interrupted: true }
     }
 }
 
@@ -76,7 +78,10 @@ impl PeriodicTask for RecoveryBeat {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, AppError> {
+        let was_interrupted = std::mem::replace(&mut self.was_interrupted, true);
         recovery::beat(&self.app).await?;
+        recovery::listen(&self.app, was_interrupted).await?;
+        self.was_interrupted = false;
         Ok(NextRun::AfterInterval)
     }
 }

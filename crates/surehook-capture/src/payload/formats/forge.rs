@@ -149,6 +149,11 @@ impl Push {
         pusher.map_or((FALLBACK_ACCOUNT, None), |pusher| (&pusher.name, pusher.email.as_deref()))
     }
 
+    /// The id of the pusher's account in the forge, or 0.
+    pub(super) fn pusher_id(&self) -> i64 {
+        self.event.pusher_id.unwrap_or_default()
+    }
+
     /// The page that shows the changes. A new branch is compared with the commit or branch that it started from.
     pub(super) fn compare_url(&self) -> String {
         let event = &self.event;

@@ -14,7 +14,8 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
     let event = &push.event;
     let (login, email) = push.pusher();
-    let sender = user(push, login, email);
+    let mut sender = user(push, login, email);
+    sender["id"] = push.pusher_id().into();
     let mut body = match kind {
         ForgeEvent::Push | ForgeEvent::TagPush => json!({
             "ref": event.name,

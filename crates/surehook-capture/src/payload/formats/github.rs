@@ -52,6 +52,7 @@ pub(crate) fn ping(endpoint: &StoredEndpoint, push: &Push) -> Webhook {
 
 fn webhook(name: &str, push: &Push, mut body: Value) -> Webhook {
     body["sender"] = user(push, push.pusher().0);
+    body["sender"]["id"] = push.pusher_id().into();
     Webhook::new(name, body.to_string()).with_header("X-GitHub-Event", name)
 }
 

@@ -30,7 +30,7 @@ pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
         "after": event.after,
         "checkout_sha": event.head_commit.as_ref().map(|head| &head.id).or(branch_tip),
         "message": null,
-        "user_id": 0,
+        "user_id": push.pusher_id(),
         "user_name": name,
         "user_username": name,
         "user_email": email.unwrap_or_default(),

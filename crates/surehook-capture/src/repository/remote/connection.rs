@@ -1,4 +1,5 @@
-//! The steps that a poll adds for a repository of a forge connection: checking its identity, and its first cursors.
+//! The steps that a poll adds for a repository of a forge connection: checking its identity, its first cursors,
+//! and noting changes that no webhook has reported.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +18,7 @@ use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::Transaction;
-use surehook_store::forges::{self, members};
+use surehook_store::forges::{self, members, silence};
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::Repository;
 use surehook_store::{evidence, lifecycle};
@@ -25,6 +26,7 @@ use uuid::Uuid;
 
 use super::create::baseline;
 use super::mirror::in_directory;
+use super::plan::Plan;
 use super::poll::Poller;
 use crate::capture::directory;
 use crate::capture::inherited::Cursors;
@@ -72,6 +74,18 @@ impl Poller {
             return Err(PollError::unreachable("the repository was renamed or replaced; waiting for the next listing"));
         }
         Ok(())
+    }
+
+    /// Records the updates of `plan` as evidence of a silent webhook, unless one has triggered the poll.
+    pub(super) async fn note_unreported(&self, remote: &Remote, plan: &Plan) -> Result<(), PollError> {
+        if remote.connection_id.is_none() || remote.signals > 0 || plan.is_empty() {
+            return Ok(());
+        }
+        let path = remote.repository.git_dir(&self.storage.root);
+        let default_branch = in_directory(&path, |path| Ok(directory::default_branch(path))).await?;
+        let topics = plan.hook_topics(default_branch.as_deref());
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        silence::record_polled(&session, remote.repository.repository_id, &topics).await.map_err(PollError::local)
     }
 
     async fn client(&self, remote: &Remote) -> Result<Option<(Client, i64)>, DatabaseError> {

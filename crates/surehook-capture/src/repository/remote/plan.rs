@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use surehook_git::remote::{RefValues, is_mirrored};
 use surehook_store::cursors::REF_NAME_BYTES_MAX;
+use surehook_store::forges::silence::HookTopic;
 
 use crate::capture::transitions::{Disappearance, judge_disappearance};
 
 /// The longest file name, less the suffix of a lock file.
 const FILE_NAME_BYTES_MAX: usize = 255 - ".lock".len();
+/// GitLab sends no webhook for a push of more branches.
+const REPORTED_BRANCHES_MAX: usize = 3;
 const NAMED_MAX: usize = 3;
 const SHOWN_CHARS_MAX: usize = 80;
 
@@ -61,6 +64,18 @@ impl Plan {
     pub(super) fn apply(&self, mirror: &RefValues) -> RefValues {
         let kept = mirror.iter().filter(|(name, _)| !self.deletions.contains_key(*name));
         kept.chain(&self.updates).map(|(name, id)| (name.clone(), *id)).collect()
+    }
+
+    /// The topic of each update for which every forge sends a push webhook. That excludes tags, which GitHub omits in
+    /// bulk, and deletions and renames, which Gitea reports as other events.
+    pub(super) fn hook_topics(&self, default_branch: Option<&[u8]>) -> Vec<HookTopic> {
+        let branches = Vec::from_iter(self.updates.keys().filter_map(|name| name.strip_prefix(b"refs/heads/")));
+        if branches.len() > REPORTED_BRANCHES_MAX || !self.deletions.is_empty() {
+            return Vec::new();
+        }
+        let topic =
+            |branch| if Some(branch) == default_branch { HookTopic::DefaultBranch } else { HookTopic::OtherBranch };
+        branches.into_iter().map(topic).collect()
     }
 
     pub(super) fn is_empty(&self) -> bool {

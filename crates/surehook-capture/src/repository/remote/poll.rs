@@ -158,11 +158,16 @@ impl Poller {
         // Listing under the lock keeps a slow poll from undoing a newer one.
         let listing = upstream.list_refs().await?;
         let prune = mode.prune(&current);
-        if !self.compare(remote, &listing, prune).await?.is_empty() {
+        let plan = self.compare(remote, &listing, prune).await?;
+        if !plan.is_empty() {
             self.require_same_repository(remote).await?;
         }
         match mirror.sync(git, upstream, &listing, prune).await {
-            Ok(synced) => self.capture(id, mode).await.map(|()| Some(synced)),
+            Ok(synced) => {
+                self.capture(id, mode).await?;
+                self.note_unreported(remote, &plan).await?;
+                Ok(Some(synced))
+            }
             Err(error) if is_damage(&error) => Ok(None),
             Err(error) => Err(error),
         }

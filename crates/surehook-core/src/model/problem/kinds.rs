@@ -348,23 +348,26 @@ kinds! {
         "If a repository that the token no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all of those were: surehook forge sync {name} --prune",
     ];
-    /// The latest inbound hooks of a forge connection were rejected, so pushes wait for a poll and other events are lost.
+    /// The inbound hooks of a forge connection are rejected or have stopped, so pushes and pull requests are late, and other events are lost.
     ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
-        "Create a secret, and set it in the forge's webhook: surehook forge set {name} --rotate-hook-secret",
+        "If they have stopped, enable the webhook in the forge, and check its recent deliveries there.",
+        "If they are rejected, create a secret and set it in the forge: surehook forge set {name} --rotate-hook-secret",
+        "If the webhook was removed on purpose, the same command resolves the alert.",
     ];
-    /// Webhooks that GitHub sent while surehook was unavailable cannot be requested again, or still do not arrive.
+    /// Missed webhooks cannot be recovered: pull requests cannot be read, or GitHub does not redeliver.
     RecoveryFailing = "recovery_failing", Some(Warning),
     explained_by: [ForgeRejected, ForgeUnreachable, ForgeHooksRejected],
     remedy: [
-        "Check that the organization has an active webhook with the hook URL: surehook forge show {name}",
+        "If pull requests cannot be read, let the token read them: surehook forge set {name} --token-file FILE",
+        "On GitHub, check that the organization has an active webhook with the hook URL: surehook forge show {name}",
         "Give the token the scope admin:org_hook, or write access to the organization's webhooks.",
         "Read the webhook's recent deliveries on GitHub, which keeps them for three days.",
     ];
-    /// Webhooks of a forge may never have arrived: surehook was unavailable, or GitHub discarded them after three days.
+    /// Webhooks of a forge may never have arrived: surehook was unavailable, GitHub discarded them, or one cannot be reconstructed.
     HooksLost = "hooks_lost", Some(Error), explained_by: [], remedy: [
         "On Gitea and GitLab, resend the failed deliveries of that period in the webhook's settings.",
-        "On GitHub, start the builds of its pull requests and releases by hand. Pushes are not affected.",
+        "Otherwise start the builds of releases, and of any named pull request, by hand. Pushes are not affected.",
         "The alert resolves after a day.",
     ];
 

@@ -80,7 +80,12 @@ pub(super) fn details(forge: &ForgeView) -> String {
         rows.push(("missing", format!("{} are no longer listed; {advice}", forge.missing)));
     }
     let skipped = forge.skipped.iter().map(|skipped| format!("{}: {}", skipped.name, skipped.reason));
-    for (label, lines) in [("skipped", Vec::from_iter(skipped)), ("gone", forge.gone.clone())] {
+    let lists = [
+        ("skipped", Vec::from_iter(skipped)),
+        ("webhook silent for", forge.silent.clone()),
+        ("gone", forge.gone.clone()),
+    ];
+    for (label, lines) in lists {
         let more = (lines.len() > LISTED_MAX).then(|| format!("and {} more; see --json", lines.len() - LISTED_MAX));
         rows.extend(lines.into_iter().take(LISTED_MAX).chain(more).map(|line| (label, line)));
     }

@@ -68,6 +68,7 @@ impl Context {
             "ref_name": event.short_name(),
             "ref_base64": event.ref_base64,
             "pusher": { "name": name, "email": email },
+            "pusher_id": event.pusher_id,
         });
         Self::new(payload.to_string(), extra)
     }

@@ -1,0 +1,189 @@
+//! Compares one pull request, and commits its state together with its missing event.
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_capture::payload::relayed::Relayed;
+use surehook_capture::routing::EventRouter;
+use surehook_core::model::comparison::{
+    PullAction, PullComparison, PullSelection, PullSource, PullVerdict, RecordedPull,
+};
+use surehook_forge::{ListedPull, PullDetails};
+use surehook_outbox::model::routing::{Decision, Event, Subscription};
+use surehook_outbox::store::routing::{Decisions, Router};
+use surehook_outbox::{DatabaseError, Transaction};
+use surehook_store::forges::comparisons::ComparedRepository;
+use surehook_store::forges::pull_requests::{self, PullKey};
+use surehook_store::forges::silence;
+use uuid::Uuid;
+
+use super::{Comparer, ComparisonError};
+use crate::forges::relay::{Target, format_of};
+
+/// A pull request that may differ from what was relayed.
+pub(super) struct Candidate<'a> {
+    key: PullKey,
+    repository: &'a ComparedRepository,
+    /// The time of its last known change, by the forge's clock.
+    pub(super) updated_at: Timestamp,
+    pub(super) recorded: Option<RecordedPull>,
+}
+
+pub(super) enum Compared {
+    Done,
+    /// Its webhook may be in flight, or has just arrived.
+    Later,
+}
+
+/// The event to commit with a state.
+enum MissingEvent {
+    None,
+    Built { action: PullAction, endpoint_ids: Vec<Uuid>, body: String },
+    Unbuildable(&'static str),
+}
+
+impl<'a> Candidate<'a> {
+    /// `None` if the listing already shows that no event is missing.
+    pub(super) fn new(
+        key: PullKey,
+        repository: &'a ComparedRepository,
+        listed: Option<&ListedPull>,
+        recorded: Option<RecordedPull>,
+    ) -> Option<Self> {
+        let updated_at = listed.map(|pull| pull.updated_at).max(recorded.as_ref().map(|pull| pull.state.updated_at))?;
+        let is_known = recorded.as_ref().is_some_and(|recorded| match recorded.compared_until {
+            Some(until) => {
+                let state = listed.and_then(|pull| pull.state.as_ref());
+                until >= updated_at || state.is_some_and(|state| state.matches(&recorded.state))
+            }
+            None => false,
+        });
+        (!is_known).then_some(Self { key, repository, updated_at, recorded })
+    }
+}
+
+impl Comparer<'_> {
+    pub(super) async fn compare(
+        &self,
+        candidate: &Candidate<'_>,
+        skew: SignedDuration,
+    ) -> Result<Compared, ComparisonError> {
+        let Candidate { key, repository, recorded, .. } = candidate;
+        let failed = |error| ComparisonError::Forge(format!("{}#{}", repository.name, key.number), error);
+        let pull = self.client.pull_request(key.upstream_id, &repository.name, key.number).await.map_err(failed)?;
+        let verdict = pull.as_ref().map_or(PullVerdict::Unchanged, |pull| self.decide(candidate, pull, skew));
+        let updated_at = pull.as_ref().map_or(candidate.updated_at, |pull| pull.state.updated_at);
+        let is_recent = self.is_recent(updated_at);
+        let event = match (&verdict, &pull) {
+            (PullVerdict::Send(..), _) if is_recent => return Ok(Compared::Later),
+            (PullVerdict::Send(action, endpoint_ids), Some(pull)) => {
+                let previous_head = recorded.as_ref().map(|recorded| recorded.state.head.as_str());
+                match self.client.pull_request_event(pull, *action, previous_head).await.map_err(failed)? {
+                    Ok(body) => MissingEvent::Built {
+                        action: *action,
+                        endpoint_ids: endpoint_ids.clone(),
+                        body: body.to_string(),
+                    },
+                    Err(reason) => MissingEvent::Unbuildable(reason),
+                }
+            }
+            _ => MissingEvent::None,
+        };
+
+        let mut session = self.app.database.session().await?;
+        let transaction = session.transaction().await?;
+        if pull_requests::lock(&transaction, *key).await? != *recorded {
+            return Ok(Compared::Later);
+        }
+        if let Some(pull) = pull.as_ref().filter(|_| verdict != PullVerdict::Unchanged) {
+            self.record(&transaction, candidate, pull, &event, skew).await?;
+        }
+        // Times are in whole seconds, so a recent one may yet cover another change.
+        pull_requests::set_compared(&transaction, *key, (!is_recent).then_some(updated_at)).await?;
+        transaction.commit().await?;
+        drop(session);
+        if let MissingEvent::Built { action, .. } = event {
+            tracing::info!(repository = repository.name, number = key.number, %action, "pull request event reconstructed");
+            self.app.wake_workers().await;
+        }
+        Ok(if is_recent { Compared::Later } else { Compared::Done })
+    }
+
+    fn decide(&self, candidate: &Candidate<'_>, pull: &PullDetails, skew: SignedDuration) -> PullVerdict {
+        let repository = candidate.repository;
+        let selections = repository.endpoint_ids.iter().filter_map(|endpoint_id| {
+            Some(PullSelection { endpoint_id: *endpoint_id, since: *self.run.selections.get(endpoint_id)? })
+        });
+        let comparison = PullComparison {
+            recorded: candidate.recorded.as_ref(),
+            current: &pull.state,
+            created_at: pull.created_at.saturating_sub(skew).unwrap_or(pull.created_at),
+            changed_at: changed_at(pull, skew),
+            baseline_at: self.run.baseline_at.filter(|baseline_at| repository.created_at < *baseline_at),
+            selections: &Vec::from_iter(selections),
+        };
+        comparison.decide()
+    }
+
+    async fn record(
+        &self,
+        transaction: &Transaction<'_>,
+        candidate: &Candidate<'_>,
+        pull: &PullDetails,
+        event: &MissingEvent,
+        skew: SignedDuration,
+    ) -> Result<(), DatabaseError> {
+        let Candidate { key, repository, .. } = *candidate;
+        let state = &pull.state;
+        let (source, error) = match event {
+            MissingEvent::None => return pull_requests::save(transaction, key, state, PullSource::Unsent, None).await,
+            MissingEvent::Unbuildable(reason) => (PullSource::Unsent, Some(*reason)),
+            MissingEvent::Built { action, endpoint_ids, body } => {
+                let PullKey { connection_id, upstream_id, number } = key;
+                let target = Target {
+                    upstream_id,
+                    repository_id: Some(repository.repository_id),
+                    name: repository.name.clone(),
+                };
+                let relayed = Relayed::reconstructed(format_of(self.forge.settings.kind), *action);
+                let id = format!("pull request {upstream_id} {number} {action} {} {}", state.head, state.updated_at);
+                let router = OnlyEndpoints(endpoint_ids);
+                target.enqueue(transaction, &router, connection_id, &id, relayed, body.as_bytes()).await?;
+                (PullSource::Reconstructed, None)
+            }
+        };
+        pull_requests::save(transaction, key, state, source, error).await?;
+        silence::record_compared(transaction, repository.repository_id, changed_at(pull, skew)).await
+    }
+}
+
+/// By the database's clock.
+fn changed_at(pull: &PullDetails, skew: SignedDuration) -> Timestamp {
+    pull.state.updated_at.saturating_sub(skew).unwrap_or(pull.state.updated_at)
+}
+
+/// Routes an event as usual, but only to these endpoints.
+struct OnlyEndpoints<'e>(&'e [Uuid]);
+
+impl Router for OnlyEndpoints<'_> {
+    fn formats(&self) -> Vec<&str> {
+        EventRouter.formats()
+    }
+
+    fn route<'a>(
+        &'a self,
+        transaction: &'a Transaction<'_>,
+        events: &'a [Event<'a>],
+        subscriptions: &'a [Subscription],
+    ) -> Decisions<'a> {
+        Box::pin(async move {
+            let mut routed = EventRouter.route(transaction, events, subscriptions).await?;
+            for (decision, subscription) in
+                routed.iter_mut().flat_map(|decisions| decisions.iter_mut().zip(subscriptions))
+            {
+                if !self.0.contains(&subscription.endpoint_id) {
+                    *decision = Decision::Skip("the endpoint is newer than this change of the pull request".into());
+                }
+            }
+            Ok(routed)
+        })
+    }
+}

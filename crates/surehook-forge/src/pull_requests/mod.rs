@@ -1,0 +1,196 @@
+//! Lists and reads pull requests, which GitLab calls merge requests. `events` reads and builds their webhooks.
+
+mod events;
+
+use jiff::Timestamp;
+use serde_json::Value;
+use surehook_core::model::comparison::PullState;
+use surehook_core::model::forge::{ForgeError, ForgeKind};
+
+pub use self::events::PullHook;
+use super::api::{Paging, escaped};
+use super::{Client, line, time};
+
+/// GitHub's search returns no more than ten pages.
+const SEARCH_PAGES_MAX: usize = 10;
+const REPOSITORY_PAGES_MAX: usize = 100;
+
+/// A pull request in a list.
+#[derive(Clone, Debug)]
+pub struct ListedPull {
+    /// GitHub's search omits it.
+    pub repository_id: Option<i64>,
+    /// The full name. GitLab omits it.
+    pub repository_name: Option<String>,
+    /// Its number in its repository.
+    pub number: i64,
+    /// By the forge's clock.
+    pub updated_at: Timestamp,
+    /// The searches of GitHub and Gitea omit the head.
+    pub state: Option<PullState>,
+}
+
+/// A pull request with all its fields.
+#[derive(Clone, Debug)]
+pub struct PullDetails {
+    /// Its number in its repository.
+    pub number: i64,
+    /// Its current state.
+    pub state: PullState,
+    /// By the forge's clock.
+    pub created_at: Timestamp,
+    fields: Value,
+}
+
+impl Client {
+    /// The organization's pull requests that have changed since a time, or else all open ones. `None` if the forge or
+    /// the token does not allow this, or there are too many; [`Self::pull_requests_of`] may still work.
+    pub async fn pull_requests(&self, since: Option<Timestamp>) -> Result<Option<Vec<ListedPull>>, ForgeError> {
+        let org = escaped(&self.settings.org);
+        let since_text = since.map(|since| escaped(&format!("{since:.0}")));
+        let route = match (self.settings.kind, since_text) {
+            (ForgeKind::Github, None) => format!("/search/issues?q=is:pr+org:{org}+is:open&sort=created&order=asc"),
+            (ForgeKind::Github, Some(since)) => {
+                format!("/search/issues?q=is:pr+org:{org}+updated:%3E%3D{since}&sort=created&order=asc")
+            }
+            (ForgeKind::Gitea, None) => format!("/repos/issues/search?type=pulls&owner={org}&state=open"),
+            (ForgeKind::Gitea, Some(since)) => {
+                format!("/repos/issues/search?type=pulls&owner={org}&state=all&since={since}")
+            }
+            (ForgeKind::Gitlab, None) => format!("/groups/{org}/merge_requests?scope=all&state=opened"),
+            (ForgeKind::Gitlab, Some(since)) => {
+                format!("/groups/{org}/merge_requests?scope=all&state=all&updated_after={since}")
+            }
+        };
+        match self.read_pulls(&route, SEARCH_PAGES_MAX, None).await {
+            Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Ok(None),
+            listed => listed,
+        }
+    }
+
+    /// Like [`Self::pull_requests`], for one repository.
+    pub async fn pull_requests_of(
+        &self,
+        id: i64,
+        full_name: &str,
+        since: Option<Timestamp>,
+    ) -> Result<Vec<ListedPull>, ForgeError> {
+        let kind = self.settings.kind;
+        let order = match kind {
+            ForgeKind::Github => "sort=updated&direction=desc",
+            ForgeKind::Gitea => "sort=recentupdate",
+            ForgeKind::Gitlab => "order_by=updated_at&sort=desc",
+        };
+        let state = if since.is_some() { "all" } else { open_state(kind) };
+        let route = format!("{}?state={state}&{order}", self.pulls_route(id, full_name));
+        let listed = match self.read_pulls(&route, REPOSITORY_PAGES_MAX, since).await {
+            // Its pull requests are turned off, or a listing of the repositories reports that it has gone.
+            Err(ForgeError::NotFound(_)) => return Ok(Vec::new()),
+            Err(ForgeError::Rejected(_)) if kind == ForgeKind::Gitlab => return Ok(Vec::new()),
+            listed => listed?,
+        };
+        let too_many = || format!("{full_name} has more than {REPOSITORY_PAGES_MAX} pages of pull requests");
+        let listed = listed.ok_or_else(|| ForgeError::Unreachable(too_many()))?;
+        Ok(listed.into_iter().map(|pull| ListedPull { repository_id: Some(id), ..pull }).collect())
+    }
+
+    /// `None` if it has been deleted.
+    pub async fn pull_request(&self, id: i64, full_name: &str, number: i64) -> Result<Option<PullDetails>, ForgeError> {
+        let route = format!("{}/{number}", self.pulls_route(id, full_name));
+        let Some(fields) = self.read_object(&route).await? else { return Ok(None) };
+        let invalid = || ForgeError::Unreachable("the forge's response lacks its head, its state or a time".into());
+        let state = state_of(self.settings.kind, &fields).ok_or_else(invalid)?;
+        let created_at = whole_seconds(&fields["created_at"]).ok_or_else(invalid)?;
+        Ok(Some(PullDetails { number, state, created_at, fields }))
+    }
+
+    fn pulls_route(&self, id: i64, full_name: &str) -> String {
+        match self.settings.kind {
+            ForgeKind::Github | ForgeKind::Gitea => format!("/repos/{full_name}/pulls"),
+            ForgeKind::Gitlab => format!("/projects/{id}/merge_requests"),
+        }
+    }
+
+    /// `None` if it does not exist, or the token cannot see it.
+    async fn read_object(&self, route: &str) -> Result<Option<Value>, ForgeError> {
+        match self.api.get_once(route).await {
+            Err(ForgeError::NotFound(_)) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    /// `None` if there are more than `pages_max`. With `oldest`, the newest must come first, and older ones are not read.
+    async fn read_pulls(
+        &self,
+        route: &str,
+        pages_max: usize,
+        oldest: Option<Timestamp>,
+    ) -> Result<Option<Vec<ListedPull>>, ForgeError> {
+        let Paging { parameter, size } = self.dialect().paging();
+        let parse = |body: &Value| -> Option<(Vec<ListedPull>, bool)> {
+            let items = body.as_array().or(body["items"].as_array())?;
+            let pulls = items.iter().map(|fields| listed_pull(self.settings.kind, fields)).collect::<Option<_>>()?;
+            Some((pulls, body["incomplete_results"] != true))
+        };
+        let mut listed = Vec::new();
+        for number in 1..=pages_max {
+            let page = self.api.get(&format!("{route}&{parameter}={size}&page={number}"), &parse).await?;
+            let (pulls, is_complete) = page.body;
+            if !is_complete {
+                return Err(ForgeError::Unreachable("the search for pull requests timed out".into()));
+            }
+            let is_recent = |pull: &ListedPull| oldest.is_none_or(|oldest| pull.updated_at >= oldest);
+            let has_more = (page.next_query.is_some() || pulls.len() >= size) && pulls.last().is_some_and(is_recent);
+            listed.extend(pulls.into_iter().filter(is_recent));
+            if !has_more {
+                return Ok(Some(listed));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn open_state(kind: ForgeKind) -> &'static str {
+    if kind == ForgeKind::Gitlab { "opened" } else { "open" }
+}
+
+fn listed_pull(kind: ForgeKind, fields: &Value) -> Option<ListedPull> {
+    let name_in_url = || Some(line(&fields["repository_url"])?.split_once("/repos/")?.1.to_owned());
+    Some(ListedPull {
+        repository_id: fields["repository"]["id"].as_i64().or(fields["project_id"].as_i64()),
+        repository_name: line(&fields["repository"]["full_name"]).or_else(name_in_url),
+        number: number_of(kind, fields)?,
+        updated_at: whole_seconds(&fields["updated_at"])?,
+        state: state_of(kind, fields),
+    })
+}
+
+fn number_of(kind: ForgeKind, fields: &Value) -> Option<i64> {
+    fields[if kind == ForgeKind::Gitlab { "iid" } else { "number" }].as_i64()
+}
+
+/// Reads a pull request from the API or from a webhook.
+fn state_of(kind: ForgeKind, fields: &Value) -> Option<PullState> {
+    let head = match kind {
+        ForgeKind::Github | ForgeKind::Gitea => &fields["head"]["sha"],
+        ForgeKind::Gitlab => fields.get("sha").unwrap_or(&fields["last_commit"]["id"]),
+    };
+    let is_object_id = |text: &&str| matches!(text.len(), 40 | 64) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    Some(PullState {
+        // It has none if its branch is missing.
+        head: head.as_str().filter(is_object_id).unwrap_or_default().to_owned(),
+        // GitLab locks a merge request while it merges it.
+        is_open: matches!(fields["state"].as_str()?, "open" | "opened" | "locked"),
+        updated_at: whole_seconds(&fields["updated_at"])?,
+    })
+}
+
+/// GitLab's API has milliseconds, and its webhooks have none, in a format such as `2026-01-31 12:00:00 UTC`.
+fn whole_seconds(value: &Value) -> Option<Timestamp> {
+    let from_hook = || {
+        let (local, zone) = value.as_str()?.rsplit_once(' ')?;
+        format!("{local}{}", if zone == "UTC" { "Z" } else { zone }).parse().ok()
+    };
+    let parsed: Timestamp = time(value).or_else(from_hook)?;
+    Timestamp::from_second(parsed.as_second()).ok()
+}

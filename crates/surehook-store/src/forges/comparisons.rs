@@ -1,0 +1,154 @@
+//! The table `forge_comparisons`: schedules the comparison of each connection's pull requests, and records its outcome.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// A comparison whose server has died is due again after this time.
+const CLAIM_DURATION: Duration = Duration::from_secs(60);
+
+/// A comparison that has started. The fields are columns of `forge_comparisons`.
+pub struct ComparisonRun {
+    pub connection_id: Uuid,
+    pub tracked_since: Timestamp,
+    pub selections: BTreeMap<Uuid, Timestamp>,
+    pub baseline_at: Option<Timestamp>,
+    pub listed_until: Option<Timestamp>,
+    pub started_at: Timestamp,
+}
+
+/// A repository that a connection follows.
+pub struct ComparedRepository {
+    pub upstream_id: i64,
+    pub repository_id: Uuid,
+    pub name: String,
+    pub created_at: Timestamp,
+    /// The endpoints that select its pull requests.
+    pub endpoint_ids: Vec<Uuid>,
+}
+
+/// Makes all comparisons due. On GitHub, the recovery gets a moment to find the missing webhooks first.
+pub async fn request_all(client: &impl Sql) -> Result<(), DatabaseError> {
+    let sql =
+        "UPDATE forge_comparisons AS c SET next_run_at = now() + interval '3 seconds' * (f.kind = 'github')::integer
+                 FROM forges AS f WHERE f.connection_id = c.connection_id";
+    client.execute(sql, &[]).await.map(drop)
+}
+
+/// Starts the comparisons that are due, except for the connections in `running`.
+///
+/// One waits while GitHub is about to redeliver webhooks, because those are better than reconstructed ones.
+pub async fn start_due(client: &impl Sql, running: &[Uuid]) -> Result<Vec<ComparisonRun>, DatabaseError> {
+    let sql = "
+        INSERT INTO forge_comparisons (connection_id, tracked_since)
+        SELECT connection_id, created_at FROM forges AS f
+         WHERE NOT EXISTS (SELECT FROM forge_comparisons AS c WHERE c.connection_id = f.connection_id)
+         ORDER BY connection_id
+            ON CONFLICT DO NOTHING";
+    client.execute(sql, &[]).await?;
+    let sql = "
+        UPDATE forge_comparisons
+           SET next_run_at = now() + make_interval(secs => $2), tracked_since = coalesce(tracked_since, now())
+         WHERE connection_id IN (
+               SELECT connection_id FROM forge_comparisons AS c JOIN forges AS f USING (connection_id)
+                WHERE c.next_run_at <= now() AND NOT f.paused AND connection_id <> ALL ($1)
+                  AND NOT EXISTS (
+                      SELECT FROM forge_hooks AS h
+                       WHERE h.connection_id = c.connection_id AND h.state = 'missing'
+                         AND h.changed_at > now() - interval '30 seconds' AND c.baseline_at IS NOT NULL)
+                  FOR NO KEY UPDATE OF c SKIP LOCKED)
+        RETURNING connection_id, tracked_since, selections::text, baseline_at, listed_until, now() AS started_at";
+    let read = |row: &Row| {
+        Ok(read_row!(row => ComparisonRun {
+            connection_id, tracked_since, baseline_at, listed_until, started_at;
+            selections: serde_json::from_str(row.try_get("selections")?).unwrap_or_default(),
+        }))
+    };
+    client.query(sql, &[&running, &CLAIM_DURATION.as_secs_f64()]).await?.iter().map(read).collect()
+}
+
+/// The followed repositories of a connection, with the endpoints that select `event_type`.
+pub async fn repositories(
+    client: &impl Sql,
+    connection_id: Uuid,
+    event_type: &str,
+) -> Result<Vec<ComparedRepository>, DatabaseError> {
+    let sql = "
+        SELECT m.upstream_id, repository_id, r.name, r.created_at,
+               ARRAY(SELECT e.endpoint_id FROM outbox_matching_endpoints($2, repository_id::text, r.name) AS e) AS endpoint_ids
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held') AND m.connection_id = $1 AND m.stopped IS NULL";
+    let read = |row: &Row| {
+        Ok(read_row!(row => ComparedRepository { upstream_id, repository_id, name, created_at, endpoint_ids }))
+    };
+    client.query(sql, &[&connection_id, &event_type]).await?.iter().map(read).collect()
+}
+
+/// Stores since when each endpoint selects pull requests. Without any, the next one starts with a new baseline.
+pub async fn save_selections(
+    client: &impl Sql,
+    connection_id: Uuid,
+    selections: &BTreeMap<Uuid, Timestamp>,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        UPDATE forge_comparisons
+           SET selections = $2::text::jsonb,
+               baseline_at = CASE WHEN $3 THEN baseline_at END, listed_until = CASE WHEN $3 THEN listed_until END
+         WHERE connection_id = $1";
+    let json = serde_json::json!(selections).to_string();
+    client.execute(sql, &[&connection_id, &json, &!selections.is_empty()]).await.map(drop)
+}
+
+/// Records that all changes before `listed_until` have been compared.
+pub async fn advance(client: &impl Sql, run: &ComparisonRun, listed_until: Timestamp) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_comparisons SET baseline_at = coalesce(baseline_at, $2), listed_until = $3
+                WHERE connection_id = $1";
+    client.execute(sql, &[&run.connection_id, &run.started_at, &listed_until]).await.map(drop)
+}
+
+/// Schedules the next comparison, and keeps any failure.
+pub async fn postpone(client: &impl Sql, connection_id: Uuid, wait: Duration) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_comparisons SET next_run_at = now() + make_interval(secs => $2) WHERE connection_id = $1";
+    client.execute(sql, &[&connection_id, &wait.as_secs_f64()]).await.map(drop)
+}
+
+/// Records a failure, and returns whether it is the first in a row.
+///
+/// It persists once it has lasted for `alert_after`, and the repositories were listed meanwhile. A failure of the whole
+/// forge or token thus has only the listing's alert.
+pub async fn record_failure(
+    client: &impl Sql,
+    connection_id: Uuid,
+    error: &str,
+    alert_after: Duration,
+) -> Result<bool, DatabaseError> {
+    let sql = "
+        UPDATE forge_comparisons AS c
+           SET last_error = $2, failing_since = CASE WHEN f.failures = 0 THEN coalesce(c.failing_since, now()) ELSE now() END,
+               failure_persists = c.failure_persists OR coalesce(
+                   f.failures = 0 AND c.failing_since < least(f.last_success_at, now() - make_interval(secs => $3)), false)
+          FROM forges AS f
+         WHERE c.connection_id = $1 AND f.connection_id = $1
+        RETURNING c.failing_since = now() AND f.failures = 0";
+    let row = client.query_opt(sql, &[&connection_id, &error, &alert_after.as_secs_f64()]).await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?.unwrap_or(false))
+}
+
+pub async fn forget_failure(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_comparisons SET failing_since = NULL, failure_persists = false, last_error = NULL, next_run_at = now()
+                WHERE connection_id = $1 AND failing_since IS NOT NULL";
+    client.execute(sql, &[&connection_id]).await.map(drop)
+}
+
+/// The error of each connection whose comparisons keep failing.
+pub async fn failures(client: &impl Sql) -> Result<BTreeMap<Uuid, String>, DatabaseError> {
+    let sql = "SELECT connection_id, c.last_error FROM forge_comparisons AS c JOIN forges AS f USING (connection_id)
+                WHERE c.failure_persists AND NOT f.paused";
+    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}

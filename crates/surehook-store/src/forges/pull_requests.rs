@@ -1,0 +1,123 @@
+//! The table `forge_pull_requests`: the state of each pull request that was last relayed.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use surehook_core::model::comparison::{PullSource, PullState, RecordedPull};
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// Identifies a pull request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PullKey {
+    pub connection_id: Uuid,
+    /// The id of its repository in the forge.
+    pub upstream_id: i64,
+    pub number: i64,
+}
+
+/// A pull request whose missing event could not be built.
+pub struct UnsentPull {
+    pub connection_id: Uuid,
+    pub repository: String,
+    pub number: i64,
+    pub error: String,
+}
+
+/// Reads a pull request, and locks it until the transaction ends, even if it has no row yet.
+pub async fn lock(transaction: &Transaction<'_>, key: PullKey) -> Result<Option<RecordedPull>, DatabaseError> {
+    let PullKey { connection_id, upstream_id, number } = key;
+    let name = format!("pull request {connection_id}/{upstream_id}/{number}");
+    transaction.execute("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", &[&name]).await?;
+    let sql = "SELECT head, is_open, updated_at, source, recorded_at, reconstructed_until, compared_until
+                 FROM forge_pull_requests WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
+    transaction.query_opt(sql, &[&connection_id, &upstream_id, &number]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Those of `listed` that are recorded, and the open ones that have not been compared since their last webhook.
+pub async fn to_compare(
+    client: &impl Sql,
+    connection_id: Uuid,
+    listed: &[PullKey],
+) -> Result<BTreeMap<PullKey, RecordedPull>, DatabaseError> {
+    let sql = "
+        SELECT upstream_id, number, head, is_open, updated_at, source, recorded_at, reconstructed_until, compared_until
+          FROM forge_pull_requests
+         WHERE connection_id = $1
+           AND ((is_open AND compared_until IS NULL)
+                OR (upstream_id, number) IN (SELECT unnest($2::bigint[]), unnest($3::bigint[])))";
+    let upstream_ids = Vec::from_iter(listed.iter().map(|key| key.upstream_id));
+    let numbers = Vec::from_iter(listed.iter().map(|key| key.number));
+    let read = |row: &Row| Ok((read_row!(row => PullKey { upstream_id, number; connection_id }), from_row(row)?));
+    client.query(sql, &[&connection_id, &upstream_ids, &numbers]).await?.iter().map(read).collect()
+}
+
+/// Stores the state of a locked pull request. `error` says why its event could not be built.
+pub async fn save(
+    transaction: &Transaction<'_>,
+    key: PullKey,
+    state: &PullState,
+    source: PullSource,
+    error: Option<&str>,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO forge_pull_requests AS p
+               (connection_id, upstream_id, number, head, is_open, updated_at, source, error, reconstructed_until)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, CASE WHEN $7::text = 'reconstructed' THEN $6::timestamptz END)
+            ON CONFLICT (connection_id, upstream_id, number) DO UPDATE
+           SET head = $4, is_open = $5, updated_at = $6, source = $7, error = $8,
+               recorded_at = clock_timestamp(), compared_until = NULL,
+               reconstructed_until = coalesce(excluded.reconstructed_until, p.reconstructed_until)";
+    let PullKey { connection_id, upstream_id, number } = key;
+    let PullState { head, is_open, updated_at } = state;
+    let source = <&str>::from(source);
+    transaction
+        .execute(sql, &[&connection_id, &upstream_id, &number, head, is_open, updated_at, &source, &error])
+        .await
+        .map(drop)
+}
+
+/// Records the last change of a locked pull request that has been compared. `None` has it compared again.
+pub async fn set_compared(
+    transaction: &Transaction<'_>,
+    key: PullKey,
+    until: Option<Timestamp>,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_pull_requests SET compared_until = $4 WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
+    transaction.execute(sql, &[&key.connection_id, &key.upstream_id, &key.number, &until]).await.map(drop)
+}
+
+/// The pull requests of followed repositories whose events could not be built in the last day, newest first.
+pub async fn unsent(client: &impl Sql) -> Result<Vec<UnsentPull>, DatabaseError> {
+    let sql = "
+        SELECT connection_id, r.name AS repository, p.number, p.error
+          FROM forge_pull_requests AS p
+          JOIN remotes AS m USING (connection_id, upstream_id)
+          JOIN repositories AS r USING (repository_id)
+         WHERE p.error IS NOT NULL AND p.recorded_at > now() - interval '1 day' AND m.stopped IS NULL
+         ORDER BY p.recorded_at DESC";
+    let read = |row: &Row| Ok(read_row!(row => UnsentPull { connection_id, repository, number, error }));
+    client.query(sql, &[]).await?.iter().map(read).collect()
+}
+
+/// Deletes the pull requests that have not changed for two weeks, unless they are open and being compared.
+pub async fn remove_expired(client: &impl Sql) -> Result<(), DatabaseError> {
+    let sql = "
+        DELETE FROM forge_pull_requests AS p
+         WHERE recorded_at < now() - interval '14 days'
+           AND NOT (is_open AND EXISTS (
+                   SELECT FROM forge_comparisons AS c JOIN remotes AS m USING (connection_id)
+                    WHERE c.connection_id = p.connection_id AND m.upstream_id = p.upstream_id
+                      AND c.selections <> '{}' AND m.stopped IS DISTINCT FROM 'gone'))";
+    client.execute(sql, &[]).await.map(drop)
+}
+
+fn from_row(row: &Row) -> Result<RecordedPull, DatabaseError> {
+    Ok(read_row!(row => RecordedPull {
+        recorded_at, reconstructed_until, compared_until;
+        state: read_row!(row => PullState { head, is_open, updated_at }),
+        source: row.try_get::<_, &str>("source")?.parse().unwrap_or(PullSource::Hook),
+    }))
+}

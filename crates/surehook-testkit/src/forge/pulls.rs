@@ -1,0 +1,128 @@
+//! The mock's pull requests, and their JSON in each dialect. It has only the fields that surehook or a test reads.
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use super::Dialect::{Gitea, Github, Gitlab};
+use super::{Delivery, MockForge, Repository, State, bodies};
+
+/// A pull request of the mock.
+#[derive(Clone, Debug)]
+pub struct PullRequest {
+    /// Its number in its repository.
+    pub number: usize,
+    /// The id of its head commit.
+    pub head: String,
+    /// False if it is closed.
+    pub is_open: bool,
+    /// The id of the repository that has its branch.
+    pub source_id: i64,
+    pub(super) created_at: Timestamp,
+    pub(super) updated_at: Timestamp,
+}
+
+impl MockForge {
+    /// Opens a pull request, dated `age` ago, and returns its number. It sends no hook.
+    pub fn open_pull(&self, full_name: &str, head: &str, age: SignedDuration) -> usize {
+        let mut state = self.state.lock();
+        let created_at = state.now() - age;
+        let repository = state.named(full_name);
+        let number = repository.pulls.len() + 1;
+        let head = head.to_owned();
+        let source_id = repository.id;
+        repository.pulls.push(PullRequest {
+            number,
+            head,
+            is_open: true,
+            source_id,
+            created_at,
+            updated_at: created_at,
+        });
+        number
+    }
+
+    /// Changes a pull request, dated `age` ago. A change that does nothing is like a comment.
+    pub fn update_pull(
+        &self,
+        full_name: &str,
+        number: usize,
+        age: SignedDuration,
+        change: impl FnOnce(&mut PullRequest),
+    ) {
+        let mut state = self.state.lock();
+        let updated_at = state.now() - age;
+        let pull = &mut state.named(full_name).pulls[number - 1];
+        pull.updated_at = updated_at;
+        change(pull);
+    }
+
+    /// The body of a hook with the current state of a pull request. `action` has GitHub's spelling.
+    pub fn pull_hook_body(&self, full_name: &str, number: usize, action: &str) -> String {
+        let mut state = self.state.lock();
+        let repository = state.named(full_name).clone();
+        let mut pull = details(&state, &repository, &repository.pulls[number - 1]);
+        let repository = bodies::repository(&state, &repository);
+        let action = match (state.dialect, action) {
+            (Gitea, "synchronize") => "synchronized",
+            (Gitlab, "synchronize") => {
+                pull["oldrev"] = "0".repeat(40).into();
+                "update"
+            }
+            (Gitlab, "opened") => "open",
+            (Gitlab, "reopened") => "reopen",
+            (Gitlab, "closed") => "close",
+            (Gitlab, _) => "update",
+            _ => action,
+        };
+        if state.dialect != Gitlab {
+            return json!({ "action": action, "number": number, "pull_request": pull, "repository": repository })
+                .to_string();
+        }
+        pull["action"] = action.into();
+        pull["last_commit"] = json!({ "id": pull.as_object_mut().and_then(|fields| fields.remove("sha")) });
+        json!({ "object_kind": "merge_request", "project": repository, "object_attributes": pull }).to_string()
+    }
+
+    /// Sends the result of [`Self::pull_hook_body`].
+    pub async fn send_pull_hook(&self, body: &str) -> Delivery {
+        let is_gitlab = self.state.lock().dialect == Gitlab;
+        self.send_hook(if is_gitlab { "Merge Request Hook" } else { "pull_request" }, body).await
+    }
+}
+
+pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest) -> Value {
+    let mut body = summary(state, pull);
+    if state.dialect == Gitlab {
+        body["sha"] = pull.head.as_str().into();
+        body["project_id"] = repository.id.into();
+        body["target_project_id"] = repository.id.into();
+        body["source_project_id"] = pull.source_id.into();
+        body["author"] = json!({ "id": 1, "username": "ada", "name": "Ada" });
+    } else {
+        body["head"] = json!({ "sha": pull.head });
+        body["base"] = json!({ "repo": bodies::repository(state, repository) });
+        body["user"] = json!({ "id": 1, "login": "ada" });
+    }
+    body
+}
+
+/// An item in the list of a whole organization.
+pub(super) fn search_result(state: &State, repository: &Repository, pull: &PullRequest) -> Value {
+    let mut body = summary(state, pull);
+    match state.dialect {
+        Github => body["repository_url"] = format!("{}/api/v3/repos/{}", state.url, repository.full_name).into(),
+        Gitea => body["repository"] = json!({ "id": repository.id, "full_name": repository.full_name }),
+        Gitlab => return details(state, repository, pull),
+    }
+    body
+}
+
+fn summary(state: &State, pull: &PullRequest) -> Value {
+    let (number, open) = if state.dialect == Gitlab { ("iid", "opened") } else { ("number", "open") };
+    json!({
+        number: pull.number,
+        "state": if pull.is_open { open } else { "closed" },
+        "created_at": pull.created_at.to_string(),
+        "updated_at": pull.updated_at.to_string(),
+    })
+}

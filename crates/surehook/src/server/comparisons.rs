@@ -1,0 +1,93 @@
+//! The task that compares the pull requests of forge connections when they are due. The schedule is in the database.
+
+use std::time::{Duration, Instant};
+
+use surehook_app::App;
+use surehook_app::forges::comparison;
+use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+use tokio::task::JoinSet;
+use uuid::Uuid;
+
+use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
+
+/// The interval between checks for due comparisons.
+const TICK: Duration = Duration::from_secs(1);
+const CLEAN_EVERY: Duration = Duration::from_secs(3600);
+
+/// Starts a subtask for each comparison, so that a hung forge delays no other.
+pub(super) struct PullRequestComparisons {
+    app: App,
+    subtasks: JoinSet<(Uuid, Result<(), DatabaseError>)>,
+    /// The connections that have a subtask.
+    running: Vec<Uuid>,
+    /// Webhooks may have been missed before a start, or while the database was unavailable.
+    is_forced: bool,
+    cleaned_at: Option<Instant>,
+}
+
+impl PullRequestComparisons {
+    pub(super) fn new(context: &StorageContext) -> Self {
+        Self {
+            app: context.app.clone(),
+            subtasks: JoinSet::new(),
+            running: Vec::new(),
+            is_forced: true,
+            cleaned_at: None,
+        }
+    }
+
+    /// Returns the error of a subtask that has finished.
+    fn join_finished(&mut self) -> Result<(), DatabaseError> {
+        let mut outcome = Ok(());
+        while let Some(joined) = self.subtasks.try_join_next() {
+            match joined {
+                Ok((connection_id, finished)) => {
+                    self.running.retain(|id| *id != connection_id);
+                    outcome = outcome.and(finished);
+                }
+                Err(error) => std::panic::resume_unwind(error.into_panic()),
+            }
+        }
+        outcome
+    }
+
+    async fn start_due(&mut self) -> Result<(), DatabaseError> {
+        if self.is_forced {
+            comparison::request_all(&self.app).await?;
+        }
+        for run in comparison::claim_due(&self.app, &self.running).await? {
+            let app = self.app.clone();
+            self.running.push(run.connection_id);
+            self.subtasks.spawn(async move { (run.connection_id, comparison::run(&app, run).await) });
+        }
+        if self.cleaned_at.is_none_or(|at| at.elapsed() > CLEAN_EVERY) {
+            comparison::remove_expired(&self.app).await?;
+            self.cleaned_at = Some(Instant::now());
+        }
+        Ok(())
+    }
+}
+
+impl PeriodicTask for PullRequestComparisons {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "recovery",
+            on_stall: OnStall::Report(DISPATCH_OVERDUE_AFTER),
+            ..TaskSpec::new("pull_requests", TICK, "cannot compare pull requests")
+        }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let finished = self.join_finished();
+        let started = self.start_due().await;
+        self.is_forced = started.is_err();
+        started.and(finished).map(|()| NextRun::AfterInterval)
+    }
+
+    async fn finish(&mut self) {
+        self.subtasks.shutdown().await;
+    }
+}
