@@ -21,7 +21,7 @@ pub enum PullAction {
 /// A pull request at one time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullState {
-    /// The id of its head commit.
+    /// The id of its head commit. Empty if the forge shows none.
     pub head: String,
     pub is_open: bool,
     /// By the forge's clock, in whole seconds. Comments and labels advance it too.
@@ -113,7 +113,8 @@ impl PullComparison<'_> {
 
     /// A replica of the forge can return a state that is older than its webhook.
     fn is_known(&self, recorded: &RecordedPull) -> bool {
-        recorded.state.matches(self.current) || self.current.updated_at < recorded.state.updated_at
+        let has_lost_branch = recorded.state.is_open && self.current.is_open && self.current.head.is_empty();
+        recorded.state.matches(self.current) || has_lost_branch || self.current.updated_at < recorded.state.updated_at
     }
 
     /// The baseline has every open pull request that is older than all endpoints.

@@ -50,6 +50,7 @@ fn a_missing_event_goes_to_the_endpoints_that_are_older_than_its_change() {
         ("in the same second", stored(Hook, open("a", 200)), 200, open("b", 200), BASELINE, send(Synchronized, 1)),
         ("a push to an old one", stored(Unsent, open("a", 50)), 50, open("b", 400), BASELINE, send(Synchronized, 2)),
         ("a push before all endpoints", stored(Hook, open("a", 50)), 50, open("b", 60), None, Record),
+        ("a deleted fork", stored(Hook, open("a", 200)), 200, open("", 400), BASELINE, Unchanged),
         ("a stale response", stored(Hook, open("b", 400)), 200, open("a", 200), BASELINE, Unchanged),
         ("reopened", stored(Hook, closed("a", 200)), 50, open("b", 400), BASELINE, send(Reopened, 2)),
         ("closed", stored(Reconstructed, open("a", 350)), 200, closed("b", 400), BASELINE, send(Closed, 2)),
