@@ -57,6 +57,7 @@
 --  40. crates/surehook-outbox/migrations/20261230_client_certificates.sql
 --  41. crates/surehook-outbox/migrations/20261230_fan_out_steps.sql
 --  42. crates/surehook-outbox/migrations/20261230_relayed_events.sql
+--  43. crates/surehook-outbox/migrations/20261231_expected_pull_requests.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -166,6 +167,8 @@ CREATE TABLE endpoints (
     client_key text,
     -- The master key of client_key, or none.
     client_key_id text,
+    -- The delivered pull requests that must get the status expect_status: all, no-forks or none.
+    expect_pull_requests text NOT NULL DEFAULT 'all'::text,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -178,6 +181,8 @@ CREATE TABLE endpoints (
         client_key_id) = ANY (ARRAY[0, 3])) AND client_key_id = key_id),
     CONSTRAINT endpoints_conflict_check CHECK (conflict = ANY (ARRAY['auto'::text, 'success'::text, 'strike'::text])),
     CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
+    CONSTRAINT endpoints_expect_pull_requests_check CHECK (expect_pull_requests = ANY (ARRAY['all'::text,
+        'no-forks'::text, 'none'::text])),
     CONSTRAINT endpoints_expect_result_within_s_check CHECK (expect_result_within_s >= 1
         AND expect_result_within_s <= 604800),
     CONSTRAINT endpoints_expect_status_check CHECK (expect_status <> ''::text),
@@ -1824,6 +1829,7 @@ END $function$;
 --  24. crates/surehook-store/migrations/20261230_relay.sql
 --  25. crates/surehook-store/migrations/20261230_departures.sql
 --  26. crates/surehook-store/migrations/20261231_forge_comparisons.sql
+--  26. crates/surehook-store/migrations/20261231_build_facts.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1896,6 +1902,21 @@ CREATE TABLE build_checks (
     checked_at timestamp with time zone NOT NULL,
     CONSTRAINT build_checks_pkey PRIMARY KEY (storage_id),
     CONSTRAINT build_checks_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id) ON DELETE CASCADE
+);
+
+-- Why surehook dismissed a build. One that an operator dismissed has no row.
+CREATE TABLE build_endings (
+    -- The push or pull request event.
+    event_id uuid NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests) or no_new_commits.
+    reason text NOT NULL,
+    CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
+    CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
+        REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
+    CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
+        'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text]))
 );
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
@@ -2290,6 +2311,47 @@ CREATE TABLE forges (
 ) WITH (fillfactor=70);
 CREATE UNIQUE INDEX forges_org_key ON forges (url, lower(org));
 
+-- The polls that found pushes. Those pushes happened between the two times.
+CREATE TABLE poll_periods (
+    -- The followed repository.
+    repository_id uuid NOT NULL,
+    -- When the poll ended.
+    polled_at timestamp with time zone NOT NULL,
+    -- When the previous successful poll ended.
+    unchanged_at timestamp with time zone NOT NULL,
+    CONSTRAINT poll_periods_pkey PRIMARY KEY (repository_id, polled_at)
+);
+CREATE INDEX poll_periods_by_time ON poll_periods (polled_at);
+
+-- The relayed events that start or end the expectation of a pull request's build.
+CREATE TABLE pull_request_changes (
+    -- The relayed event.
+    event_id uuid NOT NULL,
+    -- The base repository.
+    repository_id uuid NOT NULL,
+    -- refs/pull/N/head or refs/merge-requests/N/head.
+    ref text COLLATE "C" NOT NULL,
+    -- updated (opened, or a new head), resumed (reopened, or no longer a draft), draft or closed.
+    change text NOT NULL,
+    -- The head commit.
+    head_sha text COLLATE "C" NOT NULL,
+    -- The source branch.
+    branch text NOT NULL,
+    -- Whether that branch is in another repository.
+    is_from_fork boolean NOT NULL,
+    -- The time of the change, by the forge's clock. It orders events that arrive late.
+    updated_at timestamp with time zone NOT NULL,
+    -- When the event arrived.
+    created_at timestamp with time zone NOT NULL,
+    CONSTRAINT pull_request_changes_pkey PRIMARY KEY (event_id),
+    CONSTRAINT pull_request_changes_change_check CHECK (change = ANY (ARRAY['updated'::text, 'resumed'::text,
+        'draft'::text, 'closed'::text])),
+    CONSTRAINT pull_request_changes_head_sha_check CHECK (head_sha ~ '^([0-9a-f]{40}|[0-9a-f]{64})$'::text)
+);
+CREATE INDEX pull_request_changes_by_commit ON pull_request_changes (head_sha);
+CREATE INDEX pull_request_changes_by_ref ON pull_request_changes (repository_id, ref, created_at);
+CREATE INDEX pull_request_changes_by_time ON pull_request_changes (created_at);
+
 -- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
 -- for at least a day.
 CREATE TABLE pushes (
@@ -2556,6 +2618,52 @@ CREATE TABLE repository_refs (
     CONSTRAINT repository_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[20, 32]))
 );
 CREATE INDEX repository_refs_hold ON repository_refs (repository_id) WHERE hold IS NOT NULL;
+
+-- What a forge says about the build behind a check run or job. A plain status has no row.
+CREATE TABLE status_origins (
+    -- The status.
+    status_id bigint NOT NULL,
+    -- Separates independent checks with the same name, such as those of two apps or workflows.
+    source text NOT NULL,
+    -- The check suite or pipeline.
+    suite_id bigint,
+    -- The check run or job.
+    run_id bigint,
+    -- The branch or tag that was built. NULL: unknown.
+    branch text,
+    -- When the build started, by the database's clock.
+    started_at timestamp with time zone,
+    CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
+    CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
+        REFERENCES commit_statuses(status_id) ON DELETE CASCADE
+);
+
+-- Limits the rate of status_reads for each forge connection, across all processes.
+CREATE TABLE status_read_budgets (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- Each read moves this time forward. No read starts while it is too far in the future.
+    spent_until timestamp with time zone NOT NULL,
+    CONSTRAINT status_read_budgets_pkey PRIMARY KEY (connection_id),
+    CONSTRAINT status_read_budgets_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE
+);
+
+-- Reads of a commit's statuses outside the schedule: after a webhook of the forge, or for surehook status.
+CREATE TABLE status_reads (
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- The commit.
+    sha text COLLATE "C" NOT NULL,
+    -- When a read was requested. NULL: one has started since.
+    requested_at timestamp with time zone,
+    -- When the last read started.
+    started_at timestamp with time zone,
+    -- When a read was last requested, started or stored.
+    changed_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    CONSTRAINT status_reads_pkey PRIMARY KEY (repository_id, sha)
+);
+CREATE INDEX status_reads_by_time ON status_reads (changed_at);
 
 -- The active server of each storage. Servers of release 0.2.0 and earlier take no lease.
 CREATE TABLE storage_leases (

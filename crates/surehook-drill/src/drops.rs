@@ -16,6 +16,8 @@ pub(crate) struct Push {
     pub(crate) sequence: i64,
     /// `None` for a deletion.
     pub(crate) commit: Option<String>,
+    /// It is a branch update that lists no commits.
+    pub(crate) is_empty: bool,
     /// The state of its build according to surehook.
     pub(crate) state: Option<String>,
 }
@@ -23,9 +25,11 @@ pub(crate) struct Push {
 /// What a push must be reported as, judged without surehook's record of statuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Truth {
-    /// It is a deletion, it was built, or a later push to its ref was built, even one that discarded its commit.
+    /// It is a deletion, it was built, its ref was deleted, or a later push to its ref was built, even one that discarded
+    /// its commit.
     Covered,
-    /// An earlier push of its commit was built, and that build's status may precede or follow this push.
+    /// An earlier push of its commit was built, and that build's status may precede or follow this push. Or it lists no
+    /// commits, and needs a result only if a build starts.
     Undecided,
     Missing,
 }
@@ -66,12 +70,12 @@ pub(crate) fn audit(
 }
 
 fn truth(push: &Push, pushes: &[Push], built: &[&Push]) -> Truth {
-    if push.commit.is_none() {
-        return Truth::Covered;
-    }
-    let mut truth = Truth::Missing;
+    let mut truth = if push.is_empty { Truth::Undecided } else { Truth::Missing };
     let same_ref = pushes.iter().filter(|other| other.repository == push.repository && other.name == push.name);
     for covering in same_ref.filter(|other| other.sequence >= push.sequence) {
+        if covering.commit.is_none() {
+            return Truth::Covered;
+        }
         for build in built.iter().filter(|it| it.repository == push.repository && it.commit == covering.commit) {
             if build.sequence >= covering.sequence {
                 return Truth::Covered;
@@ -87,11 +91,12 @@ mod tests {
     use super::*;
 
     /// Ref, commit, whether the push is dropped, and its correct state.
-    const RUN: [(&str, Option<&str>, bool, Option<&str>); 5] = [
+    const RUN: [(&str, Option<&str>, bool, Option<&str>); 6] = [
         ("main", Some("a"), true, Some("finished")),
         ("main", Some("b"), false, Some("finished")),
         ("main", Some("c"), true, Some("missing")),
-        ("main", None, true, None),
+        ("topic", Some("e"), true, Some("dismissed")),
+        ("topic", None, true, None),
         ("other", Some("d"), false, Some("finished")),
     ];
 
@@ -101,7 +106,7 @@ mod tests {
             let (commit, state) = (commit.map(String::from), state.map(String::from));
             dropped.extend(is_dropped.then(|| sequence.to_string()));
             let (delivery_id, repository, name) = (sequence.to_string(), "app".to_owned(), name.to_owned());
-            pushes.push(Push { delivery_id, repository, name, sequence, commit, state });
+            pushes.push(Push { delivery_id, repository, name, sequence, commit, is_empty: false, state });
         }
         if let Some((position, state)) = change {
             pushes[position].state = Some(state.into());
@@ -119,7 +124,7 @@ mod tests {
         assert_eq!(findings(Some((2, "finished")), &[], false), ["unreported drops"]);
         assert_eq!(findings(Some((2, "expected")), &[], false), ["still pending"]);
         assert_eq!(findings(None, &["1"], true), ["false alarms"]);
-        for position in [0, 1, 3, 4] {
+        for position in [0, 1, 3, 4, 5] {
             assert_eq!(findings(Some((position, "missing")), &[], true), ["false alarms"], "{position}");
         }
     }

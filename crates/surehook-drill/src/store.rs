@@ -86,7 +86,7 @@ pub(crate) async fn deliveries_to(sender: &Client, endpoint: &str) -> anyhow::Re
 pub(crate) async fn pushes(sender: &Client) -> anyhow::Result<Vec<Push>> {
     let sql = "SELECT s.delivery_id::text, e.aggregate_name, body->>'ref', (body->>'sequence')::bigint,
                       CASE WHEN body->>'after' ~ '[^0]' THEN coalesce(body->'head_commit'->>'id', body->>'after') END,
-                      b.state::text
+                      b.state::text, starts_with(body->>'ref', 'refs/heads/') AND body->>'total_commits' = '0'
                  FROM outbox_status AS s JOIN outbox_events AS e ON e.event_id = s.event_id
                  LEFT JOIN expected_builds AS b ON b.event_id = s.event_id
                 CROSS JOIN LATERAL (SELECT convert_from(e.payload, 'UTF8')::jsonb AS body) AS parsed
@@ -99,6 +99,7 @@ pub(crate) async fn pushes(sender: &Client) -> anyhow::Result<Vec<Push>> {
         sequence: row.get(3),
         commit: row.get(4),
         state: row.get(5),
+        is_empty: row.get(6),
     };
     Ok(rows.iter().map(push).collect())
 }

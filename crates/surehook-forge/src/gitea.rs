@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
-use surehook_core::model::status::StatusState;
+use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::Paging;
 use super::{Dialect, line, text, time};
@@ -55,6 +55,7 @@ impl Dialect for Gitea {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
+            origin: StatusOrigin::default(),
         })
     }
 }

@@ -5,14 +5,25 @@ use serde_json::Value;
 use surehook_core::model::forge::{
     DeliveryPage, ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
 };
-use surehook_core::model::status::StatusState;
+use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::{Paging, escaped};
 use super::{Client, Dialect, line, text, time};
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
+/// The app whose check suites are workflow runs.
+const ACTIONS: &str = "github-actions";
 
 pub(super) struct Github;
+
+/// What a check run of GitHub Actions does not say about itself.
+#[derive(Clone, PartialEq)]
+struct WorkflowRun {
+    suite_id: i64,
+    workflow_id: i64,
+    is_for_pull_request: bool,
+    branch: Option<String>,
+}
 
 impl Dialect for Github {
     fn paging(&self) -> Paging {
@@ -59,6 +70,7 @@ impl Dialect for Github {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
+            origin: StatusOrigin::default(),
         })
     }
 }
@@ -70,7 +82,30 @@ impl Client {
             return Ok(Vec::new());
         }
         let route = format!("/repos/{full_name}/commits/{sha}/check-runs");
-        self.api.list(&route, PAGING, Some("check_runs"), |fields| Some(check_run(fields, self.clock()))).await
+        let parse = |fields: &Value| Some(check_run(fields, self.clock()));
+        let mut runs = self.api.list(&route, PAGING, Some("check_runs"), parse).await?;
+        if runs.iter().any(|run| run.creator.as_deref() == Some(ACTIONS)) {
+            let workflows = self.workflow_runs(full_name, sha).await?;
+            for ForgeStatus { origin, .. } in &mut runs {
+                if let Some(workflow) = workflows.iter().find(|workflow| Some(workflow.suite_id) == origin.suite_id) {
+                    let trigger = if workflow.is_for_pull_request { "pull request" } else { "ref" };
+                    origin.source = format!("workflow {} for a {trigger}", workflow.workflow_id);
+                    origin.branch.clone_from(&workflow.branch);
+                    // Every further suite of one workflow and branch is a rerun.
+                    origin.suite_id = None;
+                }
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Empty if the token cannot read them. The suites and their times then tell the check runs apart.
+    async fn workflow_runs(&self, full_name: &str, sha: &str) -> Result<Vec<WorkflowRun>, ForgeError> {
+        let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
+        match self.api.list(&route, PAGING, Some("workflow_runs"), |fields| Some(workflow_run(fields))).await {
+            Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Ok(Vec::new()),
+            found => found,
+        }
     }
 
     /// The organization's webhook whose URL contains `marker`, preferring an active one. GitHub only.
@@ -114,6 +149,7 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
         Some("failure" | "action_required") => StatusState::Failure,
         Some(_) => StatusState::Error,
     };
+    let app = line(&fields["app"]["slug"]).or(fields["app"]["id"].as_i64().map(|id| id.to_string()));
     Some(ForgeStatus {
         id: fields["id"].as_i64().unwrap_or_default(),
         state,
@@ -122,5 +158,22 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
         target_url: line(&fields["details_url"]).or_else(|| line(&fields["html_url"])),
         creator: text(&fields["app"]["slug"]),
         reported_at: time(&fields["completed_at"]).or(time(&fields["started_at"])).or(now)?,
+        origin: StatusOrigin {
+            source: format!("app {}", app.unwrap_or_default()),
+            suite_id: fields["check_suite"]["id"].as_i64(),
+            run_id: fields["id"].as_i64(),
+            // Another app's suite keeps the commit's first branch, also for the builds of later ones.
+            branch: line(&fields["check_suite"]["head_branch"]).filter(|_| fields["app"]["slug"] == ACTIONS),
+            started_at: time(&fields["started_at"]),
+        },
+    })
+}
+
+fn workflow_run(fields: &Value) -> Option<WorkflowRun> {
+    Some(WorkflowRun {
+        suite_id: fields["check_suite_id"].as_i64()?,
+        workflow_id: fields["workflow_id"].as_i64()?,
+        is_for_pull_request: fields["event"].as_str().is_some_and(|event| event.starts_with("pull_request")),
+        branch: line(&fields["head_branch"]),
     })
 }

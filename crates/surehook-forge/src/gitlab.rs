@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
-use surehook_core::model::status::StatusState;
+use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::{Paging, escaped};
 use super::{Dialect, line, text, time};
@@ -45,7 +45,10 @@ impl Dialect for Gitlab {
 
     /// GitLab changes a status in place. The jobs of its own pipelines are statuses too.
     fn status(&self, fields: &Value) -> Option<ForgeStatus> {
-        let state = match fields["status"].as_str()? {
+        let status = fields["status"].as_str()?;
+        let is_tolerated = fields["allow_failure"] == true && matches!(status, "failed" | "canceled");
+        let state = match status {
+            _ if is_tolerated => StatusState::Success,
             // A job that is only created may never run.
             "created" | "manual" | "skipped" => return None,
             "success" => StatusState::Success,
@@ -57,10 +60,11 @@ impl Dialect for Gitlab {
             id: fields["id"].as_i64().unwrap_or_default(),
             state,
             context: text(&fields["name"]).unwrap_or_else(|| "default".into()),
-            description: text(&fields["description"]),
+            description: is_tolerated.then(|| format!("{status}, which is allowed")).or(text(&fields["description"])),
             target_url: line(&fields["target_url"]),
             creator: text(&fields["author"]["username"]),
             reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,
+            origin: origin(fields),
         })
     }
 
@@ -69,6 +73,20 @@ impl Dialect for Gitlab {
         let is_deleted =
             ["marked_for_deletion_on", "marked_for_deletion_at"].iter().any(|name| fields[*name].is_string());
         fields["repository_access_level"] != "disabled" && !is_deleted
+    }
+}
+
+/// The pipeline of a merge request names no branch, because many projects run it instead of the branch's pipeline.
+fn origin(fields: &Value) -> StatusOrigin {
+    let name = line(&fields["ref"]).unwrap_or_default();
+    let name = name.strip_prefix("refs/heads/").or(name.strip_prefix("refs/tags/")).unwrap_or(&name);
+    let is_branch = !name.is_empty() && !name.starts_with("refs/");
+    StatusOrigin {
+        source: if is_branch { String::new() } else { name.to_owned() },
+        suite_id: fields["pipeline_id"].as_i64(),
+        run_id: fields["id"].as_i64(),
+        branch: is_branch.then(|| name.to_owned()),
+        started_at: time(&fields["created_at"]),
     }
 }
 

@@ -86,7 +86,7 @@ pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: 
     database.session().await?.execute(&sql, &[&storage_id, &endpoint_ids]).await.map(drop)
 }
 
-/// Deletes a batch of the statuses and builds that are older than the retention period, and returns whether more remain.
+/// Deletes a batch of the statuses, builds and their facts that are older than the retention period, and returns whether more remain.
 /// Missing builds stay, and running ones stay until any deadline has passed.
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
     let expired = "now() - $1::integer * interval '1 day'";
@@ -101,8 +101,14 @@ pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, Dat
                 AND (state IN ('finished', 'dismissed') OR state = 'running' AND counted_from < now() - interval '8 days')
               ORDER BY delivered_at LIMIT {PRUNED_MAX})"
     );
+    let facts = [("pull_request_changes", "created_at"), ("poll_periods", "polled_at"), ("status_reads", "changed_at")];
+    let facts = facts.map(|(table, time)| {
+        format!("DELETE FROM {table} WHERE ctid = ANY (ARRAY(SELECT ctid FROM {table} WHERE {time} < {expired} LIMIT {PRUNED_MAX}))")
+    });
     let session = database.session().await?;
-    let deleted =
-        [session.execute(&statuses, &[&retention_days]).await?, session.execute(&builds, &[&retention_days]).await?];
-    Ok(deleted.contains(&PRUNED_MAX))
+    let mut has_more = false;
+    for sql in [statuses, builds].iter().chain(&facts) {
+        has_more |= session.execute(sql, &[&retention_days]).await? == PRUNED_MAX;
+    }
+    Ok(has_more)
 }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 /// The newest builds that are measured, which bounds the cost of a live page.
 const BUILDS_MAX: i64 = 10_000;
 
-/// The time from push to build start, at endpoints with `expect_status`. Builds that have not started are not included.
+/// The time from push to build start, at endpoints with `expect_status`. Only builds that started after the capture are included.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BuildStarts {
     /// The number of builds measured: the newest 10,000 at most.
@@ -22,8 +22,8 @@ pub struct BuildStarts {
 /// Measures the builds whose webhooks were delivered in the last `period_s` seconds.
 pub async fn read(client: &impl Sql, period_s: i32, endpoint_id: Option<Uuid>) -> Result<BuildStarts, DatabaseError> {
     let sql = "SELECT count(*), percentile_disc(0.5) WITHIN GROUP (ORDER BY ms), percentile_disc(0.95) WITHIN GROUP (ORDER BY ms)
-                 FROM (SELECT greatest(extract(epoch FROM started_at - pushed_at) * 1000, 0)::bigint AS ms FROM expected_builds
-                        WHERE delivered_at > now() - $1::integer * interval '1 second' AND started_at IS NOT NULL
+                 FROM (SELECT (extract(epoch FROM started_at - pushed_at) * 1000)::bigint AS ms FROM expected_builds
+                        WHERE delivered_at > now() - $1::integer * interval '1 second' AND started_at >= pushed_at
                           AND ($2::uuid IS NULL OR endpoint_id = $2)
                         ORDER BY delivered_at DESC LIMIT $3) AS started";
     let row = client.query_one(sql, &[&period_s, &endpoint_id, &BUILDS_MAX]).await?;

@@ -1,8 +1,9 @@
-//! The `expected_builds` table, and the statuses that may cover its pushes.
+//! The `expected_builds` table, and why its builds were dismissed.
 
-use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::{BuildTarget, Expectation, ExpectationState, History, Reports};
-use surehook_core::model::event::PushEvent;
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use surehook_core::model::build::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
@@ -10,7 +11,8 @@ use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::statuses::{self, read_state};
+use super::build_reports::IS_UNFOLLOWED;
+use super::statuses::read_state;
 
 /// Matches the partial index.
 pub(super) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')";
@@ -18,11 +20,8 @@ pub(super) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')"
 pub(super) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
 const OTHER_CONTEXTS_MAX: i64 = 3;
-const PAYLOADS_PER_READ: usize = 50;
-/// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
-const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
 
-/// A push that was delivered to an endpoint with a deadline.
+/// A push or pull request that was delivered to an endpoint with a deadline.
 #[derive(Clone, Debug)]
 pub struct ExpectedBuild {
     pub endpoint_id: Uuid,
@@ -68,51 +67,6 @@ pub struct Filter {
     pub after: Option<(Timestamp, Uuid, Uuid)>,
 }
 
-/// The pushes among these events that can be built.
-pub async fn targets(database: &Database, event_ids: &[Uuid]) -> Result<Vec<BuildTarget>, DatabaseError> {
-    let pushes = payloads(database, event_ids).await?;
-    Ok(pushes
-        .into_iter()
-        .filter_map(|(event_id, pushed_at, push)| BuildTarget::of(event_id, pushed_at, push))
-        .collect())
-}
-
-/// The history that the pushes to the same ref show, from this one up to the time `until`.
-pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) -> Result<History, DatabaseError> {
-    let sql = "
-        SELECT event_id
-          FROM surehook_push_events
-         WHERE event_type = 'RepositoryPushed'
-           AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)
-           AND created_at BETWEEN $2 AND $4";
-    let name = push.ref_name.as_bytes();
-    let rows = Plan::Indexed.query(database, sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
-    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
-    let mut history = History::default();
-    for event_ids in event_ids.chunks(PAYLOADS_PER_READ) {
-        for (_, _, push) in payloads(database, event_ids).await? {
-            history.add(&push);
-        }
-    }
-    Ok(history)
-}
-
-async fn payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Timestamp, PushEvent)>, DatabaseError> {
-    let sql = "
-        SELECT e.event_id, e.created_at, e.payload
-          FROM unnest($1::uuid[]) AS id,
-               LATERAL (SELECT event_id, event_type, created_at, payload FROM surehook_push_events
-                         WHERE event_id = id OFFSET 0) AS e
-         WHERE e.event_type = 'RepositoryPushed'";
-    let mut pushes = Vec::new();
-    for row in Plan::Indexed.query(database, sql, &[&event_ids]).await? {
-        // An application can publish anything under this type.
-        let Ok(push) = serde_json::from_slice(row.try_get("payload")?) else { continue };
-        pushes.push((row.try_get("event_id")?, row.try_get("created_at")?, push));
-    }
-    Ok(pushes)
-}
-
 /// Expects a build, whichever server has the repository, because it may move. Idempotent.
 /// A redelivery reopens a dismissed build.
 pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
@@ -146,8 +100,9 @@ pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), Data
 }
 
 /// The builds, of this storage and of those without a server, that may have a new state. An open one is overdue at `now`,
-/// or it, its endpoint or the statuses of its repository changed after `since`. For a finished one, its own commit or the
-/// one that decided it was found pending after `since`. Ordered by endpoint, repository and ref.
+/// or its subject has ended, or it, its endpoint, its ref or the statuses of its repository changed after `since`. For a
+/// finished one, its own commit or the one that decided it was read or found pending after `since`. Ordered by endpoint,
+/// repository and ref.
 pub async fn to_examine(
     database: &Database,
     storage_id: Uuid,
@@ -161,6 +116,7 @@ pub async fn to_examine(
                     SELECT FROM commit_statuses WHERE repository_id = s.repository_id AND sha = s.sha
                        AND status_id > s.status_id AND context = s.context OFFSET 0)
               UNION SELECT commit_sha FROM expected_builds WHERE forge_is_running AND forge_tried_at >= $2
+              UNION SELECT sha FROM status_reads WHERE changed_at >= $2
          )
          SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
@@ -178,6 +134,11 @@ pub async fn to_examine(
             AND (greatest(b.counted_from, d.updated_at) >= $2
                  OR b.repository_id IN (SELECT repository_id FROM commit_statuses WHERE created_at >= $2)
                  OR b.repository_id IN (SELECT repository_id FROM expected_builds AS b WHERE {IS_OPEN} AND forge_tried_at >= $2)
+                 OR b.repository_id IN (SELECT repository_id FROM status_reads WHERE changed_at >= $2)
+                 OR b.repository_id IN (SELECT repository_id FROM pull_request_changes WHERE created_at >= $2)
+                 OR (SELECT updated_at >= $2 OR encode(value, 'hex') !~ '[^0]' FROM repository_refs AS f
+                      WHERE f.repository_id = b.repository_id AND f.ref = b.ref)
+                 OR (SELECT {IS_UNFOLLOWED} FROM remotes AS m WHERE m.repository_id = b.repository_id)
                  OR b.state <> 'missing' AND b.counted_from
                     + least(CASE WHEN b.started_at IS NULL THEN d.within_s END, d.result_within_s) * interval '1 second' <= $3))
           ORDER BY b.endpoint_id, b.repository_id, b.ref"
@@ -190,62 +151,26 @@ pub async fn to_examine(
     Plan::Custom.query(database, &sql, params).await?.iter().map(from_row).collect()
 }
 
-/// Reads the statuses that may cover these pushes, which are to one ref. `later_max` limits those of later pushes.
-pub async fn reports(
-    database: &Database,
-    pushes: &[&BuildTarget],
-    later_max: Option<i64>,
-) -> Result<Reports, DatabaseError> {
-    let Some(first) = pushes.iter().min_by_key(|push| push.pushed_at) else { return Ok(Reports::default()) };
-    let BuildTarget { repository_id, ref_name, pushed_at, .. } = *first;
-    let shas: Vec<&str> = pushes.iter().flat_map(|push| [push.after_sha.as_str(), push.commit_sha.as_str()]).collect();
-    let own = "
-        SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at, s.forge_key
-          FROM (SELECT DISTINCT unnest($3::text[]) AS sha) AS c,
-               LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key
-                          FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
-         WHERE s.created_at >= $2
-         ORDER BY s.status_id";
-    let own = Plan::Indexed.query(database, own, &[repository_id, pushed_at, &shas]).await?;
-    let mut reports =
-        Reports { own: own.iter().map(statuses::from_row).collect::<Result<_, _>>()?, ..Reports::default() };
-    if own.iter().any(|row| matches!(row.try_get::<_, Option<&str>>("forge_key"), Ok(Some(_)))) {
-        reports.time_error = FORGE_TIME_ERROR;
-    }
-    let later = "
-        SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
-               e.created_at AS pushed_at, e.padded_sequence
-          FROM (SELECT created_at, padded_sequence, payload FROM surehook_push_events
-                 WHERE event_type = 'RepositoryPushed' AND created_at >= $2
-                   AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)
-                   AND EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND created_at >= $2)
-                 ORDER BY created_at OFFSET 0) AS e,
-               LATERAL (SELECT DISTINCT unnest(surehook_push_commits(e.payload, 64)) AS sha) AS c,
-               LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at
-                          FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
-         WHERE s.created_at >= e.created_at
-         ORDER BY e.created_at, s.status_id
-         LIMIT $4";
-    let name = ref_name.as_bytes();
-    for row in Plan::Indexed.query(database, later, &[repository_id, pushed_at, &name, &later_max]).await? {
-        let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
-        let order = (row.try_get("pushed_at")?, sequence.unwrap_or_default());
-        reports.by_push.entry(order).or_default().push(statuses::from_row(&row)?);
-    }
-    Ok(reports)
-}
-
-/// Stores a build's next state and the commit whose status decided it, unless the state has changed meanwhile.
+/// Stores a build's next state and what decided it, unless the state has changed meanwhile.
 pub async fn save(
     database: &Database,
     build: &ExpectedBuild,
     next: Expectation,
-    decided_by: Option<&str>,
+    coverage: Coverage<'_>,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7
-                WHERE event_id = $1 AND endpoint_id = $2 AND state = $3";
+    let sql = "
+        WITH saved AS (
+            UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7
+             WHERE event_id = $1 AND endpoint_id = $2 AND state = $3 RETURNING event_id, endpoint_id
+        ), reopened AS (
+            DELETE FROM build_endings WHERE $8::text IS NULL AND (event_id, endpoint_id) IN (SELECT event_id, endpoint_id FROM saved)
+        )
+        INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, $8 FROM saved WHERE $8 IS NOT NULL
+            ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason";
     let previous: &str = build.expectation.state.into();
     let state: &str = next.state.into();
+    let decided_by = coverage.status.map(|status| status.sha.as_str());
+    let reason = (next.state == ExpectationState::Dismissed).then(|| <&str>::from(coverage.dismissal()));
     let params: Params<'_> = &[
         &build.push.event_id,
         &build.endpoint_id,
@@ -254,8 +179,22 @@ pub async fn save(
         &next.started_at,
         &next.counted_from,
         &decided_by,
+        &reason,
     ];
     database.session().await?.execute(sql, params).await.map(drop)
+}
+
+/// Why surehook dismissed the builds of these events, by event and endpoint.
+pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
+    let sql = "SELECT event_id, endpoint_id, e.reason FROM build_endings AS e JOIN expected_builds AS b USING (event_id, endpoint_id)
+                WHERE event_id = ANY ($1) AND b.state = 'dismissed'";
+    let mut endings = HashMap::new();
+    for row in database.session().await?.query(sql, &[&event_ids]).await? {
+        if let Ok(ending) = row.try_get::<_, &str>("reason")?.parse() {
+            endings.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), ending);
+        }
+    }
+    Ok(endings)
 }
 
 /// The builds that are expected of one push.

@@ -2,17 +2,20 @@
 
 use jiff::Timestamp;
 use surehook_core::model::build::BuildTarget;
-use surehook_core::model::event::EVENT_TYPE;
 use surehook_core::model::forge::ForgeError;
+use surehook_core::model::status::StatusOrigin;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Plan};
+use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::build_checks::{GAP_MAX_S, RESTARTS_MAX};
+use super::build_reports::IS_PUSH_TO_REF;
 use super::expected_builds::{self, ExpectedBuild, IS_CHECKED_HERE, IS_OPEN};
+use super::pull_request_changes;
+use super::status_reads::{self, ForgeSource};
 use super::statuses::NewStatus;
 
 const DUE_MAX: u32 = 1_000;
@@ -27,12 +30,13 @@ const ON_FORGES: &str = "expected_builds AS b JOIN repositories AS r USING (repo
                     b.forge_tried_at - b.delivered_at AS age) AS t";
 /// Whether a deadline has passed, and the forge has not been read since.
 const IS_UNDECIDED: &str = "coalesce(b.state IN ('expected', 'running') AND t.due_at <= now() AND t.due_at > coalesce(b.forge_read_at, '-infinity'), false)";
+/// Whether an awaited build's last read found the forge unavailable.
+const FOLLOWS_OUTAGE: &str = "forge_problem = 'unreachable' AND state IN ('expected', 'running')";
 
 /// A build whose statuses should be read now.
 pub struct DueRead {
     pub build: ExpectedBuild,
-    pub connection_id: Uuid,
-    pub upstream_id: i64,
+    pub source: ForgeSource,
     /// Whether the build becomes missing unless this read finds a status.
     pub is_deciding: bool,
     pub as_of: Timestamp,
@@ -41,8 +45,9 @@ pub struct DueRead {
 /// The overdue builds of one connection that cannot be decided.
 pub struct Undecided {
     pub connection_id: Uuid,
-    pub name: String,
     pub builds: i64,
+    /// The first of their repositories, by name.
+    pub repository: String,
     pub is_rejected: bool,
     pub error: Option<String>,
 }
@@ -50,8 +55,10 @@ pub struct Undecided {
 /// A status from a forge, dated by the database's clock.
 pub struct ReadStatus<'a> {
     pub status: NewStatus<'a>,
+    /// Its id in the forge, a space, and whatever changes with its state.
     pub key: &'a str,
     pub created_at: Timestamp,
+    pub origin: StatusOrigin,
 }
 
 /// The reads that are due on this storage's server, deciding ones first.
@@ -83,13 +90,15 @@ pub async fn due(
     );
     let read = |row: &Row| -> Result<DueRead, DatabaseError> {
         let build = expected_builds::from_row(row)?;
-        Ok(read_row!(row => DueRead { connection_id, upstream_id, is_deciding, as_of; build }))
+        let name = build.repository.clone();
+        let source = read_row!(row => ForgeSource { repository_id, connection_id, upstream_id; name });
+        Ok(read_row!(row => DueRead { is_deciding, as_of; build, source }))
     };
     query(database, &sql, &storage_id, deadlines).await?.iter().map(read).collect()
 }
 
-/// The connections with builds that have been overdue for `grace_s`. A connection whose
-/// listings fail is left out, because it has its own alert.
+/// The connections with builds that have been overdue for `grace_s`, also counted from a change of the connection.
+/// Repositories that a working listing lacks are left out, because they have their own alert.
 pub async fn undecided(
     database: &Database,
     deadlines: &[BuildDeadline],
@@ -97,27 +106,32 @@ pub async fn undecided(
 ) -> Result<Vec<Undecided>, DatabaseError> {
     // Without a running check, the deadlines are about to start again.
     let sql = format!(
-        "SELECT f.connection_id, f.name, count(*) AS builds, coalesce(bool_or(b.forge_problem = 'rejected'), false) AS is_rejected,
+        "SELECT f.connection_id, count(*) AS builds, min(r.name) AS repository,
+                coalesce(bool_or(b.forge_problem = 'rejected'), false) AS is_rejected,
                 (array_agg(b.forge_error ORDER BY b.forge_tried_at DESC) FILTER (WHERE b.forge_problem IS NOT NULL))[1] AS error
            FROM {ON_FORGES}, forges AS f
-          WHERE {IS_OPEN} AND {IS_UNDECIDED} AND f.connection_id = m.connection_id AND (f.failures = 0 OR f.paused)
-            AND greatest(t.due_at, d.updated_at) <= now() - $1::integer * interval '1 second'
+          WHERE {IS_OPEN} AND {IS_UNDECIDED} AND f.connection_id = m.connection_id
+            AND (f.paused OR m.stopped IS NULL AND (f.missing = 0 OR b.forge_problem IS DISTINCT FROM 'rejected'))
+            AND greatest(t.due_at, d.updated_at, CASE WHEN b.forge_problem IS NULL THEN b.forge_tried_at END)
+                <= now() - $1::integer * interval '1 second'
             AND EXISTS (SELECT FROM build_checks WHERE alive_at > now() - interval '{GAP_MAX_S} seconds')
           GROUP BY f.connection_id"
     );
     let read = |row: &Row| -> Result<Undecided, DatabaseError> {
-        Ok(read_row!(row => Undecided { connection_id, name, builds, is_rejected, error }))
+        Ok(read_row!(row => Undecided { connection_id, builds, repository, is_rejected, error }))
     };
     query(database, &sql, &grace_s, deadlines).await?.iter().map(read).collect()
 }
 
 /// The commits of the newest pushes to the same ref that followed this one, newest first.
 pub async fn later_commits(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
+    if push.is_pull_request() {
+        return pull_request_changes::later_heads(database, push, LATER_PUSHES_MAX.into()).await;
+    }
     let sql = format!(
         "SELECT coalesce(ids[2], ids[1]) AS sha
            FROM (SELECT surehook_push_commits(payload, 64) AS ids FROM surehook_push_events
-                  WHERE event_type = '{EVENT_TYPE}' AND created_at >= $2
-                    AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)
+                  WHERE {IS_PUSH_TO_REF}
                   ORDER BY created_at DESC LIMIT {LATER_PUSHES_MAX}) AS e
           WHERE coalesce(ids[2], ids[1]) ~ '^([0-9a-f]{{40}}|[0-9a-f]{{64}})$' AND ids[1] ~ '[^0]'"
     );
@@ -127,7 +141,7 @@ pub async fn later_commits(database: &Database, push: &BuildTarget) -> Result<Ve
 }
 
 /// Stores those statuses that are new, in this order. They appear together, so that no result is seen without the
-/// pending statuses beside it.
+/// pending statuses beside it. A pending run is not new if a concurrent read has already stored its result.
 pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<'_>]) -> Result<(), DatabaseError> {
     if new.is_empty() {
         return Ok(());
@@ -138,7 +152,10 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
           FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::timestamptz[])
                WITH ORDINALITY AS n (sha, state, context, description, target_url, creator, forge_key, created_at, rank)
          WHERE NOT EXISTS (SELECT FROM commit_statuses AS s
-                            WHERE s.repository_id = $1 AND s.sha = n.sha AND s.context = n.context AND s.forge_key = n.forge_key)
+                            WHERE s.repository_id = $1 AND s.sha = n.sha AND s.context = n.context
+                              AND (s.forge_key = n.forge_key
+                                   OR n.state = 'pending' AND s.state <> 'pending' AND s.created_at >= n.created_at
+                                      AND split_part(s.forge_key, ' ', 1) = split_part(n.forge_key, ' ', 1)))
          ORDER BY rank";
     let shas = Vec::from_iter(new.iter().map(|new| new.status.sha));
     let states = Vec::from_iter(new.iter().map(|new| <&str>::from(new.status.state)));
@@ -150,7 +167,38 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
     let times = Vec::from_iter(new.iter().map(|new| new.created_at));
     let params: Params<'_> =
         &[&repository_id, &shas, &states, &contexts, &descriptions, &urls, &creators, &keys, &times];
-    database.session().await?.execute(sql, params).await.map(drop)
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.execute(sql, params).await?;
+    save_origins(&transaction, repository_id, new).await?;
+    transaction.commit().await
+}
+
+/// Sets the origin of every stored state of these runs, also of one that was read before its origin was known.
+async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus<'_>]) -> Result<(), DatabaseError> {
+    let runs = Vec::from_iter(read.iter().filter(|read| read.origin.run_id.is_some()));
+    if runs.is_empty() {
+        return Ok(());
+    }
+    let sql = "
+        INSERT INTO status_origins AS o (status_id, source, suite_id, run_id, branch, started_at)
+        SELECT DISTINCT ON (s.status_id) s.status_id, n.source, n.suite_id, n.run_id, n.branch, n.started_at
+          FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[], $7::text[], $8::timestamptz[])
+               AS n (sha, context, source, suite_id, run_id, branch, started_at)
+          JOIN commit_statuses AS s
+            ON s.repository_id = $1 AND s.sha = n.sha AND s.context = n.context AND split_part(s.forge_key, ' ', 1) = n.run_id::text
+         ORDER BY s.status_id
+            ON CONFLICT (status_id) DO UPDATE SET source = excluded.source, suite_id = excluded.suite_id, branch = excluded.branch
+         WHERE (o.source, o.suite_id, o.branch) IS DISTINCT FROM (excluded.source, excluded.suite_id, excluded.branch)";
+    let shas = Vec::from_iter(runs.iter().map(|run| run.status.sha));
+    let contexts = Vec::from_iter(runs.iter().map(|run| run.status.context));
+    let sources = Vec::from_iter(runs.iter().map(|run| run.origin.source.as_str()));
+    let suite_ids = Vec::from_iter(runs.iter().map(|run| run.origin.suite_id));
+    let run_ids = Vec::from_iter(runs.iter().map(|run| run.origin.run_id));
+    let branches = Vec::from_iter(runs.iter().map(|run| run.origin.branch.as_deref()));
+    let times = Vec::from_iter(runs.iter().map(|run| run.origin.started_at));
+    let params: Params<'_> = &[&repository_id, &shas, &contexts, &sources, &suite_ids, &run_ids, &branches, &times];
+    client.execute(sql, params).await.map(drop)
 }
 
 /// Records a successful read. After an outage of the forge the deadline starts again, because the CI server could not
@@ -161,9 +209,7 @@ pub async fn record_read(
     is_running: bool,
     note: Option<&str>,
 ) -> Result<(), DatabaseError> {
-    let restarts = format!(
-        "forge_problem = 'unreachable' AND state IN ('expected', 'running') AND interruptions < {RESTARTS_MAX}"
-    );
+    let restarts = format!("{FOLLOWS_OUTAGE} AND interruptions < {RESTARTS_MAX}");
     let sql = format!(
         "UPDATE expected_builds
             SET forge_read_at = $3, forge_tried_at = clock_timestamp(), forge_problem = NULL, forge_error = $4, forge_is_running = $5,
@@ -175,10 +221,12 @@ pub async fn record_read(
     database.session().await?.execute(&sql, params).await.map(drop)
 }
 
+/// Records failed reads, unless the connection was changed after they started.
 pub async fn record_failure(database: &Database, reads: &[DueRead], error: &ForgeError) -> Result<(), DatabaseError> {
     let sql = "UPDATE expected_builds SET forge_tried_at = clock_timestamp(), forge_problem = $3, forge_error = $4
                 WHERE (event_id, endpoint_id) IN (
-                      SELECT n.event_id, n.endpoint_id FROM unnest($1::uuid[], $2::uuid[]) AS n (event_id, endpoint_id))";
+                      SELECT n.event_id, n.endpoint_id FROM unnest($1::uuid[], $2::uuid[]) AS n (event_id, endpoint_id))
+                  AND coalesce(forge_tried_at <= $5, true)";
     let problem = match error {
         ForgeError::Unreachable(_) => "unreachable",
         ForgeError::RateLimited(_) => "rate_limited",
@@ -187,7 +235,29 @@ pub async fn record_failure(database: &Database, reads: &[DueRead], error: &Forg
     let events = Vec::from_iter(reads.iter().map(|read| read.build.push.event_id));
     let endpoints = Vec::from_iter(reads.iter().map(|read| read.build.endpoint_id));
     let message = error.to_string();
-    database.session().await?.execute(sql, &[&events, &endpoints, &problem, &message]).await.map(drop)
+    let as_of = reads.first().map(|read| read.as_of);
+    database.session().await?.execute(sql, &[&events, &endpoints, &problem, &message, &as_of]).await.map(drop)
+}
+
+/// Forgets the failed reads of a connection whose settings have changed, and requests them again.
+pub(super) async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    let restarts = format!("{FOLLOWS_OUTAGE} AND interruptions < {RESTARTS_MAX}");
+    let sql = format!(
+        "WITH cleared AS (
+             UPDATE expected_builds AS b
+                SET forge_tried_at = clock_timestamp(), forge_problem = NULL, forge_error = NULL,
+                    counted_from = CASE WHEN {restarts} THEN now() ELSE counted_from END,
+                    interruptions = interruptions + CASE WHEN {restarts} THEN 1 ELSE 0 END
+              WHERE {IS_OPEN} AND b.forge_error IS NOT NULL
+                AND b.repository_id IN (SELECT repository_id FROM remotes WHERE connection_id = $1)
+             RETURNING repository_id, commit_sha
+         )
+         SELECT DISTINCT repository_id, commit_sha FROM cleared ORDER BY 1, 2"
+    );
+    for row in client.query(&sql, &[&connection_id]).await? {
+        status_reads::request(client, row.try_get(0)?, row.try_get(1)?).await?;
+    }
+    Ok(())
 }
 
 /// Runs a query over [`ON_FORGES`].

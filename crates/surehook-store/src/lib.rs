@@ -11,6 +11,7 @@ pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
 pub mod build_checks;
+pub mod build_reports;
 pub mod build_times;
 pub mod capacity;
 pub mod cursors;
@@ -27,8 +28,10 @@ pub mod leases;
 pub mod lifecycle;
 pub mod lookup;
 pub mod manifest;
+mod poll_periods;
 pub mod postgres;
 pub mod privileges;
+pub mod pull_request_changes;
 pub mod push_search;
 pub mod pushes;
 pub mod relay;
@@ -39,6 +42,7 @@ pub mod routes;
 pub mod scopes;
 pub mod sequence;
 pub mod sessions;
+pub mod status_reads;
 pub mod statuses;
 pub mod storages;
 pub mod tokens;
@@ -76,6 +80,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261230_relay",
     "20261230_departures",
     "20261231_forge_comparisons",
+    "20261231_build_facts",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -87,7 +87,7 @@ async fn only_pushes_that_no_status_covers_are_missing() {
     receiver.wait_for(1).await;
     report(&before_response, "success", "CI/test").await;
     release.cancel();
-    // The same commit again, whose status is older than this push.
+    // A branch at the same commit accepts its status.
     test.push(&checkout, "HEAD:refs/heads/again").await;
     push(&test, &checkout, "combined", "2").await;
     let combined = push(&test, &checkout, "combined", "3").await;
@@ -102,13 +102,13 @@ async fn only_pushes_that_no_status_covers_are_missing() {
     checkout.ok(["push", "origin", "v1", ":refs/heads/again"]).await;
     test.capture().await;
     report(&tagged, "pending", "ci/test").await;
-    assert_eq!(check.states_after(0).await, "finished expected finished finished expected expected running");
-    assert_eq!(check.states_after(2).await, "finished missing finished finished missing missing running");
+    assert_eq!(check.states_after(0).await, "finished finished finished finished expected expected running");
+    assert_eq!(check.states_after(2).await, "finished finished finished finished missing missing running");
 
     update_endpoint(&test, json!({ "expect_status": "{ci/*,lint}", "expect_result_within_s": 90 * 60 })).await.unwrap();
-    assert_eq!(check.states_after(0).await, "finished missing finished finished finished missing missing");
+    assert_eq!(check.states_after(0).await, "finished finished finished finished finished missing missing");
     report(&tagged, "error", "ci/test").await;
-    assert_eq!(check.states_after(0).await, "finished missing finished finished finished missing finished");
+    assert_eq!(check.states_after(0).await, "finished finished finished finished finished missing finished");
 
     for invalid in [json!({ "expect_status": "ci/[" }), json!({ "expect_status": "", "expect_within_s": 60 })] {
         assert!(update_endpoint(&test, invalid.clone()).await.is_err(), "{invalid}");
@@ -117,7 +117,7 @@ async fn only_pushes_that_no_status_covers_are_missing() {
     push(&test, &checkout, "unchecked", "8").await;
     assert_eq!(check.states_after(0).await, "");
     update_endpoint(&test, json!({ "expect_status": "*" })).await.unwrap();
-    assert_eq!(check.states_after(2).await, "finished finished finished finished finished");
+    assert_eq!(check.states_after(2).await, ["finished"; 6].join(" "));
 }
 
 #[tokio::test]
@@ -151,8 +151,46 @@ async fn only_a_later_commit_that_contains_a_push_passes_it() {
     checkout.ok(["checkout", "--orphan", "unrelated"]).await;
     let unrelated = deliver_commit(&test, &checkout, "topic", "7").await;
     report(&unrelated, "success").await;
-    assert_status(&test, &deleted, Failure, "ci superseded").await;
-    assert_eq!(check.states_after(2).await, ["finished"; 8].join(" "));
+    assert_status(&test, &deleted, Failure, "ci superseded no result; the ref was deleted").await;
+    assert_eq!(check.states_after(2).await, ["finished"; 6].join(" ") + " dismissed finished");
+}
+
+#[tokio::test]
+async fn ordinary_work_is_no_miss_but_a_fast_forward_and_a_tag_need_a_build() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, "app", &receiver, json!({})).await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+    let report = async |sha: &str, state: &str| assert_eq!(ci.report("app", sha, state, "ci/test").await, 201);
+
+    let inner = checkout.commit("file", "0").await;
+    let built = deliver_commit(&test, &checkout, "main", "1").await;
+    report(&built, "success").await;
+    deliver(&test, &checkout, "HEAD:refs/heads/release").await;
+    deliver(&test, &checkout, &format!("{inner}:refs/heads/never-built")).await;
+    assert_eq!(check.states_after(2).await, "finished finished dismissed");
+    assert_status(&test, &inner, Success, "ci delivered").await;
+
+    // The release branch gets a build after all, which is canceled.
+    report(&built, "pending").await;
+    assert_eq!(check.states_after(0).await, "finished running dismissed");
+    report(&built, "error").await;
+    assert_status(&test, &built, Failure, "ci passed").await;
+
+    let merged = deliver_commit(&test, &checkout, "queue", "2").await;
+    assert_eq!(check.states_after(2).await, "finished finished dismissed missing");
+    assert_reported(&test, "build_missing").await;
+    deliver(&test, &checkout, ":refs/heads/queue").await;
+    assert_eq!(check.states_after(0).await, "finished finished dismissed dismissed");
+    assert_cleared(&test, "build_missing").await;
+    assert_eq!(test.builds(json!({})).await[0]["reason"], "the ref was deleted");
+
+    report(&merged, "success").await;
+    deliver(&test, &checkout, "HEAD:refs/heads/main").await;
+    deliver(&test, &checkout, "HEAD:refs/tags/v1").await;
+    assert_eq!(check.states_after(2).await, "finished finished dismissed dismissed missing missing");
 }
 
 #[tokio::test]

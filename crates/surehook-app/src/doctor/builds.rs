@@ -4,8 +4,8 @@ use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::store::operate;
+use surehook_store::build_checks;
 use surehook_store::expected_builds::{self, ExpectedBuild};
-use surehook_store::{build_checks, forge_statuses};
 
 use super::Finding;
 use crate::AppError;
@@ -13,8 +13,6 @@ use crate::deliveries::has_delivered;
 use crate::mask::{HIDDEN, Mask};
 use crate::wording::{count, span_words};
 
-/// A forge may fail for this long after a deadline before that is a problem.
-const FORGE_GRACE_S: i32 = 60;
 const EXCERPT_CHARS_MAX: usize = 120;
 /// A word of this length that contains a digit may be a credential.
 const SECRET_CHARS_MIN: usize = 16;
@@ -28,16 +26,6 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     for (storage_id, node) in build_checks::stalled(database, enabled_at).await? {
         let details = format!("build deadlines are not being checked on {node}, so missing builds go unnoticed");
         problems.push(Problem::new(Kind::LoopFailing, format!("builds:{storage_id}"), node, details));
-    }
-    for forge in forge_statuses::undecided(database, &deadlines, FORGE_GRACE_S).await? {
-        let kind = if forge.is_rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
-        let details = format!(
-            "cannot read commit statuses from forge {}, so the state of {} is unknown: {}",
-            forge.name,
-            count(forge.builds, "overdue build", "overdue builds"),
-            forge.error.as_deref().unwrap_or("the reads are behind schedule"),
-        );
-        problems.push(Problem::new(kind, format!("statuses:{}", forge.connection_id), forge.name, details));
     }
     for (build, total) in expected_builds::newest_missing(database).await? {
         if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id) {

@@ -2,6 +2,8 @@
 
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
+use surehook_outbox::internal::endpoints;
+use surehook_store::forge_statuses::{self, Undecided};
 use surehook_store::forges;
 
 use super::Finding;
@@ -9,10 +11,14 @@ use crate::AppError;
 use crate::forges::{ForgeHealth, ForgeView};
 use crate::wording::{count, when};
 
+/// A forge may fail for this long after a build's deadline before that is a problem.
+const STATUS_GRACE_S: i32 = 60;
 const NAMED_MAX: usize = 3;
 const SILENT_NAMED_MAX: usize = 10;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let deadlines = endpoints::build_deadlines(database).await?;
+    let undecided = forge_statuses::undecided(database, &deadlines, STATUS_GRACE_S).await?;
     let session = database.session().await?;
     let mut findings = Vec::new();
     for forge in forges::list(&session).await? {
@@ -20,13 +26,16 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let forge = ForgeView::read(&session, forge).await?;
         let followed = count(forge.repositories, "repository", "repositories");
         let summary = format!("{}: {followed} followed, {} gone", forge.name, forge.gone.len());
+        let overdue = undecided.iter().find(|builds| builds.connection_id == forge.connection_id);
         if forge.paused {
+            findings.extend(with_overdue_builds(None, &forge, overdue).map(Finding::problem));
             let name = &forge.name;
             let advice = format!("Resume it with: surehook forge set {name} --paused false");
             findings.push(Finding::warn("forges", format!("{} is paused", forge.name), advice));
             continue;
         }
-        let problems = [listing(&forge, failure_persists), skipped(&forge), hooks(&forge)];
+        let problems =
+            [with_overdue_builds(listing(&forge, failure_persists), &forge, overdue), skipped(&forge), hooks(&forge)];
         findings.extend(problems.iter().all(Option::is_none).then(|| Finding::ok("forges", summary)));
         findings.extend(problems.into_iter().flatten().map(Finding::problem));
     }
@@ -45,6 +54,23 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
     }
     let kind = if forge.status == ForgeHealth::Rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
     Some(Problem { is_tentative: !failure_persists, ..problem(kind, forge, forge.last_error.as_ref()?) })
+}
+
+/// Builds that cannot be decided share the alert of a failing listing, and open it at once.
+fn with_overdue_builds(listing: Option<Problem>, forge: &ForgeView, overdue: Option<&Undecided>) -> Option<Problem> {
+    let Some(Undecided { builds, repository, is_rejected, error, .. }) = overdue else { return listing };
+    let unknown = format!(
+        "the state of {} is unknown, such as one of {repository}",
+        count(*builds, "overdue build", "overdue builds")
+    );
+    Some(match listing {
+        Some(listing) => Problem { is_tentative: false, details: format!("{}; {unknown}", listing.details), ..listing },
+        None => {
+            let kind = if *is_rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
+            let error = error.as_deref().unwrap_or("the reads are behind schedule");
+            problem(kind, forge, &format!("cannot read commit statuses, so {unknown}: {error}"))
+        }
+    })
 }
 
 /// While the listing fails, its own problem explains the failed polls.

@@ -12,8 +12,11 @@ use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::{self, BuildCheck};
+use surehook_store::build_reports;
 use surehook_store::expected_builds::{self, Delivered, ExpectedBuild};
 use uuid::Uuid;
+
+use super::{expected_pull_requests, seen_by};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
 pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
@@ -85,7 +88,7 @@ impl Checker {
         build_checks::save(&self.database, self.storage_id, &check).await
     }
 
-    /// Expects a build for each new delivery of a push. Returns whether it has read all attempts up to the present.
+    /// Expects a build for each new delivery of a push or pull request. Returns whether it has read all attempts up to the present.
     async fn read_deliveries(&mut self, check: &mut BuildCheck) -> Result<bool, DatabaseError> {
         let started = Instant::now();
         while started.elapsed() < READ_TIME_MAX {
@@ -95,7 +98,7 @@ impl Checker {
             // Read after the attempts, so that an endpoint that has just got a deadline misses none.
             let deadlines = self.deadlines().await?;
             attempts.retain(|attempt| is_awaited(attempt, &deadlines, &check.endpoint_ids));
-            self.expect(&attempts, check).await?;
+            self.expect(&attempts, &deadlines, check).await?;
             let previous = std::mem::replace(&mut check.feed_cursor, serde_json::json!(cursor).to_string());
             if !has_more {
                 // The feed does not advance while a transaction that records attempts stays open.
@@ -110,20 +113,31 @@ impl Checker {
         Ok(false)
     }
 
-    async fn expect(&mut self, attempts: &[RecordedAttempt], check: &BuildCheck) -> Result<(), DatabaseError> {
+    async fn expect(
+        &mut self,
+        attempts: &[RecordedAttempt],
+        deadlines: &[BuildDeadline],
+        check: &BuildCheck,
+    ) -> Result<(), DatabaseError> {
         if attempts.is_empty() {
             return Ok(());
         }
         let event_ids = Vec::from_iter(attempts.iter().map(|attempt| attempt.event_id));
-        let pushes = expected_builds::targets(&self.database, &event_ids).await?;
+        let updates = build_reports::updates(&self.database, &event_ids).await?;
         for attempt in attempts {
-            let Some(push) = pushes.iter().find(|push| push.event_id == attempt.event_id) else { continue };
+            let Some(update) = updates.iter().find(|update| update.target.event_id == attempt.event_id) else {
+                continue;
+            };
+            let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == attempt.endpoint_id);
+            if !deadline.is_some_and(|deadline| expected_pull_requests(deadline).includes(update)) {
+                continue;
+            }
             let delivered = Delivered {
                 endpoint_id: attempt.endpoint_id,
                 delivery_id: attempt.delivery_id,
                 delivered_at: attempt.recorded_at,
                 is_secondary: attempt.webhook_name == "create",
-                push,
+                push: &update.target,
             };
             expected_builds::expect(&self.database, &delivered).await?;
             self.keep_alive(check).await?;
@@ -139,14 +153,13 @@ impl Checker {
         check: &BuildCheck,
     ) -> Result<(), DatabaseError> {
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
-        let reports = expected_builds::reports(&self.database, &pushes, None).await?.matching(&deadline.context);
+        let reports = seen_by(build_reports::reports(&self.database, &pushes, None).await?, deadline);
         for build in builds {
             let limits = (deadline.within_s, deadline.result_within_s);
             let coverage = reports.coverage(&build.push);
             let next = build.expectation.advance(coverage, limits, build.known_until(check.alive_at));
             if next != build.expectation {
-                let decided_by = coverage.status.map(|status| status.sha.as_str());
-                expected_builds::save(&self.database, build, next, decided_by).await?;
+                expected_builds::save(&self.database, build, next, coverage).await?;
                 if next.state == ExpectationState::Missing {
                     let endpoint = deadline.name.as_str();
                     let commit = build.push.commit_sha.as_str();

@@ -2,14 +2,18 @@
 
 mod checker;
 mod forge;
+mod reader;
+mod relayed;
 mod view;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use surehook_core::model::build::ExpectationState;
+use surehook_core::model::build::pull_request::{ExpectedPullRequests, number_in};
+use surehook_core::model::build::{Ending, Reports};
 use surehook_core::model::problem::Kind;
-use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
 use surehook_store::alerts;
 use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
 use utoipa::ToSchema;
@@ -17,6 +21,8 @@ use uuid::Uuid;
 
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
+pub(crate) use self::forge::refresh;
+pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::view::{BuildState, BuildView, builds_of};
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest, endpoints, filters};
@@ -37,15 +43,16 @@ pub struct BuildQuery {
 }
 
 row_view! {
-    /// A push that was delivered to an endpoint with `expect_status`.
+    /// A push or pull request that was delivered to an endpoint with `expect_status`.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct ExpectedBuildView from (build: ExpectedBuild, endpoint_name: String) {
+    pub struct ExpectedBuildView from (build: ExpectedBuild, endpoint_name: String, ending: Option<Ending>) {
         pub endpoint_id: Uuid,
         pub endpoint_name: String = endpoint_name,
         pub event_id: Uuid = build.push.event_id,
         /// Redeliver this to request the build again.
         pub delivery_id: Uuid,
         pub repository: String,
+        /// For a pull request, `refs/pull/N/head` or `refs/merge-requests/N/head`.
         #[serde(rename = "ref")]
         pub ref_name: String = build.push.ref_name,
         pub commit: String = build.push.commit_sha,
@@ -55,6 +62,18 @@ row_view! {
         pub delivered_at: Timestamp,
         /// When the first status that covers the push arrived.
         pub started_at: Option<Timestamp> = build.expectation.started_at,
+        /// Why surehook dismissed the build, for people. Null in other states, and if an operator dismissed it.
+        pub reason: Option<String> = ending.map(|ending| ending.describe().to_owned()),
+    }
+}
+
+impl ExpectedBuildView {
+    /// The branch, the pull request, or the full name of another ref.
+    pub fn subject(&self) -> String {
+        match number_in(&self.ref_name) {
+            Some(number) => format!("pull request {number}"),
+            None => self.ref_name.trim_start_matches("refs/heads/").to_owned(),
+        }
     }
 }
 
@@ -87,9 +106,12 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     let filter = Filter { endpoint_ids, state: query.state, after };
     let mut builds = expected_builds::list(&app.database, filter, page.rows_to_read()).await?;
     builds.retain(|build| Some(build.delivered_at) >= since);
+    let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
+    let endings = expected_builds::endings(&app.database, &event_ids).await?;
     Ok(page.page(builds, |last| (last.delivered_at, last.push.event_id, last.endpoint_id)).map(|build| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
-        ExpectedBuildView::new(build, endpoint.map(|endpoint| endpoint.name.clone()).unwrap_or_default())
+        let ending = endings.get(&(build.push.event_id, build.endpoint_id)).copied();
+        ExpectedBuildView::new(build, endpoint.map(|endpoint| endpoint.name.clone()).unwrap_or_default(), ending)
     }))
 }
 
@@ -104,4 +126,13 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
         Ok::<_, AppError>(DismissedBuilds { dismissed, remaining })
     };
     app.audited("build.dismiss", &request.endpoint, json!({ "event_id": request.event_id }), change).await
+}
+
+/// The facts as the endpoint with this deadline sees them.
+fn seen_by(reports: Reports, deadline: &BuildDeadline) -> Reports {
+    reports.for_endpoint(deadline.endpoint_id, &deadline.context, expected_pull_requests(deadline))
+}
+
+fn expected_pull_requests(deadline: &BuildDeadline) -> ExpectedPullRequests {
+    deadline.pull_requests.parse().unwrap_or_default()
 }

@@ -3,24 +3,22 @@
 use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
-use surehook_core::model::build::{BuildTarget, Coverage, Expectation, ExpectationState};
+use surehook_core::model::build::pull_request::ExpectedPullRequests;
+use surehook_core::model::build::{BuildTarget, Coverage, Ending, Expectation, ExpectationState, Reports, Update};
 use surehook_core::model::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_store::{build_checks, expected_builds};
-use utoipa::ToSchema;
+use surehook_store::{build_checks, build_reports, expected_builds};
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
+use super::{expected_pull_requests, seen_by};
 use crate::{App, AppError};
 
-/// The most statuses of later pushes that are read.
-const LATER_MAX: i64 = 5_000;
+/// The most later pushes with statuses that are read.
+const LATER_MAX: i64 = 100;
 
 /// The state of a build.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BuildState {
     Expected,
     Running,
@@ -29,11 +27,14 @@ pub(crate) enum BuildState {
     /// A later push that does not contain the commit has a result.
     Superseded,
     Missing,
+    /// By an operator.
     Dismissed,
+    /// Its ref or pull request ended before a result.
+    Ended(Ending),
 }
 
 /// The build of one push at one endpoint.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug)]
 pub(crate) struct BuildView {
     pub(crate) state: BuildState,
     /// The endpoint's glob for contexts. If it has none, every context counts.
@@ -42,14 +43,11 @@ pub(crate) struct BuildView {
     pub(crate) status: Option<CommitStatus>,
     /// Whether that status belongs to a later commit of the ref.
     pub(crate) is_later_commit: bool,
-    pub(crate) pushed_at: Timestamp,
-    /// When the first status arrived.
-    pub(crate) started_at: Option<Timestamp>,
     /// The deadline for the next status.
     pub(crate) due_at: Option<Timestamp>,
 }
 
-/// The builds of a push at endpoints that received it. An endpoint that neither expects nor has a status has no entry.
+/// The builds of a push or pull request at endpoints that received it. An endpoint that neither expects nor has a status has no entry.
 ///
 /// `published_at` lists the endpoints, each with the time of its delivery. The caller checks that the event is visible.
 pub(crate) async fn builds_of(
@@ -59,35 +57,52 @@ pub(crate) async fn builds_of(
 ) -> Result<HashMap<Uuid, BuildView>, AppError> {
     let database = &app.database;
     let mut views = HashMap::new();
-    let Some(push) = expected_builds::targets(database, &[event_id]).await?.pop() else { return Ok(views) };
+    let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else { return Ok(views) };
+    let push = &update.target;
     let deadlines = endpoints::build_deadlines(database).await?;
     let checked_at = build_checks::checked_at(database).await?;
     let stored = expected_builds::of_event(database, event_id).await?;
-    let reports = expected_builds::reports(database, &[&push], Some(LATER_MAX)).await?;
-    let last_reported = reports.by_push.keys().next_back().map_or(push.pushed_at, |order| order.0);
-    let deadlines: HashMap<_, _> = deadlines.iter().map(|deadline| (deadline.endpoint_id, deadline)).collect();
-    let stored: HashMap<_, _> = stored.iter().map(|build| (build.endpoint_id, build)).collect();
+    let all = build_reports::reports(database, &[push], Some(LATER_MAX)).await?;
+    let deadlines = deadlines.iter().filter(|deadline| expected_pull_requests(deadline).includes(&update));
+    let deadlines: HashMap<_, _> = deadlines.map(|deadline| (deadline.endpoint_id, deadline)).collect();
+    let stored: HashMap<_, _> = stored.iter().map(|build| (build.endpoint_id, build.expectation)).collect();
     let mut containing: Option<HashSet<String>> = None;
     for &(endpoint_id, published_at) in published_at {
         let deadline = deadlines.get(&endpoint_id).copied();
-        let stored = stored.get(&endpoint_id).filter(|_| deadline.is_some());
-        let reports = reports.clone().matching(deadline.map_or("*", |deadline| deadline.context.as_str()));
-        let any = reports.coverage(&push);
+        let stored = stored.get(&endpoint_id).copied().filter(|_| deadline.is_some());
+        let reports = match deadline {
+            Some(deadline) => seen_by(all.clone(), deadline),
+            None => all.clone().for_endpoint(endpoint_id, "*", ExpectedPullRequests::All),
+        };
+        let any = reports.coverage(push);
         let is_decided = any.own.is_some_and(|own| own.has_result());
-        if containing.is_none() && !is_decided && !reports.by_push.is_empty() {
-            containing = Some(expected_builds::history(database, &push, last_reported).await?.containing(&push));
+        if containing.is_none() && !is_decided && !reports.later.is_empty() {
+            containing = Some(commits_containing(app, &update, &all).await?);
         }
         let relevant = reports.clone().limited_to(containing.as_ref().unwrap_or(&HashSet::new()));
-        let view = describe(&push, relevant.coverage(&push), any, stored.map(|build| build.expectation), deadline);
-        let is_shown = match stored {
+        let view = describe(push, relevant.coverage(push), any, stored, deadline);
+        let is_shown = match stored.map(|stored| stored.state) {
+            // There was nothing new to build.
+            _ if any.is_optional && matches!(view.state, BuildState::Dismissed | BuildState::Ended(_)) => false,
             _ if view.status.is_some() => true,
             // The statuses of a finished build have expired.
-            Some(build) => build.expectation.state != ExpectationState::Finished,
+            Some(state) => state != ExpectationState::Finished,
             None => deadline.is_some() && !was_delivered_before(published_at, checked_at),
         };
         views.extend(is_shown.then_some((endpoint_id, view)));
     }
     Ok(views)
+}
+
+/// The events of a pull request show no ancestry, but the pushes to its branch do, unless that is in a fork.
+async fn commits_containing(app: &App, update: &Update, reports: &Reports) -> Result<HashSet<String>, AppError> {
+    let mut push = update.target.clone();
+    let mut until = reports.later.keys().next_back().map_or(push.pushed_at, |order| order.0);
+    if push.is_pull_request() && !update.is_from_fork {
+        push.ref_name = format!("refs/heads/{}", update.branch);
+        until = crate::time::now(app).await?;
+    }
+    Ok(build_reports::history(&app.database, &push, until).await?.containing(&push))
 }
 
 /// `coverage` counts only the commits that contain the pushed one. `any` counts every later push, as the deadline check does.
@@ -99,27 +114,27 @@ fn describe(
     deadline: Option<&BuildDeadline>,
 ) -> BuildView {
     let is_superseded = any.has_result() && !coverage.has_result();
-    let status = if is_superseded { any.status } else { coverage.status };
+    let deciding = if is_superseded { any } else { coverage };
+    let status = deciding.status;
     // The stored state is out of date if the first status has just arrived.
     let stored = stored.filter(|stored| stored.started_at.is_some() || status.is_none());
     let state = match (status.map(|status| status.state), stored.map(|stored| stored.state)) {
         _ if is_superseded => BuildState::Superseded,
         (Some(StatusState::Success), _) => BuildState::Passed,
         (Some(StatusState::Failure | StatusState::Error), _) => BuildState::Failed,
+        _ if coverage.ending.is_some() => BuildState::Ended(coverage.dismissal()),
         (_, Some(ExpectationState::Missing)) => BuildState::Missing,
         (_, Some(ExpectationState::Dismissed)) => BuildState::Dismissed,
         (Some(StatusState::Pending), _) => BuildState::Running,
         (None, _) => BuildState::Expected,
     };
-    let has_ended = matches!(state, BuildState::Passed | BuildState::Failed | BuildState::Superseded);
+    let has_ended = deciding.has_result() || coverage.ending.is_some();
     let awaited = stored.filter(|stored| !has_ended && stored.state != ExpectationState::Finished).zip(deadline);
     BuildView {
         state,
         expected_context: deadline.map(|deadline| deadline.context.clone()),
         status: status.cloned(),
-        is_later_commit: status.is_some_and(|status| status.sha != push.commit_sha && status.sha != push.after_sha),
-        pushed_at: push.pushed_at,
-        started_at: coverage.started_at,
+        is_later_commit: deciding.is_by_later_commit(push),
         due_at: awaited.and_then(|(stored, deadline)| stored.due_at((deadline.within_s, deadline.result_within_s))),
     }
 }

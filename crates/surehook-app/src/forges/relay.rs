@@ -163,6 +163,7 @@ impl Target {
             ordering_key: Some(&key),
             idempotency_key: None,
         };
+        crate::expectations::note_relayed(transaction, &event).await?;
         enqueue_routed(transaction, router, &[event], &[]).await.map(drop)
     }
 }

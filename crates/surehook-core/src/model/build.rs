@@ -1,9 +1,15 @@
-//! Decides which commit statuses cover a push, and when its build is missing. Pure.
+//! Decides when the build of a push or pull request is missing. Pure.
+//!
+//! The store gathers the facts as [`Reports`]. `attribution` decides which statuses belong to an update, `coverage` adds
+//! later updates and the end of the ref, and [`Expectation::advance`] applies the deadlines.
 
+mod attribution;
+mod coverage;
+pub mod pull_request;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use globset::{GlobBuilder, GlobMatcher};
 use jiff::{SignedDuration, Timestamp};
@@ -12,8 +18,9 @@ use strum::{Display, EnumString, IntoStaticStr};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::event::PushEvent;
-use super::status::{CommitStatus, StatusState, decisive};
+pub use self::attribution::{Report, Sighting, SightingKind};
+pub use self::coverage::{Coverage, Progress, Reports};
+use super::event::{OPTIONS_SHORTENED, PushEvent};
 
 /// The progress of a build that an endpoint expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
@@ -27,10 +34,36 @@ pub enum ExpectationState {
     Dismissed,
 }
 
+/// Why a build without a result is no longer expected. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Ending {
+    RefDeleted,
+    Closed,
+    Draft,
+    Unfollowed,
+    /// The endpoint's `expect_pull_requests` leaves it out.
+    Excluded,
+    NoNewCommits,
+}
+
+impl Ending {
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::RefDeleted => "the ref was deleted",
+            Self::Closed => "the pull request was closed",
+            Self::Draft => "the pull request is a draft",
+            Self::Unfollowed => "the repository is no longer followed",
+            Self::Excluded => "the endpoint expects no build of this pull request",
+            Self::NoNewCommits => "there was no new commit to build",
+        }
+    }
+}
+
 /// Orders the pushes of a repository: the time, then the sequence number.
 pub(crate) type PushOrder = (Timestamp, i64);
 
-/// A push that a CI server can build.
+/// A push, or a head of a pull request, that a CI server can build.
 #[derive(Clone, Debug)]
 pub struct BuildTarget {
     pub event_id: Uuid,
@@ -39,19 +72,90 @@ pub struct BuildTarget {
     /// For an annotated tag, the tag object.
     pub after_sha: String,
     pub commit_sha: String,
+    /// 0 for a pull request.
     pub sequence: i64,
     pub pushed_at: Timestamp,
 }
 
 impl BuildTarget {
+    pub fn is_pull_request(&self) -> bool {
+        self.sequence == 0
+    }
+
+    pub fn order(&self) -> PushOrder {
+        (self.pushed_at, self.sequence)
+    }
+
+    fn names(&self, sha: &str) -> bool {
+        sha == self.commit_sha || sha == self.after_sha
+    }
+}
+
+/// What an update asks of a CI server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateKind {
+    /// A fast-forward, or a new head of a pull request. It needs its own build.
+    Advance,
+    /// It needs its own build, although its commit is usually old.
+    Tag,
+    /// A branch that is created or forced, or a pull request that is reopened or leaves draft. Any build of its commit
+    /// will do.
+    Reset,
+    /// A reset that lists no commits, so a CI server may rightly build nothing.
+    NoCommits,
+}
+
+/// A [`BuildTarget`] with the facts that decide which statuses count for it.
+#[derive(Clone, Debug)]
+pub struct Update {
+    pub target: BuildTarget,
+    pub kind: UpdateKind,
+    /// The name by which a forge attributes a build to it: its branch or tag, or a pull request's source branch.
+    pub branch: String,
+    pub is_from_fork: bool,
+    /// It happened between this time and `target.pushed_at`, when surehook learned of it.
+    pub earliest_at: Timestamp,
+    /// The other commits that it brought.
+    pub inner_commits: Vec<String>,
+}
+
+impl Update {
     /// `None` for a deletion, and for a ref that leads to no commit.
-    pub fn of(event_id: Uuid, pushed_at: Timestamp, push: PushEvent) -> Option<Self> {
+    pub fn of_push(event_id: Uuid, pushed_at: Timestamp, push: PushEvent) -> Option<Self> {
+        let is_complete = push.incomplete.iter().all(|reason| reason == OPTIONS_SHORTENED);
+        let kind = match push.total_commits {
+            _ if push.tag().is_some() => UpdateKind::Tag,
+            _ if !push.created && !push.forced => UpdateKind::Advance,
+            0 if is_complete => UpdateKind::NoCommits,
+            _ => UpdateKind::Reset,
+        };
+        let branch = push.short_name().to_owned();
         let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());
         let commit_sha = push.head_commit.map(|commit| commit.id).or(unread).filter(|_| !push.deleted)?;
-        let repository_id = push.repository.id;
-        let ref_name = push.name;
-        let after_sha = push.after;
-        Some(Self { event_id, repository_id, ref_name, after_sha, commit_sha, sequence: push.sequence, pushed_at })
+        let inner_commits = push.commits.into_iter().map(|commit| commit.id).filter(|id| *id != commit_sha).collect();
+        let target = BuildTarget {
+            event_id,
+            repository_id: push.repository.id,
+            ref_name: push.name,
+            after_sha: push.after,
+            commit_sha,
+            sequence: push.sequence,
+            pushed_at,
+        };
+        Some(Self { target, kind, branch, is_from_fork: false, earliest_at: pushed_at, inner_commits })
+    }
+
+    /// For a target whose event has expired. Only the statuses that follow it count.
+    pub fn of_expired(target: BuildTarget) -> Self {
+        let name = target.ref_name.as_str();
+        let branch = name.strip_prefix("refs/heads/").or(name.strip_prefix("refs/tags/")).unwrap_or(name).to_owned();
+        let earliest_at = target.pushed_at;
+        Self { target, kind: UpdateKind::Tag, branch, is_from_fork: false, earliest_at, inner_commits: Vec::new() }
+    }
+
+    /// Every object whose statuses can concern it.
+    pub fn commits(&self) -> impl Iterator<Item = &String> {
+        [&self.target.commit_sha, &self.target.after_sha].into_iter().chain(&self.inner_commits)
     }
 }
 
@@ -104,91 +208,6 @@ impl ContextGlob {
     }
 }
 
-/// The statuses that may cover some pushes to one ref.
-#[derive(Clone, Default)]
-pub struct Reports {
-    /// Those of the pushes' own commits.
-    pub own: Vec<CommitStatus>,
-    /// Those of the commits that each push to the ref brought, reported after that push.
-    pub by_push: BTreeMap<PushOrder, Vec<CommitStatus>>,
-    /// The possible error in the difference between the times of two statuses.
-    pub time_error: SignedDuration,
-}
-
-/// What was reported about one commit or push.
-#[derive(Clone, Copy)]
-pub struct Progress<'a> {
-    pub(crate) status: &'a CommitStatus,
-    pub(crate) started_at: Timestamp,
-}
-
-/// The evidence that a push was built.
-#[derive(Clone, Copy)]
-pub struct Coverage<'a> {
-    pub own: Option<Progress<'a>>,
-    /// The status that decides the state. It can be that of a later push, because CI servers combine and cancel builds.
-    pub status: Option<&'a CommitStatus>,
-    pub started_at: Option<Timestamp>,
-}
-
-impl Reports {
-    /// Keeps the statuses whose context matches. An invalid glob matches nothing.
-    pub fn matching(mut self, glob: &str) -> Self {
-        let glob = ContextGlob::parse(glob).ok();
-        for statuses in self.by_push.values_mut().chain([&mut self.own]) {
-            statuses.retain(|status| glob.as_ref().is_some_and(|glob| glob.matches(&status.context)));
-        }
-        self.by_push.retain(|_, statuses| !statuses.is_empty());
-        self
-    }
-
-    /// Keeps, of the statuses of later pushes, those of these commits.
-    pub fn limited_to(mut self, commits: &HashSet<String>) -> Self {
-        for statuses in self.by_push.values_mut() {
-            statuses.retain(|status| commits.contains(&status.sha));
-        }
-        self
-    }
-
-    /// Prefers the push's own result, then the first result of a later push, then a pending status.
-    pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
-        let own = self.own.iter().filter(|status| {
-            (status.sha == push.commit_sha || status.sha == push.after_sha) && status.created_at >= push.pushed_at
-        });
-        let own = Progress::of(own);
-        let later = self.by_push.range((push.pushed_at, push.sequence.saturating_add(1))..);
-        let mut later = later.filter_map(|(_, statuses)| Progress::of(statuses.iter()));
-        // A build that still reports after that result was neither combined nor canceled.
-        let is_outlasted = |later: &Progress<'_>| {
-            own.is_some_and(|own| own.status.created_at.duration_since(later.status.created_at) > self.time_error)
-        };
-        let result = later.clone().find(|later| later.has_result() && !is_outlasted(later));
-        let later = result.or_else(|| later.next());
-        let status = own.filter(Progress::has_result).or(result).or(own).or(later).map(|progress| progress.status);
-        let started_at = own.iter().chain(&later).map(|progress| progress.started_at).min();
-        Coverage { own, status, started_at }
-    }
-}
-
-impl<'a> Progress<'a> {
-    /// `statuses` are in the order of their ids.
-    fn of(statuses: impl Iterator<Item = &'a CommitStatus> + Clone) -> Option<Self> {
-        let started_at = statuses.clone().map(|status| status.created_at).min()?;
-        let latest: HashMap<_, _> = statuses.map(|status| (status.context.to_lowercase(), status)).collect();
-        Some(Self { status: decisive(latest.into_values())?, started_at })
-    }
-
-    pub fn has_result(&self) -> bool {
-        self.status.state != StatusState::Pending
-    }
-}
-
-impl Coverage<'_> {
-    pub fn has_result(self) -> bool {
-        self.status.is_some_and(|status| status.state != StatusState::Pending)
-    }
-}
-
 /// The part of an expectation that changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expectation {
@@ -213,7 +232,8 @@ impl Expectation {
     pub fn advance(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> Self {
         if self.state == ExpectationState::Finished {
             // A further stage or a rerun gets the whole time for its result.
-            let Some(pending) = coverage.status.filter(|_| !coverage.has_result()) else { return self };
+            let is_awaited = !coverage.has_result() && coverage.ending.is_none() && !coverage.is_optional;
+            let Some(pending) = coverage.status.filter(|_| is_awaited) else { return self };
             return Self { state: ExpectationState::Running, counted_from: now.max(pending.created_at), ..self };
         }
         let mut next = Self { started_at: self.started_at.or(coverage.started_at), ..self };
@@ -223,6 +243,8 @@ impl Expectation {
         }
         next.state = match next.due_at(limits) {
             _ if coverage.has_result() => ExpectationState::Finished,
+            _ if coverage.ending.is_some() => ExpectationState::Dismissed,
+            Some(due_at) if due_at <= now && coverage.is_optional => ExpectationState::Dismissed,
             Some(due_at) if due_at <= now => ExpectationState::Missing,
             _ if next.started_at.is_some() => ExpectationState::Running,
             _ => ExpectationState::Expected,

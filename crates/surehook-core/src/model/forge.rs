@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::message::Message;
 use super::remote::RemoteUrl;
-use super::status::StatusState;
+use super::status::{StatusOrigin, StatusState};
 
 const URL_BYTES_MAX: usize = 1024;
 const PATH_BYTES_MAX: usize = 512;
@@ -188,6 +188,8 @@ pub struct ForgeStatus {
     pub creator: Option<String>,
     /// When it reached this state, by the forge's clock.
     pub reported_at: Timestamp,
+    /// Its time is also by the forge's clock.
+    pub origin: StatusOrigin,
 }
 
 /// A webhook of a GitHub organization.

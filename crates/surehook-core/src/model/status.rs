@@ -40,6 +40,20 @@ impl CommitStatus {
     }
 }
 
+/// What a forge says about the build behind a status. The default is a plain status, which has only its context.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StatusOrigin {
+    /// Separates independent checks with the same name, such as those of two apps or workflows.
+    pub source: String,
+    /// The check suite or pipeline. Several can run the same check, in parallel or one after another.
+    pub suite_id: Option<i64>,
+    /// The check run or job. Within a suite, the highest applies.
+    pub run_id: Option<i64>,
+    /// The branch or tag that was built, without `refs/heads/` or `refs/tags/`.
+    pub branch: Option<String>,
+    pub started_at: Option<Timestamp>,
+}
+
 /// Of the newest statuses of several contexts, the one that decides the result: a failure, else a pending one, else the newest.
 pub fn decisive<'a>(latest: impl IntoIterator<Item = &'a CommitStatus>) -> Option<&'a CommitStatus> {
     latest.into_iter().max_by_key(|status| {

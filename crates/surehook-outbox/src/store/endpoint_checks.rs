@@ -100,18 +100,20 @@ pub struct BuildDeadline {
     pub within_s: i32,
     /// The deadline for a final status.
     pub result_within_s: Option<i32>,
+    /// `all`, `no-forks` or `none`.
+    pub pull_requests: String,
     pub updated_at: jiff::Timestamp,
 }
 
 /// Lists the endpoints that have `expect_status` and are not removed.
 pub async fn build_deadlines(database: &super::Database) -> Result<Vec<BuildDeadline>, DatabaseError> {
     let sql = "SELECT endpoint_id, name, expect_status AS context, coalesce(expect_within_s, 300) AS within_s,
-                      expect_result_within_s AS result_within_s, updated_at
+                      expect_result_within_s AS result_within_s, expect_pull_requests AS pull_requests, updated_at
                  FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'";
     let rows = database.session().await?.query(sql, &[]).await?;
     rows.iter()
         .map(|row| {
-            Ok(read_row!(row => BuildDeadline { endpoint_id, name, context, within_s, result_within_s, updated_at }))
+            Ok(read_row!(row => BuildDeadline { endpoint_id, name, context, within_s, result_within_s, pull_requests, updated_at }))
         })
         .collect()
 }

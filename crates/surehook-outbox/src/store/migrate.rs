@@ -65,6 +65,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261230_client_certificates",
     "20261230_fan_out_steps",
     "20261230_relayed_events",
+    "20261231_expected_pull_requests",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -87,7 +87,8 @@ impl Claim {
         transaction.commit().await
     }
 
-    /// Ends the claim, and schedules a retry. The failure persists after `alert_after`, or two rejections in a row.
+    /// Ends the claim, and schedules a retry. The failure persists after `alert_after`. Rejections in a row persist after a
+    /// minute, which leaves time to replace a token that has just been revoked.
     pub async fn record_failure(
         &self,
         database: &Database,
@@ -98,7 +99,8 @@ impl Claim {
         let sql = "
             UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
                    failures = failures + 1, failing_since = coalesce(failing_since, now()), problem = $3::text, last_error = $4,
-                   failure_persists = failure_persists OR (problem IS NOT DISTINCT FROM $3 AND $3 = 'rejected')
+                   failure_persists = failure_persists
+                                      OR (problem IS NOT DISTINCT FROM $3 AND $3 = 'rejected' AND failing_since <= now() - interval '1 minute')
                                       OR extract(epoch FROM now() - coalesce(failing_since, now()))::float8 >= $6,
                    next_listing_at = now() + make_interval(secs => $5)
              WHERE claim_id = $1";

@@ -195,6 +195,7 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
     transaction.execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused]).await?;
     comparisons::forget_failure(transaction, id).await?;
     members::copy_settings(transaction, id).await?;
+    crate::forge_statuses::retry_failed(transaction, id).await?;
     members::retry_failing(transaction, id).await
 }
 

@@ -10,7 +10,7 @@ use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::{HOOKS_REJECTED_MAX, Remote, from_row, resolve_alerts};
-use crate::{alerts, forges};
+use crate::{alerts, forges, poll_periods};
 
 /// The host and any port in the URL of the remote `m`. Empty for a local path.
 const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
@@ -141,6 +141,9 @@ pub async fn record(
     let (problem, message) = error.map(|error| (error.problem.as_str(), error.to_string())).unzip();
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
+    if error.is_none() {
+        poll_periods::record(&transaction, id).await?;
+    }
     let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);
     let row = transaction
         .query_opt(sql, &[&id, &polled.signals, &problem, &message, &backoff_s, &is_rate_limited, &storage_id])

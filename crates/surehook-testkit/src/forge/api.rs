@@ -173,6 +173,11 @@ fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &
             let (total, reply) = (runs.len(), page(state, call, runs, Value::clone));
             Reply { body: json!({ "total_count": total, "check_runs": reply.body }), ..reply }
         }
+        (Github, "GET", &["repos", owner, name, "actions", "runs"]) => {
+            let runs = bodies::workflow_runs(by_name(owner, name)?, call.parameter("head_sha")?);
+            let reply = page(state, call, runs, Value::clone);
+            Reply { body: json!({ "workflow_runs": reply.body }), ..reply }
+        }
         (Github, "GET", &["orgs", org, "hooks"]) if is_organization(state, org) => {
             page(state, call, Vec::from_iter(&state.hook), |(url, _)| bodies::hook(state, org, url))
         }

@@ -72,7 +72,13 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
 pub(super) fn reports(state: &State, repository: &Repository, sha: &str, are_check_runs: bool) -> Vec<Value> {
     let found =
         repository.reports.iter().rev().filter(|report| report.sha == sha && report.is_check_run == are_check_runs);
-    found.map(|found| report(state, found)).collect()
+    found.map(|found| merged(report(state, found), found.fields.clone())).collect()
+}
+
+/// The runs of GitHub Actions for a commit.
+pub(super) fn workflow_runs(repository: &Repository, sha: &str) -> Vec<Value> {
+    let found = repository.reports.iter().rev().filter(|report| report.sha == sha);
+    found.filter_map(|report| report.fields.get("workflow_run").cloned()).collect()
 }
 
 fn report(forge: &State, report: &Report) -> Value {

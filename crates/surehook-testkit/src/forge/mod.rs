@@ -212,12 +212,23 @@ impl MockForge {
 
     /// Reports a status. `state` is `pending`, `success`, `failure` or `error` in every dialect.
     pub fn add_status(&self, full_name: &str, sha: &str, context: &str, state: &str) {
-        self.state.lock().report(full_name, sha, context, state, false);
+        self.add_status_with(full_name, sha, context, state, Value::Null);
+    }
+
+    /// Like [`Self::add_status`], with further fields of the API, such as GitLab's `ref`.
+    pub fn add_status_with(&self, full_name: &str, sha: &str, context: &str, state: &str, fields: Value) {
+        self.state.lock().report(full_name, sha, context, state, false, fields);
     }
 
     /// Creates or updates a check run on GitHub. Without a conclusion it is in progress.
     pub fn set_check_run(&self, full_name: &str, sha: &str, name: &str, conclusion: Option<&str>) {
-        self.state.lock().report(full_name, sha, name, conclusion.unwrap_or("pending"), true);
+        self.set_check_run_with(full_name, sha, name, conclusion, Value::Null);
+    }
+
+    /// Like [`Self::set_check_run`], with further fields of the API, such as `app` and `check_suite`. The field
+    /// `workflow_run` is listed with the commit's workflow runs.
+    pub fn set_check_run_with(&self, full_name: &str, sha: &str, name: &str, conclusion: Option<&str>, fields: Value) {
+        self.state.lock().report(full_name, sha, name, conclusion.unwrap_or("pending"), true, fields);
     }
 
     /// Accepts only this token from now on, which revokes the previous one.

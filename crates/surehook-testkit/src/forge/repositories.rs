@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use jiff::Timestamp;
+use serde_json::Value;
 
 use super::{Dialect, PullRequest, State};
 use crate::receiver::{MockResponse, Request};
@@ -52,6 +53,8 @@ pub(super) struct Report {
     pub(super) state: String,
     pub(super) is_check_run: bool,
     pub(super) reported_at: Timestamp,
+    /// Fields that are added to its JSON, or replace those there.
+    pub(super) fields: Value,
 }
 
 impl State {
@@ -95,12 +98,20 @@ impl State {
         id
     }
 
-    /// Check runs and GitLab's statuses change in place.
-    pub(super) fn report(&mut self, full_name: &str, sha: &str, context: &str, state: &str, is_check_run: bool) {
+    /// Check runs and GitLab's statuses change in place, unless their `fields` differ.
+    pub(super) fn report(
+        &mut self,
+        full_name: &str,
+        sha: &str,
+        context: &str,
+        state: &str,
+        is_check_run: bool,
+        fields: Value,
+    ) {
         let (id, reported_at, replaces) = (self.next_id(), self.now(), is_check_run || self.dialect == Dialect::Gitlab);
         let reports = &mut self.named(full_name).reports;
-        reports
-            .retain(|old| !(replaces && old.sha == sha && old.context == context && old.is_check_run == is_check_run));
+        let is_same = |old: &Report| old.sha == sha && old.context == context && old.is_check_run == is_check_run;
+        reports.retain(|old| !(replaces && is_same(old) && old.fields == fields));
         reports.push(Report {
             id,
             sha: sha.into(),
@@ -108,6 +119,7 @@ impl State {
             state: state.into(),
             is_check_run,
             reported_at,
+            fields,
         });
     }
 }

@@ -46,8 +46,10 @@ async fn statuses_on_each_forge_cover_pushes_by_the_usual_rules() {
     let mut forges = Vec::new();
     for (dialect, hours) in Dialect::ALL.into_iter().zip([0, -5, 5]) {
         let (forge, app) = follow(&test, dialect).await;
-        // A status from an hour before the push, by a clock that is wrong as well.
-        let stale = push(&test, &forge, &app, "stale").await;
+        // A status from an hour before the tag, by a clock that is wrong as well.
+        let stale = forge.git(&app, ["rev-parse", "main"]);
+        forge.git(&app, ["tag", "v1", "main"]);
+        test.fetch_remote(&app).await.unwrap();
         forge.set_clock_offset(SignedDuration::from_hours(hours - 1));
         forge.add_status(&app, &stale, "ci/test", "success");
         forge.set_clock_offset(SignedDuration::from_hours(hours));

@@ -1,10 +1,12 @@
 //! Forge connections, with their inbound hooks and alerts, against the mock of each forge.
 
 mod alerts;
+mod build_results;
 mod builds;
 mod hooks;
 mod pull_requests;
 mod push_hooks;
+mod pull_request_builds;
 mod relay;
 
 use surehook_test_app::ForgeSite;

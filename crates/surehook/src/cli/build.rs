@@ -16,7 +16,7 @@ const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status h
 /// Expected builds.
 #[derive(Debug, Subcommand)]
 pub enum BuildCommand {
-    /// List the pushes that were delivered to endpoints with --expect-status, newest first
+    /// List the pushes and pull requests that were delivered to endpoints with --expect-status, newest first
     #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
         To request a build again, run: surehook delivery redeliver DELIVERY")]
     List {
@@ -81,7 +81,7 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("EVENT", format!("{:.8}", build.event_id.to_string())),
         ("ENDPOINT", build.endpoint_name.clone()),
         ("REPOSITORY", cell(&build.repository, 40)),
-        ("REF", cell(build.ref_name.trim_start_matches("refs/heads/"), 40)),
+        ("REF", cell(&build.subject(), 40)),
         ("COMMIT", format!("{:.8}", build.commit)),
         ("STATE", build.state.to_string()),
         ("DELIVERED", when(build.delivered_at, now)),

@@ -30,6 +30,9 @@ pub struct EndpointProgress {
     pub status_code: Option<i32>,
     /// The build's page, as the CI reported it. Always an HTTP or HTTPS URL.
     pub target_url: Option<String>,
+    /// Its ref or pull request ended before a result, so it does not decide the result of the commit's other pushes.
+    #[serde(skip)]
+    pub(super) has_ended: bool,
 }
 
 /// A stage between a push and the result of its build.
@@ -55,7 +58,7 @@ pub enum ProgressState {
     Running,
     Passed,
     Failed,
-    /// It has no result, and a later push that does not contain its commit has one.
+    /// It has no result. A later push that does not contain its commit has one, or its ref or pull request has ended.
     Superseded,
     /// It was delivered, but the build did not report in time.
     Missing,
@@ -85,13 +88,27 @@ impl EndpointProgress {
         }
     }
 
+    pub(super) fn is_delivered(&self) -> bool {
+        use ProgressState::{Delivered, Failed, Missing, Passed, Running, Superseded, Waiting};
+        matches!(self.state, Delivered | Waiting | Running | Passed | Failed | Superseded | Missing)
+    }
+
     pub(super) fn without_delivery(EndpointMatch { endpoint_id, name, .. }: EndpointMatch, absence: Absence) -> Self {
         let (state, detail) = match absence {
             Absence::Filtered(reason) => (ProgressState::Filtered, reason),
             Absence::Waiting(reason) => (ProgressState::Queued, reason),
             Absence::Missed(reason) => (ProgressState::NotSent, reason),
         };
-        Self { endpoint_id, endpoint: name, state, detail, delivery_id: None, status_code: None, target_url: None }
+        Self {
+            endpoint_id,
+            endpoint: name,
+            state,
+            detail,
+            delivery_id: None,
+            status_code: None,
+            target_url: None,
+            has_ended: false,
+        }
     }
 
     pub(super) fn of_delivery(Brief { facts, cause, waiting, .. }: &Brief) -> Self {
@@ -118,6 +135,7 @@ impl EndpointProgress {
             delivery_id: Some(delivery.delivery_id),
             status_code: cause.and_then(|cause| cause.status_code),
             target_url: None,
+            has_ended: false,
         }
     }
 
@@ -138,6 +156,7 @@ impl EndpointProgress {
                 let sha = build.status.as_ref().map_or("", |status| status.sha.as_str());
                 (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
             }
+            (BuildState::Ended(ending), _) => (ProgressState::Superseded, format!("no result; {}", ending.describe())),
             (BuildState::Running, Some(text)) => (ProgressState::Running, text + &deadline),
             (BuildState::Missing | BuildState::Dismissed, Some(text)) => {
                 (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
@@ -148,6 +167,7 @@ impl EndpointProgress {
             ),
             _ => (ProgressState::Waiting, format!("webhook delivered; no status for {context} yet{deadline}")),
         };
+        self.has_ended = matches!(build.state, BuildState::Ended(_));
         if build.state == BuildState::Dismissed {
             self.detail += "; dismissed by an operator";
         }

@@ -13,18 +13,21 @@ use surehook_capture::routing;
 use surehook_outbox::store::audience::{self, EndpointMatch};
 use surehook_outbox::store::history::{self, EventSelection};
 use surehook_outbox::store::operate::{self, Event};
+use surehook_store::pull_request_changes;
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub use self::line::{EndpointProgress, ProgressResult, ProgressState};
 use crate::diagnosis::brief::{self, Brief};
-use crate::expectations::{BuildView, builds_of};
+use crate::expectations::{self, BuildView, builds_of};
 use crate::pushes::{PushSummary, Pushes, parse_commit};
 use crate::{App, AppError, events, filters, time};
 
 /// The newest pushes of a commit that are considered.
 const PUSHES_MAX: i64 = 50;
+/// The most pushes and pull requests whose statuses one call reads from their forges.
+const REFRESHED_MAX: usize = 3;
 
 /// Narrows the pushes of a commit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -43,13 +46,14 @@ pub struct CommitProgress {
     /// The commit, as it was given.
     pub commit: String,
     pub result: ProgressResult,
-    /// For each ref, the latest push that contains the commit, newest first. Empty if it has not been pushed.
+    /// For each ref, the latest push that contains the commit, and the pull requests whose head it is or was. Newest first,
+    /// and empty if it has not been pushed.
     pub pushes: Vec<PushProgress>,
     /// The database's time when this was read.
     pub as_of: Timestamp,
 }
 
-/// The webhooks and builds of one push to one ref.
+/// The webhooks and builds of one push to one ref, or of one head of a pull request.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct PushProgress {
     pub event_id: Uuid,
@@ -61,29 +65,98 @@ pub struct PushProgress {
     pub endpoints: Vec<EndpointProgress>,
 }
 
+/// For a repository of a forge connection, it first reads the commit's statuses from the forge.
 pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<CommitProgress, AppError> {
     let commit = parse_commit(commit)?;
-    let selection = EventSelection::new(filters::aggregate_ids(app, query.repository, None).await?, PUSHES_MAX);
-    let filter = PushFilter { commit: Some(commit.clone()), ref_name: query.ref_name, sequences: None };
-    let keys = push_search::keys(&app.database, &filter, &selection).await?;
-    let summaries = Pushes::load(app, keys.iter().map(|(_, event_id)| *event_id).collect()).await?;
-    let mut found = history::events(&app.database, &keys).await?;
-    // Pushes that were captured together have the same time.
-    found.sort_by_cached_key(|event| std::cmp::Reverse((event.created_at, summaries.summary(event.event_id).sequence)));
-    let mut pushes = Vec::new();
-    let mut refs = HashSet::new();
-    let as_of = time::now(app).await?;
-    for event in found {
-        let push = summaries.summary(event.event_id);
-        if push.commit.is_some() && refs.insert((event.aggregate_id.clone(), push.ref_name.clone())) {
-            let endpoints = lines(app, &event).await?;
-            let Event { event_id, aggregate_name: repository, created_at: pushed_at, .. } = event;
-            pushes.push(PushProgress { event_id, repository, pushed_at, push, endpoints });
+    let aggregate_ids = filters::aggregate_ids(app, query.repository, None).await?;
+    let mut found = pull_requests_of(app, &commit, aggregate_ids.as_deref(), query.ref_name.as_deref()).await?;
+    found.extend(pushes_of(app, &commit, aggregate_ids, query.ref_name).await?);
+    found.sort_by_key(|(event, _)| std::cmp::Reverse(event.created_at));
+
+    let mut pushes = describe(app, &found).await?;
+    let is_pending = overall_result(&pushes) == ProgressResult::Pending;
+    let delivered =
+        Vec::from_iter(pushes.iter().filter(|push| push.endpoints.iter().any(EndpointProgress::is_delivered)));
+    let mut commits = HashSet::new();
+    let mut is_refreshed = false;
+    for push in delivered {
+        if commits.len() < REFRESHED_MAX && commits.insert((&push.repository, &push.push.commit)) {
+            is_refreshed |= Box::pin(expectations::refresh(&app.database, push.event_id, is_pending)).await?;
         }
     }
-    let results = pushes.iter().flat_map(|push| &push.endpoints).map(EndpointProgress::result);
+    if is_refreshed {
+        pushes = describe(app, &found).await?;
+    }
+    Ok(CommitProgress { commit, result: overall_result(&pushes), pushes, as_of: time::now(app).await? })
+}
+
+/// For each ref, the latest push that contains the commit, newest first.
+async fn pushes_of(
+    app: &App,
+    commit: &str,
+    aggregate_ids: Option<Vec<String>>,
+    ref_name: Option<String>,
+) -> Result<Vec<(Event, PushSummary)>, AppError> {
+    let filter = PushFilter { commit: Some(commit.to_owned()), ref_name, sequences: None };
+    let keys = push_search::keys(&app.database, &filter, &EventSelection::new(aggregate_ids, PUSHES_MAX)).await?;
+    let summaries = Pushes::load(app, keys.iter().map(|(_, event_id)| *event_id).collect()).await?;
+    let mut events = history::events(&app.database, &keys).await?;
+    // Pushes that were captured together have the same time.
+    events
+        .sort_by_cached_key(|event| std::cmp::Reverse((event.created_at, summaries.summary(event.event_id).sequence)));
+    let mut found = Vec::new();
+    let mut refs = HashSet::new();
+    for event in events {
+        let push = summaries.summary(event.event_id);
+        if push.commit.is_some() && refs.insert((event.aggregate_id.clone(), push.ref_name.clone())) {
+            found.push((event, push));
+        }
+    }
+    Ok(found)
+}
+
+/// The pull requests that were sent to an endpoint with this commit as their head.
+async fn pull_requests_of(
+    app: &App,
+    commit: &str,
+    aggregate_ids: Option<&[String]>,
+    ref_name: Option<&str>,
+) -> Result<Vec<(Event, PushSummary)>, AppError> {
+    let mut found = Vec::new();
+    for head in pull_request_changes::of_commit(&app.database, commit, aggregate_ids, PUSHES_MAX).await? {
+        if ref_name.is_none_or(|name| head.ref_name == name || head.ref_name == format!("refs/{name}"))
+            && let Some((event, _)) = operate::show_event(&app.database, head.event_id).await?
+            && event.deliveries > 0
+        {
+            let summary =
+                PushSummary { ref_name: Some(head.ref_name), commit: Some(head.commit_sha), ..Default::default() };
+            found.push((event, summary));
+        }
+    }
+    Ok(found)
+}
+
+async fn describe(app: &App, found: &[(Event, PushSummary)]) -> Result<Vec<PushProgress>, AppError> {
+    let mut pushes = Vec::new();
+    for (event, push) in found {
+        pushes.push(PushProgress {
+            event_id: event.event_id,
+            repository: event.aggregate_name.clone(),
+            pushed_at: event.created_at,
+            push: push.clone(),
+            endpoints: Box::pin(lines(app, event)).await?,
+        });
+    }
+    Ok(pushes)
+}
+
+/// A build whose ref or pull request has ended counts only if the commit was sent for no other.
+fn overall_result(pushes: &[PushProgress]) -> ProgressResult {
+    let lines = pushes.iter().flat_map(|push| &push.endpoints);
+    let current = lines.clone().filter(|line| !line.has_ended).map(EndpointProgress::result).max();
     let nothing = if pushes.is_empty() { ProgressResult::NotPushed } else { ProgressResult::NotSent };
-    Ok(CommitProgress { commit, result: results.max().unwrap_or(nothing), pushes, as_of })
+    let current = current.filter(|result| *result != ProgressResult::NotSent);
+    current.or(lines.map(EndpointProgress::result).max()).unwrap_or(nothing)
 }
 
 pub(crate) async fn of_event(app: &App, event_id: Uuid) -> Result<Vec<EndpointProgress>, AppError> {

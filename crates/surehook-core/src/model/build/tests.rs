@@ -1,9 +1,14 @@
 //! The rules of `docs/guides/builds.md`, one row each.
 //!
-//! A row is a timeline in seconds. At 0, the commit `a` is pushed and delivered to an endpoint that expects any status
-//! within 300 s. Each `expect` runs the check of the deadlines at its time, so keep the steps in order.
+//! A row is a timeline in seconds. At 0, `main` is fast-forwarded to the new commit `a`, and delivered to an endpoint that
+//! expects any status within 300 s. Each `expect` runs the check of the deadlines at its time, so keep the steps in order.
 
-use super::ExpectationState::{Expected, Finished, Missing, Running};
+mod timeline;
+
+use self::timeline::{at, check, commit, row};
+use super::ExpectationState::{Dismissed, Expected, Finished, Missing, Running};
+use super::UpdateKind::{Advance, NoCommits, Reset, Tag};
+use super::pull_request::ExpectedPullRequests;
 use super::*;
 use crate::model::event::Commit;
 use crate::model::status::StatusState::{Error, Failure, Pending, Success};
@@ -73,8 +78,14 @@ fn a_result_finishes_a_build() {
 #[test]
 fn only_some_statuses_count() {
     check([
-        row("one from just before the push does not").status(-1, "a", "ci", Success).expect(300, Missing),
-        row("one from the time of the push does").status(0, "a", "ci", Success).expect(0, Finished),
+        row("one from just before the push of a known commit does not")
+            .also_pushed(-100, "topic")
+            .status(-1, "a", "ci", Success)
+            .expect(300, Missing),
+        row("one from the time of the push does")
+            .also_pushed(-100, "topic")
+            .status(0, "a", "ci", Success)
+            .expect(0, Finished),
         row("one from before the receiver's response does")
             .delivered_at(20)
             .status(10, "a", "ci", Success)
@@ -181,6 +192,222 @@ fn a_pending_status_reopens_a_finished_build() {
 }
 
 #[test]
+fn an_update_without_a_new_commit_accepts_an_earlier_build() {
+    let built = |name, state| row(name).also_pushed(-100, "topic").status(-90, "a", "ci", state);
+    check([
+        built("a branch that is cut or renamed", Success).kind(NoCommits).expect(0, Finished),
+        built("also if that build failed", Failure).kind(NoCommits).expect(0, Finished).expect_status("a", Failure),
+        built("also if it is still running", Pending).kind(NoCommits).expect(300, Running),
+        built("if it hangs, only its own push is missing", Pending)
+            .kind(NoCommits)
+            .result_within(600)
+            .expect(600, Dismissed),
+        built("also if the forge attributes it to another ref", Success)
+            .of("topic")
+            .kind(NoCommits)
+            .expect(0, Finished),
+        built("a force push to a commit of another branch", Success).kind(Reset).expect(0, Finished),
+        row("also a build that predates surehook")
+            .kind(NoCommits)
+            .status(-9999, "a", "ci", Success)
+            .expect(0, Finished),
+        built("a fast-forward needs its own", Success).expect(300, Missing),
+        built("a tag needs its own", Success).kind(Tag).expect(300, Missing),
+        row("also at a commit that predates surehook").kind(Tag).status(-9999, "a", "ci", Success).expect(300, Missing),
+        built("a build that was running before a fast-forward is not its own", Pending)
+            .status(10, "a", "ci", Success)
+            .expect(300, Missing),
+        built("a build of the new branch takes precedence", Success)
+            .kind(NoCommits)
+            .expect(0, Finished)
+            .status(10, "a", "ci", Pending)
+            .expect(10, Running)
+            .status(20, "a", "ci", Failure)
+            .expect_status("a", Failure),
+        row("a branch at a commit that was never built needs no build")
+            .kind(NoCommits)
+            .expect(299, Expected)
+            .expect(300, Dismissed),
+        row("but one that starts must end")
+            .kind(NoCommits)
+            .result_within(600)
+            .status(10, "a", "ci", Pending)
+            .expect(600, Missing),
+        row("a new branch with commits needs a build").kind(Reset).expect(300, Missing),
+        row("a force push back to a built commit covers the push that it discards")
+            .status(-90, "z", "ci", Success)
+            .status(5, "a", "ci", Pending)
+            .push_as(10, "z", NoCommits)
+            .expect(10, Finished),
+    ]);
+}
+
+#[test]
+fn an_expectation_ends_with_its_subject() {
+    check([
+        row("an expected build").ended(10, Ending::RefDeleted).expect(10, Dismissed),
+        row("a running one").status(5, "a", "ci", Pending).ended(10, Ending::Closed).expect(10, Dismissed),
+        row("a missing one").expect(300, Missing).ended(400, Ending::Unfollowed).expect(400, Dismissed),
+        row("a deletion before the delivery").delivered_at(20).ended(10, Ending::RefDeleted).expect(20, Dismissed),
+        row("a result stays").status(5, "a", "ci", Failure).ended(10, Ending::RefDeleted).expect(10, Finished),
+        row("a rerun does not reopen it")
+            .status(5, "a", "ci", Failure)
+            .expect(5, Finished)
+            .ended(10, Ending::RefDeleted)
+            .status(20, "a", "ci", Pending)
+            .expect(20, Finished),
+        row("a branch that is created again is a new subject").ended(-10, Ending::RefDeleted).expect(300, Missing),
+        row("and its builds do not cover the old one")
+            .ended(10, Ending::RefDeleted)
+            .push(20, "b")
+            .status(30, "b", "ci", Success)
+            .expect(30, Dismissed),
+    ]);
+}
+
+#[test]
+fn a_build_can_precede_the_capture() {
+    let polled = |name| row(name).last_polled_at(-60).also_pushed(-100, "topic");
+    check([
+        row("any status of a new commit counts").status(-8, "a", "ci", Success).expect(0, Finished),
+        row("also hours before").kind(Reset).status(-9999, "a", "ci", Success).expect(0, Finished),
+        row("also for a later push").push(10, "b").status(2, "b", "ci", Success).expect(10, Finished),
+        row("also for a tag that was captured with its commit")
+            .kind(Tag)
+            .also_pushed(0, "topic")
+            .status(-8, "a", "ci", Success)
+            .expect(0, Finished),
+        row("also if the push was first seen as an update of its pull request")
+            .in_pull_request(-2, Some("main"))
+            .status(-1, "a", "ci", Success)
+            .expect(0, Finished),
+        polled("a fast-forward's own build since the last poll counts")
+            .status(-90, "a", "ci", Success)
+            .status(-8, "a", "ci", Failure)
+            .expect_status("a", Failure),
+        polled("so does a tag's")
+            .kind(Tag)
+            .status(-90, "a", "test", Success)
+            .status(-8, "a", "release", Success)
+            .expect(0, Finished),
+        polled("the feature branch's build does not, even since the last poll")
+            .status(-20, "a", "ci", Pending)
+            .status(-8, "a", "ci", Success)
+            .expect(300, Missing),
+        polled("nor does its rerun before the last poll")
+            .status(-90, "a", "ci", Failure)
+            .status(-70, "a", "ci", Success)
+            .expect(300, Missing),
+        row("nor does the build of a pull request from a fork")
+            .last_polled_at(-60)
+            .in_pull_request(-30, None)
+            .status(-8, "a", "ci", Success)
+            .expect(300, Missing),
+        row("a branch that the endpoint did not get takes no build")
+            .last_polled_at(-60)
+            .also_filtered(-100, "topic")
+            .status(-8, "a", "ci", Success)
+            .expect(0, Finished),
+    ]);
+}
+
+#[test]
+fn independent_checks_are_not_folded_by_name() {
+    let failed = |name| row(name).status(10, "a", "Build", Failure).run("app 1", 1, 5);
+    check([
+        failed("another app").status(20, "a", "Build", Success).run("app 2", 2, 15).expect_status("a", Failure),
+        failed("a plain status").status(20, "a", "Build", Success).expect_status("a", Failure),
+        failed("a parallel suite").status(20, "a", "Build", Success).run("app 1", 2, 6).expect_status("a", Failure),
+        failed("a rerun in the suite")
+            .status(11, "a", "Build", Success)
+            .run("app 1", 1, 11)
+            .expect_status("a", Success),
+        failed("a rerun in a new suite, after the build counted as finished")
+            .expect(10, Finished)
+            .status(600, "a", "Build", Pending)
+            .run("app 1", 2, 600)
+            .expect(600, Running)
+            .status(610, "a", "Build", Success)
+            .run("app 1", 2, 600)
+            .expect_status("a", Success),
+        row("a suite that is still running is not replaced")
+            .status(5, "a", "Build", Pending)
+            .run("app 1", 1, 5)
+            .status(20, "a", "Build", Success)
+            .run("app 1", 2, 15)
+            .expect(20, Running),
+        row("a canceled run does not replace the run that canceled it")
+            .status(20, "a", "Build", Success)
+            .run("app 1", 1, 15)
+            .status(21, "a", "Build", Error)
+            .run("app 1", 1, 5)
+            .expect_status("a", Success),
+    ]);
+}
+
+#[test]
+fn a_result_belongs_to_one_ref() {
+    let branched = |name, state| row(name).status(10, "a", "ci", state).expect(10, Finished).also_pushed(20, "topic");
+    check([
+        row("the forge names another ref").status(10, "a", "ci", Success).of("topic").expect(300, Missing),
+        row("also for a later push").push(5, "b").status(10, "b", "ci", Success).of("topic").expect(300, Missing),
+        branched("the forge names this ref", Success).status(30, "a", "ci", Error).of("main").expect_status("a", Error),
+        branched("otherwise a later push claims the builds that start after it", Success)
+            .status(30, "a", "ci", Pending)
+            .expect(30, Finished)
+            .status(40, "a", "ci", Error)
+            .expect_status("a", Success),
+        branched("also those of other checks", Success).status(30, "a", "release", Failure).expect_status("a", Success),
+        branched("also a success, but not the rerun after it", Failure)
+            .status(30, "a", "ci", Success)
+            .expect_status("a", Failure)
+            .status(40, "a", "ci", Success)
+            .expect_status("a", Success),
+        row("it does not claim a build that was still queued")
+            .also_pushed(5, "topic")
+            .status(10, "a", "ci", Failure)
+            .expect_status("a", Failure)
+            .status(20, "a", "ci", Success)
+            .expect_status("a", Success),
+        row("the links tell two builds apart")
+            .status(10, "a", "ci", Pending)
+            .link("1")
+            .also_pushed(20, "topic")
+            .status(30, "a", "ci", Pending)
+            .link("2")
+            .status(40, "a", "ci", Error)
+            .link("2")
+            .status(50, "a", "ci", Success)
+            .link("1")
+            .expect_status("a", Success),
+    ]);
+}
+
+#[test]
+fn a_pull_request_needs_a_build_of_its_head() {
+    let opened = |name| row(name).pull_request(false);
+    check([
+        opened("without a status").expect(300, Missing),
+        opened("with a status").status(10, "a", "ci", Success).expect(10, Finished),
+        opened("the earlier build of its branch is not enough")
+            .also_pushed(-100, "main")
+            .status(-90, "a", "ci", Success)
+            .expect(300, Missing),
+        opened("unless it is reopened or leaves draft")
+            .kind(Reset)
+            .in_pull_request(-100, Some("main"))
+            .status(-90, "a", "ci", Success)
+            .expect(0, Finished),
+        opened("a newer head covers it").push(10, "b").status(20, "b", "ci", Success).expect(20, Finished),
+        opened("it becomes a draft").ended(10, Ending::Draft).expect(300, Dismissed),
+        opened("no-forks includes a branch").expecting(ExpectedPullRequests::NoForks).expect(300, Missing),
+        row("but no fork").pull_request(true).expecting(ExpectedPullRequests::NoForks).expect(300, Dismissed),
+        opened("none includes neither").expecting(ExpectedPullRequests::None).expect(300, Dismissed),
+        row("but still a push").expecting(ExpectedPullRequests::None).expect(300, Missing),
+    ]);
+}
+
+#[test]
 fn only_a_push_that_leads_to_a_commit_expects_a_build() {
     let push = PushEvent { after: "after".into(), ..PushEvent::default() };
     let unread = PushEvent { incomplete: vec!["unreadable".into()], ..push.clone() };
@@ -191,8 +418,24 @@ fn only_a_push_that_leads_to_a_commit_expects_a_build() {
         ("a commit that could not be read", unread.clone(), Some("after")),
         ("a deletion", PushEvent { deleted: true, ..unread }, None),
     ] {
-        let target = BuildTarget::of(Uuid::nil(), at(0), push);
-        assert_eq!(target.map(|target| target.commit_sha).as_deref(), expected, "{name}");
+        let update = Update::of_push(Uuid::nil(), at(0), push);
+        assert_eq!(update.map(|update| update.target.commit_sha).as_deref(), expected, "{name}");
+    }
+}
+
+#[test]
+fn the_payload_gives_the_kind_of_an_update() {
+    let push = PushEvent { name: "refs/heads/x".into(), head_commit: Some(commit("a", &[])), ..PushEvent::default() };
+    let created = PushEvent { created: true, ..push.clone() };
+    for (name, push, expected) in [
+        ("a fast-forward", PushEvent { total_commits: 1, ..push.clone() }, Advance),
+        ("a new branch with commits", PushEvent { total_commits: 1, ..created.clone() }, Reset),
+        ("a new branch without commits", created.clone(), NoCommits),
+        ("a branch whose commits are unreadable", PushEvent { incomplete: vec!["x".into()], ..created.clone() }, Reset),
+        ("a force push back", PushEvent { forced: true, ..push }, NoCommits),
+        ("a tag", PushEvent { name: "refs/tags/v1".into(), ..created }, Tag),
+    ] {
+        assert_eq!(Update::of_push(Uuid::nil(), at(0), push).unwrap().kind, expected, "{name}");
     }
 }
 
@@ -218,132 +461,8 @@ fn a_later_commit_contains_the_pushed_one_unless_it_was_discarded() {
         let mut history = History::default();
         pushes.iter().for_each(|push| history.add(push));
         let timeline = row(name).push(10, "b").status(20, "b", "ci", Success);
-        let reports = timeline.reports.limited_to(&history.containing(&timeline.target));
-        assert_eq!(reports.coverage(&timeline.target).has_result(), is_contained, "{name}");
+        let target = &timeline.update.target;
+        let reports = timeline.reports().limited_to(&history.containing(target));
+        assert_eq!(reports.coverage(target).has_result(), is_contained, "{name}");
     }
-}
-
-/// A row that is being played.
-struct Timeline {
-    name: &'static str,
-    target: BuildTarget,
-    glob: &'static str,
-    limits: Limits,
-    /// The other pushes to the ref, by their commits.
-    pushes: HashMap<&'static str, PushOrder>,
-    reports: Reports,
-    expectation: Expectation,
-    failures: Vec<String>,
-}
-
-fn row(name: &'static str) -> Timeline {
-    let target = BuildTarget {
-        event_id: Uuid::nil(),
-        repository_id: Uuid::nil(),
-        ref_name: "refs/heads/main".into(),
-        after_sha: "a".into(),
-        commit_sha: "a".into(),
-        sequence: 1,
-        pushed_at: at(0),
-    };
-    Timeline {
-        name,
-        target,
-        glob: "*",
-        limits: (300, None),
-        pushes: HashMap::new(),
-        reports: Reports::default(),
-        expectation: Expectation { state: Expected, started_at: None, counted_from: at(0) },
-        failures: Vec::new(),
-    }
-}
-
-impl Timeline {
-    /// `--expect-status`
-    fn glob(self, glob: &'static str) -> Self {
-        Self { glob, ..self }
-    }
-
-    /// `--expect-result-within`
-    fn result_within(mut self, seconds: i32) -> Self {
-        self.limits.1 = Some(seconds);
-        self
-    }
-
-    fn delivered_at(mut self, seconds: i64) -> Self {
-        self.expectation.counted_from = at(seconds);
-        self
-    }
-
-    /// The push was that of this tag object, which points to the commit `a`.
-    fn annotated_tag(mut self, id: &str) -> Self {
-        self.target.after_sha = id.into();
-        self
-    }
-
-    /// The statuses were read from a forge.
-    fn on_forge(mut self) -> Self {
-        self.reports.time_error = SignedDuration::from_secs(30);
-        self
-    }
-
-    /// Another push to the same ref.
-    fn push(mut self, seconds: i64, commit: &'static str) -> Self {
-        let sequence = if seconds < 0 { 0 } else { 2 + self.pushes.len() as i64 };
-        self.pushes.insert(commit, (at(seconds), sequence));
-        self
-    }
-
-    fn status(mut self, seconds: i64, commit: &str, context: &str, state: StatusState) -> Self {
-        let earlier = self.reports.by_push.values().flatten().chain(&self.reports.own);
-        let status = CommitStatus {
-            status_id: earlier.count() as i64,
-            sha: commit.into(),
-            state,
-            context: context.into(),
-            description: None,
-            target_url: None,
-            creator: "ci".into(),
-            created_at: at(seconds),
-        };
-        match self.pushes.get(commit) {
-            Some(order) => self.reports.by_push.entry(*order).or_default().push(status),
-            None => self.reports.own.push(status),
-        }
-        self
-    }
-
-    fn expect(mut self, seconds: i64, expected: ExpectationState) -> Self {
-        let reports = self.reports.clone().matching(self.glob);
-        self.expectation = self.expectation.advance(reports.coverage(&self.target), self.limits, at(seconds));
-        let state = self.expectation.state;
-        if state != expected {
-            self.failures.push(format!("{}: at {seconds} s, expected {expected}, got {state}", self.name));
-        }
-        self
-    }
-
-    /// The status that decides the state.
-    fn expect_status(mut self, commit: &str, state: StatusState) -> Self {
-        let reports = self.reports.clone().matching(self.glob);
-        let found = reports.coverage(&self.target).status.map(|status| (status.sha.as_str(), status.state));
-        if found != Some((commit, state)) {
-            self.failures.push(format!("{}: expected {state} on {commit}, got {found:?}", self.name));
-        }
-        self
-    }
-}
-
-/// Reports every row that fails.
-fn check(rows: impl IntoIterator<Item = Timeline>) {
-    let failures: Vec<String> = rows.into_iter().flat_map(|row| row.failures).collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-fn at(seconds: i64) -> Timestamp {
-    Timestamp::from_second(1_800_000_000 + seconds).unwrap()
-}
-
-fn commit(id: &str, parents: &[&str]) -> Commit {
-    Commit { id: id.into(), parents: parents.iter().map(ToString::to_string).collect(), ..Commit::default() }
 }

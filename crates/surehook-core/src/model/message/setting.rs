@@ -75,6 +75,7 @@ settings! {
     ExpectStatus: "--expect-status", Some("Expected status");
     ExpectWithinS: "--expect-within", Some("Seconds until the first status");
     ExpectResultWithinS: "--expect-result-within", Some("Seconds until the result");
+    ExpectPullRequests: "--expect-pull-requests", Some("Pull requests that need a build");
 
     // Remotes and forge connections.
     Token: "--token-file", Some("Access token");

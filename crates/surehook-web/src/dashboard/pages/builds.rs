@@ -32,14 +32,16 @@ async fn list(visit: Visit) -> PageResult {
     let found = found.await;
     let name = params.text("endpoint");
     let has_missing = found.iter().flat_map(|page| &page.items).any(|build| build.state == ExpectationState::Missing);
-    let screen = Screen::new("Builds").subtitle("Pushes to endpoints that expect a commit status.").actions(html! {
-        (visit.tabs("state", STATES))
-        // It would also dismiss the builds outside a time range.
-        @if has_missing && !name.is_empty() && !params.has("since") && !params.has("until") {
-            @let path = links::with_query("builds/dismiss", [("endpoint", name)]);
-            (visit.danger_button(&path, "Dismiss all", &format!("Dismiss all missing builds of {name}?")))
-        }
-    });
+    let screen = Screen::new("Builds")
+        .subtitle("Pushes and pull requests to endpoints that expect a commit status.")
+        .actions(html! {
+            (visit.tabs("state", STATES))
+            // It would also dismiss the builds outside a time range.
+            @if has_missing && !name.is_empty() && !params.has("since") && !params.has("until") {
+                @let path = links::with_query("builds/dismiss", [("endpoint", name)]);
+                (visit.danger_button(&path, "Dismiss all", &format!("Dismiss all missing builds of {name}?")))
+            }
+        });
     let fields = html! {
         input type="hidden" name="state" value=(params.text("state"));
         (Field::new("endpoint", "Endpoint").input(name))
@@ -73,10 +75,13 @@ fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
         tr {
             td {
                 a href=(links::event(build.event_id)) { (build.repository) " " code { (format!("{:.8}", build.commit)) } }
-                small { (build.ref_name.trim_start_matches("refs/heads/")) }
+                small { (build.subject()) }
             }
             td { a href=(links::with_query("builds", [endpoint])) { (build.endpoint_name) } }
-            td { (ui::badge(tone, ui::label(&build.state.to_string()))) }
+            td {
+                (ui::badge(tone, ui::label(&build.state.to_string())))
+                @if let Some(reason) = &build.reason { small { (reason) } }
+            }
             td { a href=(links::delivery(build.delivery_id)) { (ui::time(build.delivered_at)) } }
             td { (ui::time_or(build.started_at, "No status")) }
             td {

@@ -100,6 +100,9 @@ pub(in crate::cli) struct OptionArgs {
     /// The time allowed for the build's result, from the delivery [default: none]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_result_within: Option<i32>,
+    /// The delivered pull requests that need that status too; drafts never do [default: all]
+    #[arg(long, value_name = "WHICH", value_parser = ["all", "no-forks", "none"], help_heading = "Builds")]
+    expect_pull_requests: Option<String>,
     /// A Jinja template for the request body, such as '{"commit": "{{ after }}"}'
     #[arg(long, alias = "body-template", value_name = "TEXT", help_heading = "Templates")]
     template: Option<String>,
@@ -140,6 +143,7 @@ impl OptionArgs {
             expect_status: self.expect_status,
             expect_within_s: self.expect_within,
             expect_result_within_s: self.expect_result_within,
+            expect_pull_requests: self.expect_pull_requests,
             branches: globs(refs.branches),
             tags: globs(refs.tags),
             refs: globs(refs.refs),
@@ -186,6 +190,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_status,
         expect_within_s,
         expect_result_within_s,
+        expect_pull_requests,
         ca_subjects,
         client_certificate,
         allowed_ranges,
@@ -198,6 +203,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
     let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
+    let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
     vec![
         ("ordered", yes_no(ordered)),
         ("allow private", yes_no(allow_private)),
@@ -218,6 +224,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("expect status", expect_status.unwrap_or_default()),
         ("expect within", expect_within.unwrap_or_default()),
         ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
+        ("expect pull requests", expect_pull_requests.unwrap_or_default()),
         ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
         ("client certificate", client_certificate.map(|found| cell(&found.to_string(), 300)).unwrap_or_default()),
         ("authentication", if basic_auth { "Basic, from the URL".into() } else { String::new() }),

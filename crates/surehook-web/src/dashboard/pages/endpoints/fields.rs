@@ -17,6 +17,7 @@ use crate::dashboard::ui::{self, Field};
 const ON_DEAD: &[(&str, &str)] = &[("skip", "Continue with the next webhook"), ("block", "Wait for an operator")];
 const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
+const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
 const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
 
 /// The URL as it was entered, with its template and a placeholder for its user and password.
@@ -114,6 +115,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         expect_status: text("expect_status"),
         expect_within_s: number_or_zero("expect_within_s")?,
         expect_result_within_s: number_or_zero("expect_result_within_s")?,
+        expect_pull_requests: text("expect_pull_requests"),
         accept_statuses: lines("accept_statuses").map(|lines| statuses(&lines)).transpose()?,
         on_dead: text("on_dead"),
         conflict: text("conflict"),
@@ -197,11 +199,13 @@ pub(super) fn builds(values: &Params) -> Markup {
     let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
     let context = Field::new("expect_status", "Expected status")
         .hint("A glob for the context; * matches any. An alert opens if a delivered push gets no such commit status.");
+    let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let fields = html! {
         (context.example("ci/*").input(values.text("expect_status")))
         div.fields {
             (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
             (number("expect_result_within_s", "Seconds until the result", "Leave empty for no limit."))
+            (pull_requests.select(values.text("expect_pull_requests"), PULL_REQUESTS))
         }
     };
     ui::collapsed("Builds", fields)

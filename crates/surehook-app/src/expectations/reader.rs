@@ -1,0 +1,144 @@
+//! Copies the statuses and check runs of single commits from one forge connection.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Instant;
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::forge::{ForgeError, ForgeStatus};
+use surehook_core::model::status::StatusOrigin;
+use surehook_forge::Client;
+use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_store::forge_statuses::{self, ReadStatus};
+use surehook_store::forges;
+use surehook_store::status_reads::ForgeSource;
+use surehook_store::statuses::{CONTEXTS_MAX, NewStatus};
+use uuid::Uuid;
+
+use crate::statuses::{CONTEXT_CHARS_MAX, plain};
+
+/// The differences that two equal clocks can show, because the forge's is read in whole seconds.
+const EQUAL_CLOCKS_MS: std::ops::RangeInclusive<i128> = 0..=1100;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error(transparent)]
+    Forge(#[from] ForgeError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// The database's clock.
+#[derive(Clone, Copy)]
+pub(super) struct DatabaseClock {
+    pub(super) as_of: Timestamp,
+    /// Just before `as_of`, so that the clock is never underestimated.
+    pub(super) started: Instant,
+}
+
+/// One run on one connection.
+pub(super) struct Reader<'a> {
+    database: &'a Database,
+    client: Client,
+    clock: DatabaseClock,
+    /// The repositories and commits that it has read.
+    done: HashSet<(Uuid, String)>,
+    /// Why the check runs of a repository cannot be read.
+    notes: HashMap<Uuid, String>,
+}
+
+/// The API of a connection. It fails if this process cannot decrypt the token.
+pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Result<Client, ReadError> {
+    let session = database.session().await?;
+    let forge = forges::find(&session, connection_id).await?;
+    let forge = forge.ok_or_else(|| ForgeError::NotFound("the connection was removed".into()))?;
+    Ok(forge.client(&session).await.map_err(|error| ForgeError::Unreachable(error_chain(&error)))??)
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(database: &'a Database, client: Client, clock: DatabaseClock) -> Self {
+        Self { database, client, clock, done: HashSet::new(), notes: HashMap::new() }
+    }
+
+    /// Why the check runs of a repository could not be read.
+    pub(super) fn note(&self, repository_id: Uuid) -> Option<&str> {
+        self.notes.get(&repository_id).map(String::as_str)
+    }
+
+    /// Stores a commit's statuses, unless this run already has.
+    pub(super) async fn read_commit(&mut self, source: &ForgeSource, sha: &str) -> Result<(), ReadError> {
+        let commit = (source.repository_id, sha.to_owned());
+        if self.done.contains(&commit) {
+            return Ok(());
+        }
+        let found = match self.fetch(source, &source.name, sha).await {
+            // The repository may have been renamed, deleted or hidden from the token since the last listing.
+            Err(error @ (ForgeError::NotFound(_) | ForgeError::Rejected(_))) => {
+                match self.client.repository(source.upstream_id).await? {
+                    Some(now) if now.full_name != source.name => self.fetch(source, &now.full_name, sha).await,
+                    Some(_) => Err(error),
+                    None => Err(ForgeError::Rejected(format!("the token cannot see {} ({error})", source.name).into())),
+                }
+            }
+            found => found,
+        };
+        match found {
+            // The repository is readable. A forge forgets a commit that no ref leads to.
+            Err(ForgeError::NotFound(_)) => {}
+            found => self.store(source, sha, found?).await?,
+        }
+        self.done.insert(commit);
+        Ok(())
+    }
+
+    async fn fetch(&mut self, source: &ForgeSource, name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
+        let mut found = self.client.statuses(source.upstream_id, name, sha).await?;
+        match self.client.check_runs(name, sha).await {
+            Ok(runs) => found.extend(runs),
+            // Not every kind of token can have this permission, and most CI servers report statuses.
+            Err(error @ (ForgeError::Rejected(_) | ForgeError::NotFound(_))) => {
+                self.notes.insert(source.repository_id, error.to_string());
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(found)
+    }
+
+    async fn store(&self, source: &ForgeSource, sha: &str, mut found: Vec<ForgeStatus>) -> Result<(), DatabaseError> {
+        found.reverse();
+        found.sort_by_key(|status| (status.reported_at, status.id));
+        found.drain(..found.len().saturating_sub(CONTEXTS_MAX as usize));
+        let mut keys = Vec::new();
+        for status in &mut found {
+            status.context = plain(&status.context).chars().take(CONTEXT_CHARS_MAX).collect();
+            status.description = status.description.as_deref().map(plain);
+            status.creator = status.creator.as_deref().map(plain);
+            keys.push(format!("{} {} {}", status.id, status.state, status.reported_at));
+        }
+        let DatabaseClock { as_of, started } = self.clock;
+        let now = as_of.checked_add(started.elapsed()).unwrap_or(as_of);
+        let forge_now = self.client.clock().unwrap_or(now);
+        let local = |time| local_time(time, forge_now, now);
+        let mut new = Vec::new();
+        for (found, key) in found.iter().zip(&keys) {
+            let status = NewStatus {
+                sha,
+                state: found.state,
+                context: &found.context,
+                description: found.description.as_deref(),
+                target_url: found.target_url.as_deref(),
+                creator: found.creator.as_deref().unwrap_or("forge"),
+            };
+            let origin = StatusOrigin { started_at: found.origin.started_at.map(local), ..found.origin.clone() };
+            new.push(ReadStatus { status, key, created_at: local(found.reported_at), origin });
+        }
+        forge_statuses::insert(self.database, source.repository_id, &new).await
+    }
+}
+
+/// Converts a time of the forge to the latest one that it can stand for on the database's clock. An earlier one could
+/// date a quick build before its push.
+fn local_time(time: Timestamp, forge_now: Timestamp, now: Timestamp) -> Timestamp {
+    let offset = Some(now.duration_since(forge_now)).filter(|offset| !EQUAL_CLOCKS_MS.contains(&offset.as_millis()));
+    let rounding = SignedDuration::from_secs((time.subsec_nanosecond() == 0).into());
+    time.checked_add(offset.unwrap_or(SignedDuration::ZERO) + rounding).unwrap_or(now).max(Timestamp::UNIX_EPOCH)
+}

@@ -1,0 +1,190 @@
+//! Combines the facts about one ref into the evidence that an update was built.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Bound;
+
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use super::attribution::{Attribution, Check, Dated, Report, Sighting, dated};
+use super::pull_request::ExpectedPullRequests;
+use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind};
+use crate::model::status::{CommitStatus, StatusState, decisive};
+
+/// Forges round their times, so a suite that starts this soon after a result may have run beside it.
+const RERUN_GAP_MIN: SignedDuration = SignedDuration::from_secs(1);
+
+/// The facts about some updates of one ref.
+#[derive(Clone, Default)]
+pub struct Reports {
+    /// The updates in question, by event.
+    pub own: HashMap<Uuid, Update>,
+    /// The updates of the ref from the first of those on, if their commits have statuses.
+    pub later: BTreeMap<PushOrder, Update>,
+    /// By commit, in the order of their ids.
+    pub statuses: HashMap<String, Vec<Report>>,
+    /// By commit.
+    pub sightings: HashMap<String, Vec<Sighting>>,
+    /// The events that ended the ref or pull request. An update after one of them is a new subject.
+    pub endings: BTreeMap<PushOrder, Ending>,
+    /// The possible error in the difference between the times of two statuses.
+    pub time_error: SignedDuration,
+    endpoint_id: Uuid,
+    pull_requests: ExpectedPullRequests,
+}
+
+/// What was reported about one update.
+#[derive(Clone, Copy)]
+pub struct Progress<'a> {
+    status: &'a CommitStatus,
+    started_at: Timestamp,
+    /// When that status began to apply to the update.
+    reported_at: Timestamp,
+}
+
+/// The evidence that an update was built, or needs no build.
+#[derive(Clone, Copy)]
+pub struct Coverage<'a> {
+    /// The build that was made for the update itself.
+    pub own: Option<Progress<'a>>,
+    /// The status that decides the state. It can be that of a later push, because CI servers combine and cancel builds.
+    pub status: Option<&'a CommitStatus>,
+    pub started_at: Option<Timestamp>,
+    pub ending: Option<Ending>,
+    /// The update gave the CI server nothing new to build, and no build has started for it.
+    pub is_optional: bool,
+}
+
+/// The builds of an update's commit.
+struct Builds<'a> {
+    own: Option<Progress<'a>>,
+    /// Made for another update, and accepted by this one.
+    accepted: Option<Progress<'a>>,
+}
+
+impl Reports {
+    /// The facts as one endpoint sees them: only the statuses whose context matches. An invalid glob matches nothing.
+    pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str, pull_requests: ExpectedPullRequests) -> Self {
+        let glob = ContextGlob::parse(glob).ok();
+        self.statuses.retain(|_, reports| {
+            reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
+            !reports.is_empty()
+        });
+        self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
+        Self { endpoint_id, pull_requests, ..self }
+    }
+
+    /// Keeps, of the commits of later updates, only these.
+    pub fn limited_to(mut self, commits: &HashSet<String>) -> Self {
+        self.later.retain(|_, update| {
+            update.inner_commits.retain(|sha| commits.contains(sha));
+            commits.contains(&update.target.commit_sha)
+        });
+        self
+    }
+
+    /// Prefers the commit's own result, then the first result of a later update, then a pending status.
+    pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
+        let expired = Update::of_expired(push.clone());
+        let update = self.own.get(&push.event_id).unwrap_or(&expired);
+        let builds = self.builds(update);
+        let of_commit = builds.own.or(builds.accepted);
+
+        let after = Bound::Excluded(push.order());
+        let end = self.endings.range((after, Bound::Unbounded)).next();
+        let later = self.later.range((after, end.map_or(Bound::Unbounded, |(order, _)| Bound::Excluded(*order))));
+        let mut later = later.filter_map(|(_, update)| self.progress_of_later(update));
+        // A build that still reports after that result was neither combined nor canceled.
+        let is_outlasted = |later: &Progress<'_>| {
+            builds.own.is_some_and(|own| own.reported_at.duration_since(later.reported_at) > self.time_error)
+        };
+        let result = later.clone().find(|later| later.has_result() && !is_outlasted(later));
+        let later = result.or_else(|| later.next());
+
+        let deciding = of_commit.filter(Progress::has_result).or(result).or(of_commit).or(later);
+        let excluded = (!self.pull_requests.includes(update)).then_some(Ending::Excluded);
+        Coverage {
+            own: builds.own,
+            status: deciding.map(|progress| progress.status),
+            started_at: of_commit.iter().chain(&later).map(|progress| progress.started_at).min(),
+            ending: excluded.or(end.map(|(_, ending)| *ending)),
+            is_optional: builds.own.is_none() && (builds.accepted.is_some() || update.kind == UpdateKind::NoCommits),
+        }
+    }
+
+    fn builds(&self, update: &Update) -> Builds<'_> {
+        let BuildTarget { commit_sha, after_sha, pushed_at, .. } = &update.target;
+        let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
+        let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
+        let sightings = self.sightings.get(commit_sha).map_or(&[][..], Vec::as_slice);
+        let attribution = Attribution { update, sightings, endpoint_id: self.endpoint_id };
+        let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build());
+        Builds {
+            own: Progress::of(&attribution.own(&all)),
+            accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(*pushed_at), ..build }),
+        }
+    }
+
+    /// A build of any commit that the update brought shows that the CI server has moved on.
+    fn progress_of_later(&self, update: &Update) -> Option<Progress<'_>> {
+        let builds = self.builds(update);
+        builds.own.or(builds.accepted).or_else(|| {
+            let mut inner = dated(self.reports_of(&update.inner_commits));
+            inner.retain(|dated| dated.started_at >= update.target.pushed_at && !dated.report.excludes(update));
+            Progress::of(&inner)
+        })
+    }
+
+    fn reports_of<'s>(&self, commits: impl IntoIterator<Item = &'s String>) -> Vec<&Report> {
+        let mut reports = Vec::from_iter(commits.into_iter().filter_map(|sha| self.statuses.get(sha)).flatten());
+        reports.sort_by_key(|report| report.status.status_id);
+        reports
+    }
+}
+
+impl<'a> Progress<'a> {
+    /// Each check counts with its newest status in each suite, unless a suite that started after that result repeats it.
+    pub(super) fn of(statuses: &[Dated<'a>]) -> Option<Self> {
+        let started_at = statuses.iter().map(|dated| dated.started_at).min()?;
+        let rank = |dated: &Dated<'_>| (dated.report.origin.run_id, dated.report.status.status_id);
+        let mut checks: HashMap<Check<'a>, HashMap<Option<i64>, Dated<'a>>> = HashMap::new();
+        for dated in statuses {
+            let suites = checks.entry(dated.report.check()).or_default();
+            let newest = suites.entry(dated.report.origin.suite_id).or_insert(*dated);
+            if rank(dated) > rank(newest) {
+                *newest = *dated;
+            }
+        }
+        let mut current = Vec::new();
+        for suites in checks.values() {
+            let last_start = suites.values().map(|dated| dated.started_at).max()?;
+            let is_repeated = |report: &Report| {
+                !report.is_pending() && last_start.duration_since(report.status.created_at) > RERUN_GAP_MIN
+            };
+            let reports = suites.values().map(|dated| dated.report).filter(|report| !is_repeated(report));
+            current.extend(reports.map(|report| &report.status));
+        }
+        let status = decisive(current)?;
+        Some(Self { status, started_at, reported_at: status.created_at })
+    }
+
+    pub fn has_result(&self) -> bool {
+        self.status.state != StatusState::Pending
+    }
+}
+
+impl Coverage<'_> {
+    pub fn has_result(self) -> bool {
+        self.status.is_some_and(|status| status.state != StatusState::Pending)
+    }
+
+    /// Whether a later update decides the state.
+    pub fn is_by_later_commit(self, push: &BuildTarget) -> bool {
+        self.status.is_some_and(|status| !push.names(&status.sha))
+    }
+
+    /// The reason if [`super::Expectation::advance`] dismisses the build.
+    pub fn dismissal(self) -> Ending {
+        self.ending.unwrap_or(Ending::NoNewCommits)
+    }
+}

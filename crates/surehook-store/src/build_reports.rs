@@ -1,0 +1,221 @@
+//! Gathers the facts that decide a build: updates, statuses, other sightings of their commits, and the end of the ref.
+
+use std::collections::{BTreeSet, HashMap};
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::build::pull_request::number_in;
+use surehook_core::model::build::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
+use surehook_core::model::event::PushEvent;
+use surehook_core::model::status::StatusOrigin;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use uuid::Uuid;
+
+use super::{poll_periods, pull_request_changes, statuses};
+
+/// Whether surehook has stopped following the repository of the remote `m` for good.
+pub(super) const IS_UNFOLLOWED: &str =
+    "(m.stopped IN ('gone', 'excluded') OR m.connection_id IS NULL AND m.upstream_id IS NOT NULL AND m.paused)";
+/// The pushes to the ref `$3` of the repository `$1`, from the time `$2` on.
+pub(super) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
+    AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
+const PAYLOADS_PER_READ: usize = 50;
+const SIGHTINGS_MAX: i64 = 10_000;
+/// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
+const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
+
+/// The pushes and pull requests among these events that can be built.
+pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
+    let mut updates = Vec::new();
+    let mut others = BTreeSet::from_iter(event_ids.iter().copied());
+    for event_ids in event_ids.chunks(PAYLOADS_PER_READ) {
+        for (event_id, pushed_at, push) in payloads(database, event_ids).await? {
+            others.remove(&event_id);
+            updates.extend(Update::of_push(event_id, pushed_at, push));
+        }
+    }
+    if !others.is_empty() {
+        updates.extend(pull_request_changes::updates(database, &Vec::from_iter(others)).await?);
+    }
+    Ok(updates)
+}
+
+/// Reads the facts about these pushes, which are to one ref. `later_max` limits the later pushes.
+pub async fn reports(
+    database: &Database,
+    pushes: &[&BuildTarget],
+    later_max: Option<i64>,
+) -> Result<Reports, DatabaseError> {
+    let mut reports = Reports::default();
+    let Some(&first) = pushes.iter().min_by_key(|push| push.order()) else { return Ok(reports) };
+    let own_ids = BTreeSet::from_iter(pushes.iter().map(|push| push.event_id));
+    let mut later_ids = BTreeSet::from_iter(pushes_with_statuses(database, first, later_max).await?);
+    add_endings(database, first, &mut reports).await?;
+    if number_in(&first.ref_name).is_some() {
+        later_ids.extend(pull_request_changes::add_history(database, first, &mut reports).await?);
+    }
+    let mut all = updates(database, &Vec::from_iter(own_ids.union(&later_ids).copied())).await?;
+
+    let heads = pushes.iter().flat_map(|push| [&push.commit_sha, &push.after_sha]);
+    let commits = BTreeSet::from_iter(all.iter().flat_map(Update::commits).chain(heads).map(String::as_str));
+    add_statuses(database, first.repository_id, &Vec::from_iter(commits), &mut reports).await?;
+    // The rest only decides whose the statuses are.
+    if !reports.statuses.is_empty() {
+        poll_periods::set_earliest_times(database, first.repository_id, &mut all).await?;
+        let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()));
+        reports.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
+    }
+    for update in all {
+        if later_ids.contains(&update.target.event_id) {
+            reports.later.insert(update.target.order(), update.clone());
+        }
+        if own_ids.contains(&update.target.event_id) {
+            reports.own.insert(update.target.event_id, update);
+        }
+    }
+    Ok(reports)
+}
+
+/// The history that the pushes to the same ref show, from this one up to the time `until`.
+pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) -> Result<History, DatabaseError> {
+    let sql = format!("SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at <= $4");
+    let name = push.ref_name.as_bytes();
+    let rows = Plan::Indexed.query(database, &sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
+    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
+    let mut history = History::default();
+    for event_ids in event_ids.chunks(PAYLOADS_PER_READ) {
+        for (_, _, push) in payloads(database, event_ids).await? {
+            history.add(&push);
+        }
+    }
+    Ok(history)
+}
+
+async fn payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Timestamp, PushEvent)>, DatabaseError> {
+    let sql = "
+        SELECT e.event_id, e.created_at, e.payload
+          FROM unnest($1::uuid[]) AS id,
+               LATERAL (SELECT event_id, event_type, created_at, payload FROM surehook_push_events
+                         WHERE event_id = id OFFSET 0) AS e
+         WHERE e.event_type = 'RepositoryPushed'";
+    let mut pushes = Vec::new();
+    for row in Plan::Indexed.query(database, sql, &[&event_ids]).await? {
+        // An application can publish anything under this type.
+        let Ok(push) = serde_json::from_slice(row.try_get("payload")?) else { continue };
+        pushes.push((row.try_get("event_id")?, row.try_get("created_at")?, push));
+    }
+    Ok(pushes)
+}
+
+/// The pushes to the ref, from this one on, that brought a commit with a status.
+async fn pushes_with_statuses(
+    database: &Database,
+    first: &BuildTarget,
+    limit: Option<i64>,
+) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = format!(
+        "SELECT e.event_id
+           FROM (SELECT event_id, created_at, payload FROM surehook_push_events
+                  WHERE {IS_PUSH_TO_REF} AND EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
+                  ORDER BY created_at OFFSET 0) AS e,
+                LATERAL (SELECT FROM unnest(surehook_push_commits(e.payload, 64)) AS c (sha),
+                                     LATERAL (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha LIMIT 1) AS s
+                          LIMIT 1) AS reported
+          ORDER BY e.created_at
+          LIMIT $4"
+    );
+    let name = first.ref_name.as_bytes();
+    let rows = Plan::Indexed.query(database, &sql, &[&first.repository_id, &first.pushed_at, &name, &limit]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Adds the deletions of the ref, and the end of its repository. The ref's cursor also shows a deletion whose event was
+/// skipped or has expired.
+async fn add_endings(database: &Database, first: &BuildTarget, reports: &mut Reports) -> Result<(), DatabaseError> {
+    // In a JSON string the quotes would be escaped, so the text can only be the field.
+    let sql = format!(
+        r#"SELECT created_at, padded_sequence, false AS is_unfollowed FROM surehook_push_events
+            WHERE {IS_PUSH_TO_REF} AND position('"deleted":true'::bytea IN payload) > 0
+           UNION ALL
+           SELECT NULL, NULL, false FROM repository_refs
+            WHERE repository_id = $1 AND ref = $3 AND encode(value, 'hex') !~ '[^0]' AND seq > 0
+           UNION ALL
+           SELECT NULL, NULL, true FROM remotes AS m WHERE m.repository_id = $1 AND {IS_UNFOLLOWED}"#
+    );
+    let name = first.ref_name.as_bytes();
+    for row in Plan::Indexed.query(database, &sql, &[&first.repository_id, &first.pushed_at, &name]).await? {
+        let at = row.try_get::<_, Option<Timestamp>>("created_at")?.unwrap_or(Timestamp::MAX);
+        let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
+        let ending = if row.try_get("is_unfollowed")? { Ending::Unfollowed } else { Ending::RefDeleted };
+        reports.endings.insert((at, sequence.unwrap_or_default()), ending);
+    }
+    Ok(())
+}
+
+async fn add_statuses(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+    reports: &mut Reports,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
+               s.forge_key IS NOT NULL AS is_from_forge,
+               coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.started_at
+          FROM unnest($2::text[]) AS c (sha)
+         CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key
+                               FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
+          LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+         ORDER BY s.status_id";
+    for row in Plan::Indexed.query(database, sql, &[&repository_id, &commits]).await? {
+        if row.try_get("is_from_forge")? {
+            reports.time_error = FORGE_TIME_ERROR;
+        }
+        let status = statuses::from_row(&row)?;
+        let origin = read_row!(row => StatusOrigin { source, suite_id, run_id, branch, started_at });
+        reports.statuses.entry(status.sha.clone()).or_default().push(Report { status, origin });
+    }
+    Ok(())
+}
+
+/// The pushes and pull requests that name these commits, and the branches that had them before their first capture.
+async fn sightings(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<HashMap<String, Vec<Sighting>>, DatabaseError> {
+    let sql = "
+        WITH pushed AS MATERIALIZED (
+            SELECT event_id, event_type, aggregate_id, created_at, ref, surehook_push_commits(payload, 64) AS ids
+              FROM surehook_push_events WHERE short_commits && $3::text[]
+        ), seen AS (
+            SELECT c.sha, e.event_id, e.created_at, CASE WHEN c.sha = ANY (e.ids[1:2]) THEN e.ref END AS ref_name,
+                   false AS is_pull_request, NULL AS branch
+              FROM pushed AS e, LATERAL (SELECT DISTINCT unnest(e.ids) AS sha) AS c
+             WHERE e.event_type = 'RepositoryPushed' AND e.aggregate_id = $1::uuid::text AND c.sha = ANY ($2::text[])
+            UNION ALL
+            SELECT head_sha, event_id, created_at, NULL, true, CASE WHEN NOT is_from_fork THEN branch END
+              FROM pull_request_changes WHERE repository_id = $1 AND head_sha = ANY ($2)
+            UNION ALL
+            SELECT encode(value, 'hex'), NULL, to_timestamp(0), NULL, false, NULL
+              FROM repository_refs
+             WHERE repository_id = $1 AND ref BETWEEN 'refs/heads/' AND 'refs/heads0' AND seq = 0
+               AND encode(value, 'hex') = ANY ($2)
+        )
+        SELECT sha, event_id, created_at, ref_name, is_pull_request, branch,
+               ARRAY(SELECT endpoint_id FROM expected_builds AS b WHERE b.event_id = seen.event_id) AS expected_by
+          FROM seen ORDER BY created_at LIMIT $4";
+    let prefixes = Vec::from_iter(commits.iter().map(|sha| sha.get(..7).unwrap_or(sha)));
+    let mut found: HashMap<String, Vec<Sighting>> = HashMap::new();
+    for row in Plan::Custom.query(database, sql, &[&repository_id, &commits, &prefixes, &SIGHTINGS_MAX]).await? {
+        let kind = match row.try_get("ref_name")? {
+            Some(ref_name) => SightingKind::Pushed { ref_name },
+            None if row.try_get("is_pull_request")? => SightingKind::PullRequest { branch: row.try_get("branch")? },
+            None => SightingKind::Present,
+        };
+        let event_id = row.try_get::<_, Option<Uuid>>("event_id")?.unwrap_or_default();
+        let sighting = read_row!(row => Sighting { expected_by; event_id, kind, at: row.try_get("created_at")? });
+        found.entry(row.try_get("sha")?).or_default().push(sighting);
+    }
+    Ok(found)
+}

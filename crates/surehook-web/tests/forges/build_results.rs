@@ -1,0 +1,219 @@
+//! Which build a forge's result belongs to, when it is read, and what happens if it cannot be read.
+
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::expectations::read_forges;
+use surehook_test_app::ForgeSite;
+use surehook_testkit::forge::{Dialect, Fault};
+use surehook_testkit::receiver::Receiver;
+
+use super::new_site;
+use crate::builds::assert_status;
+use crate::problems::{assert_cleared, assert_reported};
+
+pub(super) const APP: &str = "acme/app";
+
+/// Follows `acme/app`, whose endpoint `ci` expects any status within an hour. Also returns the new connection.
+pub(super) async fn prepare(dialect: Dialect, receiver: &Receiver, mut options: Value) -> (ForgeSite, Value) {
+    let site = new_site(dialect).await;
+    site.create(APP, &[]);
+    let added = site.connect(json!({})).await;
+    options["repository"] = "*".into();
+    options["expect_status"] = "*".into();
+    options["expect_within_s"] = 3600.into();
+    site.test.add_endpoint("ci", &receiver.url("/"), options).await;
+    site.test.execute("UPDATE endpoints SET updated_at = updated_at - interval '1 hour'").await;
+    (site, added)
+}
+
+async fn push(site: &ForgeSite, branch: &str) -> String {
+    let sha = site.mock.commit(APP, branch);
+    deliver(site).await;
+    sha
+}
+
+async fn deliver(site: &ForgeSite) {
+    site.fetch(APP).await;
+    site.test.drained().await;
+}
+
+/// Dates the reports that `report` makes.
+fn seconds_ago(site: &ForgeSite, seconds: i64, report: impl FnOnce()) {
+    site.mock.set_clock_offset(SignedDuration::from_secs(-seconds));
+    report();
+    site.mock.set_clock_offset(SignedDuration::ZERO);
+}
+
+fn status_reads(site: &ForgeSite) -> usize {
+    site.mock.requests().iter().filter(|request| request.path.contains("/statuses")).count()
+}
+
+#[tokio::test]
+async fn a_build_counts_from_the_last_poll_and_ends_with_its_repository() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitea, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let passed = |sha: &str, seconds| seconds_ago(&site, seconds, || mock.add_status(APP, sha, "ci", "success"));
+
+    // A branch at a commit that was built before surehook followed the repository.
+    passed(&mock.git(APP, ["rev-parse", "main"]), 86_400);
+    mock.git(APP, ["branch", "release", "main"]);
+    deliver(&site).await;
+    // A new commit that passes before the poll, and a fast-forward to it.
+    let feature = mock.git(APP, ["commit-tree", "main^{tree}", "-p", "main", "-m", "Feature"]);
+    mock.git(APP, ["branch", "feature", &feature]);
+    passed(&feature, 600);
+    deliver(&site).await;
+    mock.git(APP, ["update-ref", "refs/heads/main", &feature]);
+    deliver(&site).await;
+    assert_eq!(check.states_after(2).await, "finished finished missing");
+
+    // The tag is pushed and built during an outage of five minutes.
+    test.execute("UPDATE remotes SET last_success_at = now() - interval '5 minutes'").await;
+    mock.git(APP, ["tag", "v1", "main"]);
+    passed(&feature, 120);
+    deliver(&site).await;
+    assert_eq!(check.states_after(2).await, "finished finished missing finished");
+
+    site.update(json!({ "excludes": ["app"] })).await;
+    assert_eq!(check.states_after(0).await, "finished finished dismissed finished");
+    assert_eq!(test.builds(json!({})).await[1]["reason"], "the repository is no longer followed");
+}
+
+#[tokio::test]
+async fn githubs_checks_are_told_apart_by_app_workflow_and_branch() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Github, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let sha = push(&site, "main").await;
+    let run = |conclusion, suite: i64, workflow: i64, branch: &str| {
+        let workflow =
+            json!({ "check_suite_id": suite, "workflow_id": workflow, "event": "push", "head_branch": branch });
+        let fields =
+            json!({ "app": { "slug": "github-actions" }, "check_suite": { "id": suite }, "workflow_run": workflow });
+        mock.set_check_run_with(APP, &sha, "Build", Some(conclusion), fields);
+    };
+    seconds_ago(&site, 600, || run("failure", 1, 10, "main"));
+    run("success", 2, 20, "main");
+    run("success", 3, 10, "topic");
+    mock.set_check_run_with(APP, &sha, "Build", Some("skipped"), json!({ "app": { "slug": "other" } }));
+    mock.add_status(APP, &sha, "Build", "success");
+    assert_status(test, &sha, Failure, "ci failed Build").await;
+
+    run("success", 4, 10, "main");
+    run("cancelled", 5, 10, "topic");
+    assert_status(test, &sha, Success, "ci passed Build").await;
+}
+
+#[tokio::test]
+async fn gitlabs_jobs_count_for_their_ref_and_may_be_allowed_to_fail() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let sha = push(&site, "main").await;
+    mock.add_status_with(APP, &sha, "test", "success", json!({ "ref": "main", "pipeline_id": 1 }));
+    mock.add_status_with(
+        APP,
+        &sha,
+        "lint",
+        "failure",
+        json!({ "ref": "main", "pipeline_id": 1, "allow_failure": true }),
+    );
+    mock.add_status_with(APP, &sha, "test", "error", json!({ "ref": "topic", "pipeline_id": 2 }));
+    assert_status(test, &sha, Success, "ci passed lint: failed, which is allowed").await;
+}
+
+#[tokio::test]
+async fn a_hook_or_a_waiter_causes_a_read_within_the_budget() {
+    let receiver = Receiver::accepting().await;
+    let (site, added) = prepare(Dialect::Gitea, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let listener = test.listen().await;
+    site.set_hook(&listener, &added);
+    let sha = push(&site, "main").await;
+    let hook = json!({ "sha": sha, "repository": mock.repository_json(APP) }).to_string();
+    let set_last_read = async |offset: &str| {
+        test.execute(&format!("UPDATE status_reads SET started_at = now() + interval '{offset}'")).await;
+    };
+
+    // The first hook arrives before the check has seen the delivery.
+    for (state, expected) in [("failure", "finished"), ("pending", "running")] {
+        set_last_read("-1 minute").await;
+        mock.add_status(APP, &sha, "ci", state);
+        mock.send_hook("status", hook.clone()).await;
+        assert_eq!(check.states_after(0).await, expected);
+    }
+
+    mock.add_status(APP, &sha, "ci", "success");
+    set_last_read("1 hour").await;
+    let reads = status_reads(&site);
+    assert_status(test, &sha, Pending, "ci running").await;
+    set_last_read("-1 minute").await;
+    test.execute("UPDATE status_read_budgets SET spent_until = now() + interval '1 hour'").await;
+    assert_status(test, &sha, Pending, "ci running").await;
+    assert_eq!(status_reads(&site), reads);
+    test.execute("UPDATE status_read_budgets SET spent_until = now()").await;
+    assert_status(test, &sha, Success, "ci passed").await;
+    assert_eq!(check.states_after(0).await, "finished");
+}
+
+#[tokio::test]
+async fn a_build_that_cannot_be_decided_opens_one_alert_about_the_forge() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Github, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let sha = push(&site, "main").await;
+    let alerts = async || test.count("SELECT count(*) FROM alerts").await;
+
+    mock.update(APP, |repository| repository.is_hidden = true);
+    assert_eq!(check.states_after(2).await, "expected");
+    let details = assert_reported(test, "forge_rejected").await["details"].to_string();
+    assert!(details.contains("the token cannot see acme/app"), "{details}");
+
+    // The old error is forgotten with the old token.
+    mock.update(APP, |repository| repository.is_hidden = false);
+    mock.set_token("renewed");
+    site.update(json!({ "token": "renewed" })).await;
+    assert_cleared(test, "forge_rejected").await;
+    assert_eq!(alerts().await, 1);
+    mock.add_status(APP, &sha, "ci", "success");
+    read_forges(&test.database, test.storage.storage_id).await.unwrap();
+    assert_eq!(test.count("SELECT count(*) FROM commit_statuses").await, 1);
+
+    // The listing has not failed for long enough to open an alert by itself.
+    push(&site, "main").await;
+    mock.fail(Fault::Unavailable);
+    test.run_scheduled_polls().await;
+    test.execute("UPDATE forges SET failure_persists = false").await;
+    assert_eq!(check.states_after(2).await, "finished expected");
+    let details = assert_reported(test, "forge_unreachable").await["details"].to_string();
+    assert!(details.contains("1 overdue build") && details.contains(APP), "{details}");
+    test.run_scheduled_polls().await;
+    assert_reported(test, "forge_unreachable").await;
+    assert_eq!(alerts().await, 2);
+}
+
+#[tokio::test]
+async fn a_token_that_is_replaced_within_a_minute_opens_no_alert() {
+    let site = new_site(Dialect::Gitea).await;
+    site.create(APP, &[]);
+    site.connect(json!({})).await;
+    site.mock.set_token("renewed");
+    for _ in 0..2 {
+        site.test.sync_forge("acme", json!({})).await.unwrap_err();
+    }
+    site.test.check_health().await;
+    assert_eq!(site.test.count("SELECT count(*) FROM alerts").await, 0);
+    site.test.execute("UPDATE forges SET failing_since = now() - interval '1 minute'").await;
+    site.test.sync_forge("acme", json!({})).await.unwrap_err();
+    assert_reported(&site.test, "forge_rejected").await;
+}

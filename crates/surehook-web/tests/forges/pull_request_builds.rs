@@ -1,0 +1,93 @@
+//! The builds that an endpoint expects of relayed pull requests.
+
+use serde_json::json;
+use surehook_app::deliveries::progress::ProgressResult::{Failure, Success};
+use surehook_app::endpoints;
+use surehook_test_app::{ForgeSite, request};
+use surehook_testkit::forge::Dialect;
+use surehook_testkit::receiver::Receiver;
+
+use super::build_results::{APP, prepare};
+use crate::browser::Browser;
+use crate::builds::assert_status;
+use crate::problems::{assert_cleared, assert_reported};
+
+/// The pull request with this number comes from a fork.
+const FROM_FORK: u32 = 4;
+/// The pull request with this number is a draft.
+const DRAFT: u32 = 5;
+
+fn sha(head: u32) -> String {
+    format!("{head:040}")
+}
+
+/// Sends `open`, `update` or `close` in the forge's dialect, and waits for the delivery.
+async fn send(site: &ForgeSite, dialect: Dialect, action: &str, number: u32, head: u32) {
+    let repository = site.mock.repository_json(APP);
+    let base_id = repository["id"].as_i64().unwrap();
+    let head_id = if number == FROM_FORK { 1 } else { base_id };
+    let state = if action == "close" { "closed" } else { "open" };
+    let delivery = if dialect == Dialect::Gitlab {
+        let fields = json!({
+            "iid": number, "action": action, "state": state.replace("open", "opened"), "draft": number == DRAFT,
+            "last_commit": { "id": sha(head) }, "oldrev": (action == "update").then(|| sha(0)), "source_branch": "topic",
+            "source_project_id": head_id, "target_project_id": base_id,
+        });
+        let body = json!({ "object_kind": "merge_request", "project": repository, "object_attributes": fields });
+        site.mock.send_hook("Merge Request Hook", body.to_string()).await
+    } else {
+        let action = match action {
+            "open" => "opened",
+            "update" if dialect == Dialect::Gitea => "synchronized",
+            "update" => "synchronize",
+            _ => "closed",
+        };
+        let fields = json!({
+            "number": number, "state": state, "draft": number == DRAFT, "base": { "repo": { "id": base_id } },
+            "head": { "sha": sha(head), "ref": "topic", "repo": { "id": head_id } },
+        });
+        let body = json!({ "action": action, "number": number, "repository": repository, "pull_request": fields });
+        site.mock.send_hook("pull_request", body.to_string()).await
+    };
+    assert_eq!(delivery.status, 202);
+    site.test.drained().await;
+}
+
+#[tokio::test]
+async fn an_open_pull_request_needs_a_status_on_each_forge() {
+    for dialect in Dialect::ALL {
+        let receiver = Receiver::accepting().await;
+        let options = json!({ "format": dialect.name(), "event_types": ["pull_request"] });
+        let (site, added) = prepare(dialect, &receiver, options).await;
+        let test = &site.test;
+        let _worker = test.start_worker();
+        let mut check = test.start_deadline_check().await;
+        let listener = test.listen().await;
+        site.set_hook(&listener, &added);
+
+        for number in [1, 2, 3, FROM_FORK, DRAFT] {
+            send(&site, dialect, "open", number, number).await;
+        }
+        send(&site, dialect, "update", 2, 22).await;
+        site.mock.add_status(APP, &sha(1), "ci", "failure");
+        site.mock.add_status(APP, &sha(22), "ci", "success");
+        assert_eq!(check.states_after(2).await, "finished finished missing missing finished", "{dialect:?}");
+        assert_reported(test, "build_missing").await;
+        assert_status(test, &sha(22), Success, "ci passed").await;
+        assert_status(test, &sha(3), Failure, "ci missing").await;
+        let name = if dialect == Dialect::Gitlab { "refs/merge-requests/2/head" } else { "refs/pull/2/head" };
+        assert_eq!(test.builds(json!({})).await[0]["ref"], name);
+
+        send(&site, dialect, "close", 3, 3).await;
+        assert_eq!(check.states_after(0).await, "finished finished dismissed missing finished");
+        assert_status(test, &sha(3), Failure, "ci superseded no result; the pull request was closed").await;
+        let page = Browser::sign_in(test).await.page("/-/builds").await;
+        assert!(page.contains("pull request 3") && page.contains("the pull request was closed"), "{page}");
+
+        endpoints::update(&test.app, "ci", request(json!({ "expect_pull_requests": "no-forks" }))).await.unwrap();
+        send(&site, dialect, "update", FROM_FORK, 44).await;
+        assert_eq!(check.states_after(2).await, "finished finished dismissed dismissed finished");
+        assert_status(test, &sha(44), Success, "ci delivered").await;
+        assert_cleared(test, "build_missing").await;
+    }
+}
