@@ -1830,6 +1830,7 @@ END $function$;
 --  25. crates/surehook-store/migrations/20261230_departures.sql
 --  26. crates/surehook-store/migrations/20261231_forge_comparisons.sql
 --  26. crates/surehook-store/migrations/20261231_build_facts.sql
+--  26. crates/surehook-store/migrations/20261231_build_alerts.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -1887,6 +1888,19 @@ CREATE TABLE audit_log (
         'failed'::text]))
 );
 CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
+
+-- Extends the alerts of the kind build_missing. One that release 0.3.0 opened has no row until a later release takes it
+-- over.
+CREATE TABLE build_alerts (
+    -- The alert.
+    alert_id uuid NOT NULL,
+    -- When the first of its builds became missing.
+    missed_at timestamp with time zone NOT NULL,
+    -- When a server of release 0.3.0 was last found to have updated the alert.
+    shared_at timestamp with time zone,
+    CONSTRAINT build_alerts_pkey PRIMARY KEY (alert_id),
+    CONSTRAINT build_alerts_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE
+);
 
 -- The progress of each server's deadline check. Empty while no endpoint has expect_status.
 CREATE TABLE build_checks (
@@ -2034,6 +2048,8 @@ CREATE INDEX expected_builds_finished_by_decider ON expected_builds (decided_by)
 CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id)
     WHERE state = ANY (ARRAY['expected'::text, 'running'::text, 'missing'::text]);
 CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) WHERE forge_is_running;
+CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint_id, GREATEST(started_at,
+    delivered_at)) WHERE started_at IS NOT NULL;
 
 -- The schedule and position of the comparison of each connection's pull requests.
 CREATE TABLE forge_comparisons (
@@ -2351,6 +2367,21 @@ CREATE TABLE pull_request_changes (
 CREATE INDEX pull_request_changes_by_commit ON pull_request_changes (head_sha);
 CREATE INDEX pull_request_changes_by_ref ON pull_request_changes (repository_id, ref, created_at);
 CREATE INDEX pull_request_changes_by_time ON pull_request_changes (created_at);
+-- The expected builds that were missing at the last health check.
+CREATE TABLE missing_builds (
+    -- The push or pull request.
+    event_id uuid NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- When a health check first found it missing.
+    missed_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The alert that reports it. NULL while it waits for one.
+    alert_id uuid,
+    CONSTRAINT missing_builds_pkey PRIMARY KEY (event_id, endpoint_id),
+    CONSTRAINT missing_builds_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE SET NULL,
+    CONSTRAINT missing_builds_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
+        REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE
+);
 
 -- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
 -- for at least a day.

@@ -14,9 +14,18 @@ from harness.processes import environment, free_port, installed, run, server, wa
 from harness.surehook import SECRET, Repository
 from harness.web import call
 
+PYGITHUB = ["bin/python", "statuses.py"]
 CLIENTS = [
     pytest.param("go", ["./receiver"], marks=pytest.mark.go_github),
     pytest.param("java", ["java", "-cp", ".:lib/*", "Statuses"], marks=pytest.mark.github_api),
+    pytest.param("pygithub", PYGITHUB, marks=pytest.mark.pygithub),
+]
+REPORTED = [
+    "pending",
+    "success",
+    "success ci/test <b>café https://ci.example.com/1",
+    "pending ci/test <b>café https://ci.example.com/1",
+    "success",
 ]
 
 
@@ -29,12 +38,39 @@ def test_a_client_creates_and_reads_statuses(program, command, surehook, tmp_pat
     env = environment(API=surehook.status_url, TOKEN=repository.status_token())
     assert run([*command, "team", repository.name, commit], cwd=installed(program), env=env).splitlines() == [
         repository.name,
-        "pending",
-        "success",
-        "success ci/test <b>café https://ci.example.com/1",
-        "pending ci/test <b>café https://ci.example.com/1",
-        "success",
+        *REPORTED,
     ]
+
+
+@pytest.mark.pygithub
+@pytest.mark.parametrize(
+    ("name", "paths"),
+    [
+        ("solo", ["solo", "surehook/solo"]),
+        ("org/team/deep", ["org/team/deep", "org~team/deep"]),
+        ("mirrors/followed", ["mirrors/followed"]),
+    ],
+)
+def test_pygithub_reaches_every_kind_of_repository(name, paths, surehook, tmp_path):
+    is_followed = name.startswith("mirrors/")
+    hosted = "upstream/followed" if is_followed else name
+    surehook("repo", "create", hosted)
+    pusher = surehook("token", "create", "--push", hosted)["token"]
+    clone = Clone(tmp_path / "clone", f"http://team:{pusher}@127.0.0.1:{surehook.port}/{hosted}.git")
+    commits = []
+    for path in paths:
+        clone.commit(f"For {path}", "README.md")
+        commits.append(clone.push("update").commit)
+    if is_followed:
+        surehook("repo", "follow", (tmp_path / "clone").as_uri(), "--name", name)
+    env = environment(API=surehook.status_url, TOKEN=surehook("token", "create", "--status", name)["token"])
+
+    def report(path, ref, status=0):
+        return run([*PYGITHUB, path, ref], status, cwd=installed("pygithub"), env=env).splitlines()[1:]
+
+    for path, ref in zip(paths, [*commits[:-1], "main"], strict=True):
+        assert report(path, ref) == REPORTED
+        assert report(path, "1" * 40, status=1) == [f"422 No commit found for SHA: {'1' * 40}"]
 
 
 @pytest.mark.receive

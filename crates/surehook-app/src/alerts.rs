@@ -29,7 +29,7 @@ pub struct AlertView {
     pub alert_id: Uuid,
     /// The kind of problem, such as `dead_letters`.
     pub kind: String,
-    /// The id of the affected endpoint, repository, storage or worker.
+    /// The id of the affected endpoint, repository, storage or worker. A suffix after `:` distinguishes alerts of one kind.
     pub subject: String,
     /// The subject's name, or empty.
     pub name: String,
@@ -79,11 +79,12 @@ pub async fn show(app: &App, id_or_kind: &str) -> Result<AlertView, AppError> {
     Ok(view(found, time::now(app).await?))
 }
 
-/// The open alerts about one subject.
+/// The open alerts about one subject, including those that add `:` and a part of it.
 pub(super) async fn open_for(app: &App, subject: &str) -> Result<Vec<AlertView>, AppError> {
     let open = alerts::list_open(&app.database).await?;
     let now = time::now(app).await?;
-    Ok(open.into_iter().filter(|alert| alert.subject == subject).map(|alert| view(alert, now)).collect())
+    let is_about = |alert: &Alert| alert.subject.split(':').next() == Some(subject);
+    Ok(open.into_iter().filter(is_about).map(|alert| view(alert, now)).collect())
 }
 
 fn view(alert: Alert, as_of: Timestamp) -> AlertView {

@@ -1,9 +1,13 @@
 //! Records and reads commit statuses.
 
 use serde::Deserialize;
+use surehook_capture::repository::commit;
+pub use surehook_capture::repository::commit::{CommitObject, CommitSignature};
+use surehook_core::blocking;
 pub use surehook_core::model::status::{CommitStatus, StatusState};
 use surehook_outbox::store::history::EventSelection;
 use surehook_store::push_search::{self, PushFilter};
+use surehook_store::repositories;
 pub use surehook_store::statuses::StatusRepository;
 use surehook_store::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
 use uuid::Uuid;
@@ -113,6 +117,36 @@ impl Reporter {
         }
         let found = statuses::resolve_commit(&self.app.database, repository.repository_id, name).await?;
         found.ok_or_else(|| AppError::not_found(format!("There is no commit, branch or tag named {name:.200}.")))
+    }
+
+    /// Reads the commit that an id, a branch, a tag or `HEAD` names.
+    ///
+    /// Clients ask for a commit before they report on it. One that may exist, but that this server cannot read, is
+    /// therefore returned with only its id.
+    pub async fn commit_object(&self, repository: &StatusRepository, name: &str) -> Result<CommitObject, AppError> {
+        let database = &self.app.database;
+        let id = repository.repository_id;
+        let sha = match full_sha(name) {
+            Some(sha) => Some(sha),
+            None => statuses::resolve_commit(database, id, name).await?,
+        };
+        let wanted = sha.clone().unwrap_or_else(|| name.to_owned());
+        let stored = repositories::find_by_id(database, id).await?;
+        let read = match stored.zip(self.app.storage_root().ok()) {
+            Some((stored, root)) => blocking::run(move || commit::read(&stored.git_dir(&root), id, &wanted)).await.ok(),
+            None => None,
+        };
+        let is_absent = match read {
+            Some(Ok(Some(commit))) => return Ok(commit),
+            Some(Ok(None)) => true,
+            Some(Err(_)) | None => false,
+        };
+        match sha {
+            Some(sha) if !is_absent || statuses::may_exist_elsewhere(database, id, &sha).await? => {
+                Ok(CommitObject { sha, ..CommitObject::default() })
+            }
+            _ => Err(AppError::invalid(format!("No commit found for SHA: {name:.200}"))),
+        }
     }
 
     /// The statuses at an offset and up to a limit, newest first.

@@ -65,6 +65,11 @@ pub mod backfill {
     pub use crate::store::jobs::outdated::OutdatedPushes;
 }
 
+/// The events of deliveries that fail or wait.
+pub mod stuck {
+    pub use crate::store::stuck::{Stuck, StuckEvent, events};
+}
+
 /// Endpoints with all their settings.
 pub mod endpoints {
     pub use crate::model::client_identity::{

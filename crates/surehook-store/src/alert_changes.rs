@@ -18,6 +18,8 @@ pub enum Scope<'a> {
 }
 
 /// Makes the open alerts in `scope` match `problems`. A tentative problem keeps an alert open, but opens none.
+///
+/// Alerts about missing builds are left to [`build_alerts`](super::build_alerts), whichever source opened them.
 pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]) -> Result<(), DatabaseError> {
     let (owned, source): (Vec<&str>, _) = match scope {
         Scope::Kinds(kinds) => (kinds.iter().map(|kind| kind.name()).collect(), None),
@@ -45,7 +47,7 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     }
     let resolve = "
         UPDATE alerts SET resolved_at = greatest(now(), opened_at)
-         WHERE resolved_at IS NULL AND (kind = ANY ($1) OR source = $4)
+         WHERE resolved_at IS NULL AND (kind = ANY ($1) OR source = $4) AND kind <> 'build_missing'
            AND (kind, subject) NOT IN (SELECT p.kind, p.subject FROM unnest($2::text[], $3::text[]) AS p (kind, subject))";
     client.execute(resolve, &[&owned, &kinds, &subjects, &source]).await.map(drop)
 }

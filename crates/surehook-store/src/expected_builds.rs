@@ -236,24 +236,6 @@ pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec
     Plan::Custom.query(database, sql, params).await?.iter().map(from_row).collect()
 }
 
-/// Each endpoint's most recently delivered missing build, and the number of its missing builds.
-pub async fn newest_missing(database: &Database) -> Result<Vec<(ExpectedBuild, i64)>, DatabaseError> {
-    let sql = "
-        SELECT DISTINCT ON (b.endpoint_id)
-               b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
-               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, r.name AS repository,
-               EXISTS (SELECT FROM remotes AS m
-                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge,
-               count(*) OVER (PARTITION BY b.endpoint_id) AS total
-          FROM expected_builds AS b
-          JOIN repositories AS r USING (repository_id)
-         WHERE b.state = 'missing'
-         ORDER BY b.endpoint_id, b.delivered_at DESC, b.sequence DESC";
-    let rows = database.session().await?.query(sql, &[]).await?;
-    rows.iter().map(|row| Ok((from_row(row)?, row.try_get("total")?))).collect()
-}
-
 /// A few of the contexts that were reported for a push's commit after the push.
 pub async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
     let sql = "SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 AND created_at >= $3 ORDER BY 1 LIMIT $4";

@@ -10,6 +10,7 @@ pub mod access;
 pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
+pub mod build_alerts;
 pub mod build_checks;
 pub mod build_reports;
 pub mod build_times;
@@ -81,6 +82,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261230_departures",
     "20261231_forge_comparisons",
     "20261231_build_facts",
+    "20261231_build_alerts",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -146,6 +146,14 @@ pub async fn resolve_commit(
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
+/// Whether a commit can exist although the repository on disk lacks it: it has a status, or the repository belongs to a
+/// forge connection, whose mirror lacks the commits of pull requests from forks.
+pub async fn may_exist_elsewhere(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
+                   OR EXISTS (SELECT FROM remotes WHERE repository_id = $1 AND connection_id IS NOT NULL)";
+    Ok(database.session().await?.query_one(sql, &[&repository_id, &sha]).await?.try_get(0)?)
+}
+
 pub(super) fn from_row(row: &Row) -> Result<CommitStatus, DatabaseError> {
     let state = read_state(row)?;
     Ok(read_row!(row => CommitStatus { status_id, sha, context, description, target_url, creator, created_at; state }))

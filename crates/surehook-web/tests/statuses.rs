@@ -212,3 +212,50 @@ async fn every_repository_is_reachable_by_the_names_in_its_webhooks() {
         assert_eq!(test.count(&stored).await, 3);
     }
 }
+
+#[tokio::test]
+async fn a_commit_is_shown_without_its_files_to_those_who_can_read_statuses() {
+    let test = test_app().await;
+    test.create_repository("team/app").await;
+    test.create_repository("team/other").await;
+    let checkout = test.checkout("team/app").await;
+    let parent = checkout.commit("first-file", "1").await;
+    checkout.commit("private-file", "private text").await;
+    checkout.ok(["commit", "--amend", "--message", "Second"]).await;
+    let sha = checkout.ok(["rev-parse", "HEAD"]).await;
+    checkout.ok(["tag", "-a", "v1", "-m", "v1"]).await;
+    let tag = checkout.ok(["rev-parse", "v1"]).await;
+    let tree = checkout.ok(["rev-parse", "HEAD^{tree}"]).await;
+    checkout
+        .ok(["push", "origin", "HEAD:refs/heads/main", "HEAD:refs/heads/a/b", "HEAD:refs/heads/status", "v1"])
+        .await;
+    test.capture().await;
+    let ci = StatusClient::new(&test, json!({ "status": ["team/app"] })).await;
+    let get = async |name: &str| ci.get(&format!("team/app/commits/{name}")).await;
+
+    for name in [&*sha, &sha.to_uppercase(), &sha[..7], &tag, "HEAD", "main", "heads/a%2Fb", "status", "v1"] {
+        assert_eq!(get(name).await.json()["sha"], sha, "{name}");
+    }
+    let commit = get(&sha).await.json();
+    assert_eq!(commit["url"], format!("http://127.0.0.1/api/v3/repos/team/app/commits/{sha}"));
+    assert_eq!(commit["commit"]["message"], "Second");
+    assert_eq!(commit["commit"]["tree"]["sha"], tree);
+    assert_eq!(commit["parents"][0]["sha"], parent);
+    assert!(!commit.to_string().contains("private"), "{commit}");
+    for name in
+        [SHA, &"a".repeat(64), &"0".repeat(40), &tree, &sha[..6], "unknown", "main~1", "%C3%A9%C3%A9%C3%A9%C3%A9", ""]
+    {
+        assert_eq!(get(name).await.status, if name.is_empty() { 404 } else { 422 }, "{name}");
+    }
+    assert_eq!(ci.get(&format!("team/other/commits/{sha}")).await.status, 404);
+    assert_eq!(
+        StatusClient { test: &test, authorization: String::new() }.get("team/app/commits/main").await.status,
+        401
+    );
+
+    // A CI server's own merge commit, and a repository that this server cannot read.
+    assert_eq!(ci.report("team/app", SHA, "pending", "ci").await, 201);
+    assert_eq!(get(SHA).await.json()["sha"], SHA);
+    std::fs::remove_dir_all(test.repository_path("team/app")).unwrap();
+    assert_eq!(get("main").await.json()["sha"], sha);
+}

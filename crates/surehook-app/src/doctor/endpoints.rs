@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_capture::alerting::affected;
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::event::PushEvent;
@@ -49,6 +50,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     }
     let session = database.session().await?;
     let mut problems = Vec::from_iter(endpoints::failing(&session).await?.iter().map(failing));
+    affected::name_deliveries(&session, &mut problems).await?;
     for name in &health.endpoints_paused {
         problems.push(Problem::new(Kind::EndpointPaused, name, name, format!("{name} is paused")));
     }

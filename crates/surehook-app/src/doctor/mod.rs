@@ -13,6 +13,8 @@ mod forges;
 mod imported;
 mod jobs;
 mod locks;
+mod missing_builds;
+mod missing_builds_text;
 pub mod monitor;
 mod relay;
 mod remotes;
@@ -42,6 +44,7 @@ enum Check {
     Deliveries,
     Endpoints,
     Builds,
+    MissingBuilds,
     Jobs,
     Retention,
     Repositories,
@@ -61,6 +64,7 @@ impl Check {
             Self::Deliveries => deliveries::check(&app.database, health).await,
             Self::Endpoints => endpoints::check(&app.database, health).await,
             Self::Builds => builds::check(&app.database).await,
+            Self::MissingBuilds => missing_builds::check(&app.database).await,
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database).await,
             Self::Repositories => repositories::check(&app.database).await,

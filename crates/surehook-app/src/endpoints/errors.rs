@@ -77,7 +77,8 @@ impl From<ConfigureError> for AppError {
             }
             ConfigureError::FilterWithoutPushes => {
                 let refs = message![Setting::Branches, ", ", Setting::Tags, ", ", Setting::Refs];
-                invalid.hint(message!["Remove ", refs, ", ", Setting::Paths, " and ", Setting::SkipCi, "."])
+                let skips = message![Setting::SkipCi, " and ", Setting::SkipDeletions];
+                invalid.hint(message!["Remove ", refs, ", ", Setting::Paths, ", ", skips, "."])
             }
             ConfigureError::TemplateInOtherFormat(_) => {
                 let format = Part::Value(Setting::Format, "template".into());

@@ -84,6 +84,8 @@ macro_rules! define_patch {
             pub paths: Option<Vec<String>>,
             /// Whether to drop pushes that ask to skip CI.
             pub skip_ci: Option<bool>,
+            /// Whether to drop the deletions of refs.
+            pub skip_deletions: Option<bool>,
             /// A Jinja template for the request body.
             pub body_template: Option<String>,
             /// The media type of the rendered body.
@@ -145,6 +147,7 @@ impl EndpointPatch {
         replace_patterns(Setting::Refs, &mut filter.refs.refs, self.refs.as_deref(), Pattern::full_ref)?;
         replace_patterns(Setting::Paths, &mut filter.paths, self.paths.as_deref(), Pattern::path)?;
         filter.skip_ci = self.skip_ci.unwrap_or(filter.skip_ci);
+        filter.skip_deletions = self.skip_deletions.unwrap_or(filter.skip_deletions);
         if self.clear_templates {
             template.body = None;
             template.content_type = None;

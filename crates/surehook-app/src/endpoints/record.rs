@@ -161,6 +161,9 @@ pub struct FilterView {
     pub paths: Vec<String>,
     /// Whether pushes that ask to skip CI are dropped.
     pub skip_ci: bool,
+    /// Whether the deletions of refs are dropped.
+    #[serde(default)]
+    pub skip_deletions: bool,
 }
 
 impl From<&PushFilter> for FilterView {
@@ -171,6 +174,7 @@ impl From<&PushFilter> for FilterView {
             refs: globs(&filter.refs.refs),
             paths: globs(&filter.paths),
             skip_ci: filter.skip_ci,
+            skip_deletions: filter.skip_deletions,
         }
     }
 }

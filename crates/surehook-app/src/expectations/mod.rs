@@ -12,9 +12,8 @@ use serde_json::json;
 pub use surehook_core::model::build::ExpectationState;
 use surehook_core::model::build::pull_request::{ExpectedPullRequests, number_in};
 use surehook_core::model::build::{Ending, Reports};
-use surehook_core::model::problem::Kind;
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
-use surehook_store::alerts;
+use surehook_store::build_alerts;
 use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -115,13 +114,13 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     }))
 }
 
-/// Stops waiting for missing builds. The endpoint's alert resolves when none remains. Idempotent.
+/// Stops waiting for missing builds. An alert resolves when none of its builds remains. Idempotent.
 pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuilds, AppError> {
     let change = async {
         let endpoint_id = endpoints::find(app, &request.endpoint).await?.endpoint_id;
         let (dismissed, remaining) = expected_builds::dismiss(&app.database, endpoint_id, request.event_id).await?;
         if remaining == 0 {
-            alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
+            build_alerts::resolve_all(&app.database.session().await?, endpoint_id).await?;
         }
         Ok::<_, AppError>(DismissedBuilds { dismissed, remaining })
     };

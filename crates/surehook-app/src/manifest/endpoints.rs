@@ -75,6 +75,7 @@ fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
         "refs": filter.refs.refs,
         "paths": filter.paths,
         "skip_ci": filter.skip_ci,
+        "skip_deletions": filter.skip_deletions,
         "body_template": template.body,
         "content_type": template.content_type,
     })));

@@ -69,3 +69,26 @@ async fn a_new_url_closes_the_circuit() {
     test.until("(SELECT count(*) FROM outbox_windows WHERE circuit = 'closed') = 1").await;
     silent.wait_for(1).await;
 }
+
+#[tokio::test]
+async fn alerts_name_the_deletion_that_blocks_a_lane() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::with_responses([MockResponse::status(200)], MockResponse::status(400)).await;
+    let _worker = test.start_worker();
+    test.create_repository("acme/app").await;
+    let options = json!({ "repository": "acme/*", "max_attempts": 1, "on_dead": "block" });
+    test.add_endpoint("ci", &receiver.url("/"), options).await;
+    let work = test.checkout("acme/app").await;
+    work.commit("file", "1").await;
+    for refspec in ["HEAD:refs/tags/v1", ":refs/tags/v1", "HEAD:refs/heads/main"] {
+        test.push(&work, refspec).await;
+    }
+    test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+    test.execute("UPDATE outbox_deliveries SET created_at = created_at - interval '20 minutes'").await;
+    test.send_alerts().await;
+    let alerts = test.open_alerts().await;
+    assert_eq!(Vec::from_iter(alerts.iter().map(|alert| &alert["kind"])), ["dead_letters", "oldest_pending"]);
+    for alert in alerts {
+        assert!(alert["details"].as_str().unwrap().ends_with("is the deletion of refs/tags/v1 in acme/app"), "{alert}");
+    }
+}

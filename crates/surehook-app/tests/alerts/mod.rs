@@ -1,5 +1,6 @@
 //! Alerts are opened, sent and resolved.
 
+mod builds;
 mod endpoints;
 mod paging;
 mod transitions;

@@ -239,3 +239,44 @@ async fn is_reported(site: &Site) -> bool {
     let report = view(doctor::check(&site.app.app).await);
     report["findings"].as_array().unwrap().iter().any(|finding| finding["kind"] == "endpoint_invalid")
 }
+
+#[tokio::test]
+async fn skip_deletions_drops_every_webhook_of_a_deletion_in_every_format() {
+    let site = Site::new().await;
+    let all = json!(["push", "create", "delete"]);
+    let cases = [
+        (json!({ "format": "native" }), 2),
+        (json!({ "format": "github", "event_types": all }), 4),
+        (json!({ "format": "gitea", "event_types": all }), 4),
+        (json!({ "format": "gitlab" }), 2),
+        (json!({ "format": "slack" }), 2),
+        (json!({ "format": "template", "body_template": "{}" }), 2),
+    ];
+    for (number, (options, _)) in cases.iter().enumerate() {
+        let mut options = options.clone();
+        options["skip_deletions"] = true.into();
+        site.add(&number.to_string(), options).await;
+    }
+    let work = site.checkout().await;
+    work.commit("a", "").await;
+    for refspec in ["HEAD:refs/heads/topic", "HEAD:refs/tags/v1", ":refs/heads/topic", ":refs/tags/v1"] {
+        site.push(&work, refspec).await;
+    }
+    site.settled(4).await;
+    for (number, (options, webhooks)) in cases.iter().enumerate() {
+        assert_eq!(site.requests(&number.to_string()).len(), *webhooks, "{options}");
+    }
+    assert_eq!(show_endpoint(&site.app, "0").await["filter_options"], json!(["--skip-deletions"]));
+    let explained = "SELECT count(*) FROM outbox_events WHERE routes::text LIKE '%was deleted%--skip-deletions%'";
+    assert_eq!(site.app.count(explained).await, 2);
+
+    site.add("late", json!({ "skip_deletions": true })).await;
+    site.set("0", json!({ "skip_deletions": false })).await;
+    for name in ["late", "0"] {
+        site.app.backfill(name, json!({ "since": HOUR_AGO })).await;
+    }
+    site.settled(4).await;
+    let deleted = |name: &str| Vec::from_iter(site.bodies(name).iter().map(|body| body["deleted"] == true));
+    assert_eq!(deleted("late"), [false, false]);
+    assert_eq!(deleted("0"), [false, false, true, true]);
+}

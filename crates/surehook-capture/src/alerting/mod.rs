@@ -1,5 +1,6 @@
 //! Alerting. The [`monitor`] sends alerts through the outbox, on their own lanes; the [`watchdog`] sends them directly.
 
+pub mod affected;
 pub mod heartbeat;
 pub mod loops;
 pub mod monitor;

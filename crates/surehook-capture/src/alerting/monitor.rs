@@ -13,6 +13,7 @@ use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction}
 use surehook_store::alert_changes::{self, Scope};
 use surehook_store::alerts;
 
+use super::affected;
 pub use crate::payload::alert::RenderedAlert;
 use crate::routing::EventRouter;
 
@@ -73,10 +74,11 @@ pub async fn watch(
     let [pending_max, lost_max] =
         [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
     let found = monitor::problems(&transaction, pending_max, lost_max).await?.into_iter();
-    let problems = Vec::from_iter(found.filter_map(|found| {
+    let mut problems = Vec::from_iter(found.filter_map(|found| {
         let problem = Problem::new(Kind::parse(&found.kind)?, found.subject, found.name, found.details);
         Some(Problem { is_tentative: found.is_recovering, ..problem })
     }));
+    affected::name_deliveries(&transaction, &mut problems).await?;
     alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
     alert_changes::expire(&transaction, settings.drift_quiet_s).await?;
     let unsent = alert_changes::take_unsent(&transaction, &settings.mute).await?;
@@ -100,7 +102,10 @@ async fn enqueue(
     render: impl Fn(&Alert) -> RenderedAlert,
 ) -> Result<(), DatabaseError> {
     let aggregates: Vec<String> = alerts.iter().map(Alert::aggregate_id).collect();
-    let bodies: Vec<RenderedAlert> = alerts.iter().map(render).collect();
+    let mut bodies: Vec<RenderedAlert> = alerts.iter().map(render).collect();
+    for (alert, bodies) in alerts.iter().zip(&mut bodies) {
+        affected::list_repositories(transaction, alert, bodies).await?;
+    }
     let mut events = Vec::new();
     let mut renderings = Vec::new();
     for (event, (aggregate_id, bodies)) in aggregates.iter().zip(&bodies).enumerate() {

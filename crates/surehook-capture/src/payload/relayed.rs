@@ -103,6 +103,11 @@ impl<'a> Relayed<'a> {
         })
     }
 
+    /// The forge's name for an event of this type, if it is a relayed one.
+    pub(crate) fn name_in(event_type: &str) -> Option<&str> {
+        event_type.strip_prefix(TYPE_PREFIX)?.split('.').nth(1)
+    }
+
     pub(crate) fn is_event_type(event_type: &str) -> bool {
         event_type.starts_with(TYPE_PREFIX)
     }

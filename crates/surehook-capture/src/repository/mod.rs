@@ -1,6 +1,7 @@
 //! The lifecycle of repositories, on disk and in the database.
 
 pub mod backup;
+pub mod commit;
 pub mod hook_socket;
 pub mod hosted;
 pub mod imported;

@@ -100,7 +100,7 @@ pub async fn save(
         }
     };
     let is_routed = has_filter || format.is_some_and(Format::is_rendered);
-    let stored = is_routed.then(|| serde_json::json!(settings).to_string());
+    let stored = is_routed.then(|| settings.to_stored());
     routing::set(transaction, endpoint.endpoint_id, stored.as_deref()).await?;
     Ok(warnings)
 }
@@ -128,6 +128,7 @@ fn samples(endpoint: &StoredEndpoint, filter: &PushFilter) -> Vec<(&'static str,
         if is_push_type(name) {
             let pushes =
                 sample::pushes().into_iter().filter(|(_, push)| may_receive_tags || push.event.tag().is_none());
+            let pushes = pushes.filter(|(_, push)| !(filter.skip_deletions && push.event.deleted));
             samples.extend(pushes.map(|(description, push)| (description, Context::of_push(&push))));
         } else if name == ALERT_EVENT {
             samples.extend([("an open alert", alert(None)), ("a resolved alert", alert(Some(time)))]);

@@ -9,6 +9,10 @@ use uuid::Uuid;
 
 use crate::payload::formats::template::Template;
 
+/// The stored form of `skip_deletions`: a ref exclusion that matches nothing, because no ref contains `..`. Release 0.3.0
+/// ignores it, whereas an unknown field would make it withhold every push from the endpoint.
+const SKIP_DELETIONS: &str = "!refs/..deletions";
+
 /// An endpoint's filter and templates.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -32,6 +36,18 @@ impl Routing {
         Ok(subscriptions.iter().map(|subscription| Self::parse(subscription.routing.as_deref())).collect())
     }
 
+    /// The text for `endpoints.routing`.
+    pub(super) fn to_stored(&self) -> String {
+        let mut stored = json!(self);
+        if let Some(filter) = stored["filter"].as_object_mut()
+            && filter.remove("skip_deletions") == Some(Value::Bool(true))
+            && let Some(Value::Array(refs)) = filter.get_mut("refs")
+        {
+            refs.push(SKIP_DELETIONS.into());
+        }
+        stored.to_string()
+    }
+
     /// Of invalid settings, keeps the templates that can be read, so that a repair does not lose them.
     pub(super) fn parse(stored: Option<&str>) -> Self {
         let Some(stored) = stored else { return Self::default() };
@@ -40,7 +56,7 @@ impl Routing {
             // A misspelled filter would otherwise pass everything.
             Ok(routing) => match unknown_field(&stored, &json!(routing)) {
                 Some(name) => format!("unknown field {name:?}"),
-                None => return routing,
+                None => return routing.with_skip_deletions(),
             },
             Err(error) => error.to_string(),
         };
@@ -51,6 +67,14 @@ impl Routing {
             error: Some(format!("the stored routing settings are invalid ({error})")),
         }
     }
+
+    fn with_skip_deletions(mut self) -> Self {
+        let refs = &mut self.filter.refs.refs;
+        let stored = refs.len();
+        refs.retain(|pattern| pattern.to_string() != SKIP_DELETIONS);
+        self.filter.skip_deletions |= refs.len() < stored;
+        self
+    }
 }
 
 /// A member of `stored`, at any depth, that `known` lacks.
@@ -59,4 +83,22 @@ fn unknown_field<'a>(stored: &'a Value, known: &Value) -> Option<&'a str> {
         Some(known) => unknown_field(value, known),
         None => Some(name.as_str()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_filter_has_only_the_fields_of_release_0_3_0() {
+        for skip_deletions in [false, true] {
+            let filter = PushFilter { skip_deletions, ..PushFilter::default() };
+            let stored = Routing { filter: filter.clone(), ..Routing::default() }.to_stored();
+            let released = json!({ "branches": [], "tags": [], "refs": [], "paths": [], "skip_ci": false });
+            let fields = serde_json::from_str::<Value>(&stored).unwrap()["filter"].take();
+            assert_eq!(unknown_field(&fields, &released), None);
+            assert_eq!(PushFilter::deserialize(&fields).unwrap().refs.check("refs/heads/main"), Ok(()));
+            assert_eq!(Routing::parse(Some(&stored)).filter.options(), filter.options());
+        }
+    }
 }

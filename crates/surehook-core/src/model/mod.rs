@@ -2,6 +2,7 @@
 
 pub mod alert;
 pub mod build;
+pub mod build_alerts;
 pub mod comparison;
 pub mod cursor;
 pub mod event;

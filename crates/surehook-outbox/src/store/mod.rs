@@ -44,6 +44,7 @@ pub mod routing;
 mod schema;
 pub mod session;
 pub(crate) mod staged;
+pub(crate) mod stuck;
 pub mod undelivered;
 pub(crate) mod worker_records;
 pub mod workers;

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use surehook_app::statuses::{CommitStatus, StatusRepository, StatusState};
+use surehook_app::statuses::{CommitObject, CommitSignature, CommitStatus, StatusRepository, StatusState};
 use surehook_core::model::status::decisive;
 
 /// There is no quota, but clients wait if little of it remains.
@@ -23,6 +23,34 @@ pub(super) fn status(url: &str, status: &CommitStatus) -> Value {
         "creator": user(&status.creator),
         "created_at": created_at,
         "updated_at": created_at,
+    })
+}
+
+/// `files` is empty, because a token for statuses may not read the repository's contents.
+pub(super) fn commit(url: &str, repository: &StatusRepository, commit: &CommitObject) -> Value {
+    let CommitObject { sha, tree, .. } = commit;
+    let api_url = |sha: &str| format!("{url}/commits/{sha}");
+    let html_url = |sha: &str| format!("{}/commit/{sha}", repository.identity.web_url);
+    let parent = |sha: &String| json!({ "sha": sha, "url": api_url(sha), "html_url": html_url(sha) });
+    let signature = |signature: &CommitSignature| json!({ "name": signature.name, "email": signature.email, "date": format!("{:.0}", signature.date) });
+    json!({
+        "sha": sha,
+        "node_id": format!("C_{sha}"),
+        "url": api_url(sha),
+        "html_url": html_url(sha),
+        "comments_url": format!("{}/comments", api_url(sha)),
+        "commit": {
+            "url": format!("{url}/git/commits/{sha}"),
+            "author": signature(&commit.author),
+            "committer": signature(&commit.committer),
+            "message": commit.message,
+            "tree": { "sha": tree, "url": format!("{url}/git/trees/{tree}") },
+            "comment_count": 0,
+        },
+        "author": null,
+        "committer": null,
+        "parents": commit.parents.iter().map(parent).collect::<Value>(),
+        "files": [],
     })
 }
 

@@ -72,6 +72,7 @@ async fn respond(state: &WebState, request: Request) -> Result<Response, Problem
                 Operation::Create => call.create(&route.commit, &BODY_LIMIT.read(body).await?).await,
                 Operation::List => call.list(&route.commit).await,
                 Operation::Combine => call.combine(&route.commit).await,
+                Operation::Commit => call.commit(&route.commit).await,
             };
         }
     };
@@ -134,6 +135,11 @@ impl Call {
         Ok(self.page(body, paging, latest.len() > (paging.offset() + paging.per_page) as usize))
     }
 
+    async fn commit(&self, name: &str) -> Result<Response, Problem> {
+        let commit = self.reporter.commit_object(&self.repository, name).await?;
+        Ok(Json(bodies::commit(&self.url(), &self.repository, &commit)).into_response())
+    }
+
     fn page(&self, body: Value, paging: Paging, has_more: bool) -> Response {
         let links = paging.links(&format!("{}{}", self.origin, self.head.uri.path()), has_more);
         (AppendHeaders(links.map(|links| (LINK, links))), Json(body)).into_response()
@@ -159,7 +165,7 @@ fn origin(state: &WebState, head: &Parts, server_url: &str) -> String {
 }
 
 fn unknown_route() -> Problem {
-    AppError::not_found("Not Found: of GitHub's API, surehook serves only commit statuses.").into()
+    AppError::not_found("Not Found: of GitHub's API, surehook serves only commits and their statuses.").into()
 }
 
 /// Keeps the status and headers of a problem, with a body in GitHub's format.

@@ -12,6 +12,7 @@ pub(super) enum Operation {
     Create,
     List,
     Combine,
+    Commit,
 }
 
 /// One reading of a path under `/repos`.
@@ -38,14 +39,18 @@ pub(super) fn parse(path: &str, is_post: bool) -> Vec<Route> {
         let (operation, commit) = match (is_post, rest) {
             (true, ["statuses", _]) => (Operation::Create, &rest[1..]),
             (false, ["statuses", _, ..]) => (Operation::List, &rest[1..]),
-            (false, ["commits", commit @ .., "statuses"]) => (Operation::List, commit),
-            (false, ["commits", commit @ .., "status"]) => (Operation::Combine, commit),
+            (false, ["commits", commit @ .., "statuses"]) if !commit.is_empty() => (Operation::List, commit),
+            (false, ["commits", commit @ .., "status"]) if !commit.is_empty() => (Operation::Combine, commit),
+            (false, ["commits", _, ..]) => (Operation::Commit, &rest[1..]),
             (false, []) => (Operation::Show, rest),
             _ => return None,
         };
         Some(Route { repository: repository.join("/"), operation, commit: commit.join("/") })
     };
-    (1..=segments.len().min(SEGMENTS_MAX)).filter_map(read).collect()
+    let mut routes = Vec::from_iter((1..=segments.len().min(SEGMENTS_MAX)).filter_map(read));
+    // This reading fits any path below `commits`, so it must not hide a repository with that segment in its name.
+    routes.sort_by_key(|route| route.operation == Operation::Commit);
+    routes
 }
 
 #[derive(Clone, Copy)]

@@ -4,9 +4,9 @@ mod alerts;
 mod build_results;
 mod builds;
 mod hooks;
+mod pull_request_builds;
 mod pull_requests;
 mod push_hooks;
-mod pull_request_builds;
 mod relay;
 
 use surehook_test_app::ForgeSite;

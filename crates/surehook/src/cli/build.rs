@@ -39,7 +39,7 @@ pub enum BuildCommand {
         #[arg(long)]
         cursor: Option<String>,
     },
-    /// Stop waiting for an endpoint's missing builds, which resolves its alert
+    /// Stop waiting for an endpoint's missing builds, which resolves their alerts
     #[command(after_help = "Examples:\n  \
         surehook build dismiss --endpoint ci\n  \
         surehook build dismiss --endpoint ci --event 5b3a1f6e")]

@@ -23,14 +23,16 @@ async fn a_failing_endpoint_pages_once_with_its_status_and_a_link() {
         Vec::from_iter(requests.map(|request| serde_json::from_str::<Value>(request.text()).unwrap()))
     };
     let page = eventually(DEADLINE, async || pages().pop()).await;
-    assert_eq!(page["details"], "endpoint ci responds with HTTP 500");
+    let details =
+        "endpoint ci responds with HTTP 500; the oldest failing delivery is the push to refs/heads/main in app";
+    assert_eq!(page["details"], details);
     assert_eq!(page["dashboard_url"], "https://git.example.com/hooks/-/endpoints/ci");
     assert!(doctor(&site.world).contains("fail  endpoint: endpoint ci responds with HTTP 500"));
 
     // The same cause then opens two more alerts.
     site.run(
         r#"sql "UPDATE outbox_deliveries SET created_at = created_at - interval '20 minutes'"
-           wait_until "SELECT count(*) = 1 FROM alerts WHERE kind = 'oldest_pending' AND details LIKE '%HTTP 500'"
+           wait_until "SELECT count(*) = 1 FROM alerts WHERE kind = 'oldest_pending' AND details LIKE '%HTTP 500; % refs/heads/main in app'"
            surehook endpoint set ci --max-attempts 1 --url $RECEIVER/500/again
            wait_until "SELECT count(*) = 1 FROM alerts WHERE kind = 'dead_letters'"
            surehook endpoint set ci --url $RECEIVER/200; surehook dlq replay --endpoint ci

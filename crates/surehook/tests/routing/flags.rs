@@ -54,7 +54,7 @@ async fn scopes_warnings_and_the_outcomes_of_an_event_are_printed() {
 #[tokio::test]
 async fn set_replaces_only_the_named_filters_and_rejects_patterns_that_cannot_match() {
     let world = World::new().await;
-    world.endpoint("ci", "*", URL, &["--branch", "main", "--path", "src", "--skip-ci"]);
+    world.endpoint("ci", "*", URL, &["--branch", "main", "--path", "src", "--skip-ci", "--skip-deletions"]);
     for (option, pattern) in [
         ("--branch", "[a"),
         ("--branch", "!"),
@@ -70,11 +70,13 @@ async fn set_replaces_only_the_named_filters_and_rejects_patterns_that_cannot_ma
     let set = |options: &[&str]| world.json(&[&["endpoint", "set", "ci"], options].concat())["filter"].take();
     assert_eq!(
         set(&["--branch", "dev"]),
-        json!({ "branches": ["dev"], "tags": [], "refs": [], "paths": ["src"], "skip_ci": true })
+        json!({ "branches": ["dev"], "tags": [], "refs": [], "paths": ["src"], "skip_ci": true, "skip_deletions": true })
     );
     assert_eq!(set(&["--skip-ci", "false"])["skip_ci"], false);
+    assert_eq!(set(&["--skip-deletions", "false"])["skip_deletions"], false);
+    assert_eq!(set(&["--skip-deletions"])["skip_deletions"], true);
     assert_eq!(
         set(&["--no-filters", "--tag", "v*"]),
-        json!({ "branches": [], "tags": ["v*"], "refs": [], "paths": [], "skip_ci": false })
+        json!({ "branches": [], "tags": ["v*"], "refs": [], "paths": [], "skip_ci": false, "skip_deletions": false })
     );
 }

@@ -1,4 +1,4 @@
-//! An endpoint's complete filter: refs, changed paths and requests to skip CI.
+//! An endpoint's complete filter: refs, changed paths, deletions and requests to skip CI.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,11 +16,15 @@ pub struct PushFilter {
     pub refs: RefFilter,
     pub paths: Vec<Pattern>,
     pub skip_ci: bool,
+    pub skip_deletions: bool,
 }
 
 impl PushFilter {
     /// Checks everything but the ref. The error says why the push does not pass.
     pub fn check_changes(&self, push: &PushEvent) -> Result<(), String> {
+        if self.skip_deletions && push.deleted {
+            return Err(format!("{} was deleted, and the filter has --skip-deletions", push.name));
+        }
         if self.skip_ci {
             check_skip_request(push)?;
         }
@@ -43,6 +47,7 @@ impl PushFilter {
     pub fn options(&self) -> Vec<String> {
         let mut options = [self.refs.options(), self.path_options()].concat();
         options.extend(self.skip_ci.then(|| "--skip-ci".to_owned()));
+        options.extend(self.skip_deletions.then(|| "--skip-deletions".to_owned()));
         options
     }
 

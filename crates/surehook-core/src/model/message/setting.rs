@@ -57,6 +57,7 @@ settings! {
     Refs: "--ref", Some("Other refs");
     Paths: "--path", Some("Changed paths");
     SkipCi: "--skip-ci", Some("Ignore pushes marked [skip ci]");
+    SkipDeletions: "--skip-deletions", Some("Ignore deleted branches and tags");
     BodyTemplate: "--template", Some("Body template");
     ContentType: "--content-type", Some("Content type");
     Ordered: "--ordered", None;

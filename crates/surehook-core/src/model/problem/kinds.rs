@@ -146,10 +146,10 @@ kinds! {
         "Set its whole filter again, such as: surehook endpoint set {name} --branch main",
         "Then send the pushes that it missed, such as: surehook endpoint backfill {name} --since 7d",
     ];
-    /// A push was delivered, but the expected commit status did not arrive in time.
+    /// A push or pull request was delivered, but the expected commit status did not arrive in time.
     BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
-        "List the pushes: surehook build list --state missing --endpoint {name}",
-        "Correct the CI server, then resend each push: surehook delivery redeliver DELIVERY",
+        "List the builds: surehook build list --state missing --endpoint {name}",
+        "Correct the CI server, then resend each webhook: surehook delivery redeliver DELIVERY",
         "If the builds are not needed: surehook build dismiss --endpoint {name}",
     ];
     /// An alert endpoint is paused, or does not accept alerts.

@@ -91,6 +91,9 @@ pub(in crate::cli) struct OptionArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     #[arg(help = "Skip pushes made with -o ci.skip, or whose head commit says [skip ci]")]
     skip_ci: Option<bool>,
+    /// Skip the deletion of a branch, tag or other ref
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
+    skip_deletions: Option<bool>,
     /// Alert if a delivered push gets no commit status whose context matches this glob; '*' for any, none to stop
     #[arg(long, value_name = "CONTEXT", help_heading = "Builds")]
     expect_status: Option<String>,
@@ -149,6 +152,7 @@ impl OptionArgs {
             refs: globs(refs.refs),
             paths: globs(self.paths),
             skip_ci: self.skip_ci,
+            skip_deletions: self.skip_deletions,
             body_template: self.template_file.as_deref().map(read_template).transpose()?.or(self.template),
             content_type: self.content_type,
             // `add` and `set` each have their own flags for the rest.

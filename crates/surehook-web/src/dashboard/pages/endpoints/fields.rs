@@ -93,6 +93,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         refs: lines("refs"),
         paths: lines("paths"),
         skip_ci: checkbox("skip_ci"),
+        skip_deletions: checkbox("skip_deletions"),
         event_types: lines("event_types"),
         headers: lines("headers").map(|lines| headers(&lines)).transpose()?,
         body_template: text("body_template"),
@@ -190,6 +191,7 @@ pub(super) fn filters(values: &Params) -> Markup {
         }
         (types.textarea(values.text("event_types")))
         (Field::new("skip_ci", "Ignore pushes marked [skip ci]").checkbox(values.has("skip_ci")))
+        (Field::new("skip_deletions", "Ignore deleted branches and tags").checkbox(values.has("skip_deletions")))
         (aggregate.input(values.text("aggregate_id")))
     };
     ui::collapsed("Filters", fields)

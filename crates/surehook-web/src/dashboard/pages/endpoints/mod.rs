@@ -193,6 +193,7 @@ fn settings(endpoint: &EndpointView) -> Markup {
         ("Refs", chips(&filter.refs)),
         ("Paths", chips(&filter.paths)),
         ("[skip ci]", html! { @if filter.skip_ci { "Honored" } }),
+        ("Deletions", html! { @if filter.skip_deletions { "Skipped" } }),
         ("Headers", chips(&record.headers.keys().cloned().collect::<Vec<_>>())),
         (
             "Client certificate",

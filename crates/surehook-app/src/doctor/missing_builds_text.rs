@@ -1,0 +1,176 @@
+//! The text of an alert about missing builds: the repositories, the newest build, and the likely causes.
+
+use std::collections::BTreeSet;
+
+use surehook_core::model::build_alerts::Misses;
+use surehook_outbox::Database;
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::store::operate;
+use surehook_store::expected_builds::{self, ExpectedBuild};
+
+use crate::AppError;
+use crate::deliveries::has_delivered;
+use crate::mask::{HIDDEN, Mask};
+use crate::wording::{count, span_words};
+
+/// Chat messages show this much of the details, and PagerDuty's summary a little more.
+const DETAILS_BYTES_MAX: usize = 1_000;
+/// The names get this much room even if the end of the causes is then cut off.
+const NAMES_BYTES_MIN: usize = 400;
+const EXCERPT_CHARS_MAX: usize = 120;
+/// A word of this length that contains a digit may be a credential.
+const SECRET_CHARS_MIN: usize = 16;
+/// The word after one that contains any of these may be a credential.
+const SECRET_LABELS: [&str; 6] = ["token", "secret", "password", "key", "bearer", "basic"];
+
+/// `misses` is not empty.
+pub(super) async fn describe(
+    database: &Database,
+    deadline: &BuildDeadline,
+    misses: &[&Misses],
+) -> Result<String, AppError> {
+    let mut report = "reported no status in time".to_owned();
+    if let Some(newest) = misses.iter().max_by_key(|group| group.newest_delivered_at) {
+        let builds = expected_builds::of_event(database, newest.newest_event_id).await?;
+        if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
+            let total = misses.iter().map(|group| group.builds).sum();
+            report = format!("{}{}", unreported(deadline, build, total), causes(database, build).await?);
+        }
+    }
+    let repositories = BTreeSet::from_iter(misses.iter().map(|group| group.repository.as_str()));
+    Ok(with_repositories(&deadline.name, &Vec::from_iter(repositories), &report))
+}
+
+/// Puts as many names before the report as fit into a message. The report itself names one repository.
+fn with_repositories(endpoint: &str, repositories: &[&str], report: &str) -> String {
+    let total = repositories.len();
+    if total == 1 {
+        return format!("endpoint {endpoint} {report}");
+    }
+    let text = |shown: usize| {
+        let names = repositories[..shown].join(", ");
+        let rest = match total - shown {
+            0 => String::new(),
+            more => format!(" and {more} more (see surehook build list --state missing --endpoint {endpoint})"),
+        };
+        let text =
+            format!("endpoint {endpoint} has missing builds in {total} repositories: {names}{rest}. It {report}");
+        (text, names.len())
+    };
+    let longer = (2..=total).map(text).take_while(|(_, names_bytes)| *names_bytes <= DETAILS_BYTES_MAX);
+    let fitting =
+        longer.filter(|(text, names_bytes)| text.len() <= DETAILS_BYTES_MAX || *names_bytes <= NAMES_BYTES_MIN);
+    fitting.last().unwrap_or_else(|| text(total.min(1))).0
+}
+
+fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> String {
+    let push = &build.push;
+    let (awaited, limit_s) = match deadline.result_within_s {
+        Some(limit_s) if build.expectation.started_at.is_some() || limit_s < deadline.within_s => ("result", limit_s),
+        _ => ("status", deadline.within_s),
+    };
+    let origin = match pull_request(&push.ref_name) {
+        Some(number) => format!("pull request {number}"),
+        None => format!("{:.200}", push.ref_name),
+    };
+    let others = match total - 1 {
+        0 => String::new(),
+        others => format!(", nor for {}", count(others, "other push", "other pushes")),
+    };
+    format!(
+        "reported no {awaited} for {} within {} for commit {:.12} of {} ({origin}){others}",
+        deadline.context,
+        span_words(limit_s.unsigned_abs().into()),
+        push.commit_sha,
+        build.repository,
+    )
+}
+
+async fn causes(database: &Database, build: &ExpectedBuild) -> Result<String, AppError> {
+    let mut details = String::new();
+    let attempt = operate::attempts(database, build.delivery_id).await?.into_iter().rev().find(has_delivered);
+    if let Some((status, body)) = attempt.and_then(|attempt| Some((attempt.status_code?, attempt.response_body))) {
+        details += &match excerpt(&body.unwrap_or_default()).as_str() {
+            "" => format!(". It answered the webhook with HTTP {status}"),
+            text => format!(". It answered the webhook with HTTP {status}: \"{text}\""),
+        };
+    }
+    details += ". Likely causes: ";
+    details += &match expected_builds::contexts(database, &build.push).await?.join(", ").as_str() {
+        _ if build.expectation.started_at.is_some() => "the build is queued or hangs, or the CI server lost it".to_owned(),
+        "" if pull_request(&build.push.ref_name).is_some() => {
+            "no job builds pull requests, the CI server skips this one or awaits an approval, as for a fork, or it cannot report statuses".to_owned()
+        }
+        "" => "no job matches the repository or ref, the CI server ignored the signature or format, or it cannot report statuses".to_owned(),
+        others => format!("--expect-status does not match the reported contexts ({others}), or the job did not start"),
+    };
+    if build.interruptions > 0 {
+        let interrupted = if build.is_on_forge { "surehook or the forge" } else { "surehook" };
+        details += &format!("; {interrupted} was interrupted meanwhile, and the CI server may not retry a status");
+    }
+    if let Some(error) = &build.forge_error {
+        details += &format!("; the last read of the forge's statuses and check runs was incomplete: {error}");
+    }
+    Ok(details)
+}
+
+/// The number of the pull request whose head this ref is.
+fn pull_request(ref_name: &str) -> Option<u64> {
+    let rest = ref_name.strip_prefix("refs/pull/").or(ref_name.strip_prefix("refs/merge-requests/"))?;
+    rest.strip_suffix("/head")?.parse().ok()
+}
+
+/// The start of a response on one line. Alerts go to third parties, so anything that resembles a credential is hidden.
+fn excerpt(body: &str) -> String {
+    let words = body.split(|character: char| character.is_whitespace() || character.is_control());
+    let line = Mask::Hide.text(&words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "));
+    let is_separator = |character: char| !character.is_alphanumeric() && !"_-+/".contains(character);
+    let mut masked = String::new();
+    let mut follows_label = false;
+    for part in line.split_inclusive(is_separator) {
+        let word = part.trim_end_matches(is_separator);
+        let is_opaque = word.len() >= SECRET_CHARS_MIN && word.bytes().any(|byte| byte.is_ascii_digit());
+        masked += if !word.is_empty() && (follows_label || is_opaque) { HIDDEN } else { word };
+        masked += &part[word.len()..];
+        if !word.is_empty() {
+            follows_label = SECRET_LABELS.iter().any(|label| word.to_lowercase().contains(label));
+        }
+    }
+    let ellipsis = if masked.chars().count() > EXCERPT_CHARS_MAX { "…" } else { "" };
+    format!("{masked:.EXCERPT_CHARS_MAX$}{ellipsis}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_names_as_many_repositories_as_fit() {
+        let names = Vec::from_iter((0..200).map(|number| format!("acme/app-{number:03}")));
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        assert_eq!(with_repositories("ci", &names[..1], "failed"), "endpoint ci failed");
+        assert_eq!(
+            with_repositories("ci", &names[..2], "failed"),
+            "endpoint ci has missing builds in 2 repositories: acme/app-000, acme/app-001. It failed"
+        );
+        for (report_bytes, named, is_whole) in [(300, 41, true), (900, 28, false)] {
+            let text = with_repositories("ci", &names, &"x".repeat(report_bytes));
+            assert_eq!(text.matches("acme/").count(), named, "{text}");
+            let rest = format!("and {} more (see surehook build list --state missing --endpoint ci)", 200 - named);
+            assert!(text.contains(&rest), "{text}");
+            assert_eq!(text.len() <= DETAILS_BYTES_MAX, is_whole);
+        }
+    }
+
+    #[test]
+    fn only_the_head_of_a_pull_request_is_called_one() {
+        for (name, number) in [
+            ("refs/pull/7/head", Some(7)),
+            ("refs/merge-requests/12/head", Some(12)),
+            ("refs/pull/7/merge", None),
+            ("refs/heads/pull/7/head", None),
+        ] {
+            assert_eq!(pull_request(name), number, "{name}");
+        }
+    }
+}
