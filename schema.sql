@@ -58,6 +58,7 @@
 --  41. crates/surehook-outbox/migrations/20261230_fan_out_steps.sql
 --  42. crates/surehook-outbox/migrations/20261230_relayed_events.sql
 --  43. crates/surehook-outbox/migrations/20261231_expected_pull_requests.sql
+--  43. crates/surehook-outbox/migrations/20261231_gone_endpoints.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -169,6 +170,8 @@ CREATE TABLE endpoints (
     client_key_id text,
     -- The delivered pull requests that must get the status expect_status: all, no-forks or none.
     expect_pull_requests text NOT NULL DEFAULT 'all'::text,
+    -- The state_reason of the last pause for 410 Gone. That pause lasts while the two are equal.
+    gone_reason text,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -1393,6 +1396,15 @@ BEGIN
     END LOOP;
 END $function$;
 
+-- Whether an endpoint was paused for 410 Gone. Releases up to 0.3.0 store only their wording. Internal.
+CREATE OR REPLACE FUNCTION outbox_is_gone(state_reason text, gone_reason text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
+$function$;
+
 -- The endpoints with a list of scopes that includes an aggregate. Internal.
 CREATE OR REPLACE FUNCTION outbox_listed_endpoints(aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
@@ -1831,6 +1843,7 @@ END $function$;
 --  26. crates/surehook-store/migrations/20261231_forge_comparisons.sql
 --  26. crates/surehook-store/migrations/20261231_build_facts.sql
 --  26. crates/surehook-store/migrations/20261231_build_alerts.sql
+--  26. crates/surehook-store/migrations/20261231_reason_codes.sql
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -2612,6 +2625,20 @@ CREATE TABLE repository_departures (
         REFERENCES repositories(repository_id) ON DELETE CASCADE
 );
 
+-- The codes of messages in repositories.state_reason and remotes.last_error. A code applies while that column equals
+-- its message.
+CREATE TABLE repository_reason_codes (
+    -- The repository that the message concerns.
+    repository_id uuid NOT NULL,
+    -- capture_suspended or mirror_locked.
+    code text NOT NULL,
+    -- The last message that was stored with this code.
+    message text NOT NULL,
+    CONSTRAINT repository_reason_codes_pkey PRIMARY KEY (repository_id, code),
+    CONSTRAINT repository_reason_codes_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES repositories(repository_id) ON DELETE CASCADE
+);
+
 -- The capture cursor of each ref. Rows of deleted refs are kept, so that their numbering continues.
 CREATE TABLE repository_refs (
     -- The repository.
@@ -2840,6 +2867,16 @@ CREATE TABLE watches (
     CONSTRAINT watches_ssh_url_check CHECK (ssh_url <> ''::text),
     CONSTRAINT watches_url_check CHECK (url <> ''::text)
 );
+
+-- The code of a message that a release up to 0.3.0 stored without one. Internal.
+CREATE OR REPLACE FUNCTION surehook_released_reason_code(message text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT CASE WHEN starts_with(message, 'its capture is suspended after') THEN 'capture_suspended'
+                WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
+$function$;
 
 -- =====================================================================================================================
 -- Component: surehook_server

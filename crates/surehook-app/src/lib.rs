@@ -33,6 +33,7 @@ pub mod jobs;
 pub mod manifest;
 pub mod mask;
 pub mod migrations;
+mod open_enum;
 pub mod overview;
 mod paging;
 pub mod publish;
@@ -57,6 +58,7 @@ use std::sync::Arc;
 
 pub use access::Caller;
 pub use error::{AppError, ErrorCode, ErrorKind};
+pub use open_enum::OpenEnum;
 pub use paging::{Page, PageRequest};
 use surehook_core::model::problem::LocalProblems;
 use surehook_outbox::Database;

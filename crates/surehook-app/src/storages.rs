@@ -9,7 +9,7 @@ use surehook_store::storages::{self, StorageStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{App, AppError, WithWarnings};
+use super::{App, AppError, OpenEnum, WithWarnings};
 
 const ID_PREFIX_CHARS_MIN: usize = 4;
 
@@ -34,7 +34,7 @@ pub struct StorageView {
     pub root: String,
     /// `served`, `unserved`, `unavailable` or `forgotten`.
     #[schema(value_type = String)]
-    pub status: StorageState,
+    pub status: OpenEnum<StorageState>,
     /// The number of hosted repositories.
     pub hosted: i64,
     /// The number of followed repositories.
@@ -62,7 +62,7 @@ impl From<&StorageStatus> for StorageView {
             storage_id: storage.storage_id,
             node: storage.node.clone(),
             root: String::from_utf8_lossy(&storage.root).into_owned(),
-            status,
+            status: status.into(),
             hosted: storage.hosted,
             followed: storage.followed,
             imported: storage.imported,
@@ -96,7 +96,7 @@ pub async fn forget(app: &App, key: &str) -> Result<WithWarnings<StorageView>, A
     if storage.imported > 0 {
         warnings.push("its imported and watched repositories were detached, and send no webhooks".into());
     }
-    Ok(WithWarnings { value: StorageView { status: StorageState::Forgotten, imported: 0, ..view }, warnings })
+    Ok(WithWarnings { value: StorageView { status: StorageState::Forgotten.into(), imported: 0, ..view }, warnings })
 }
 
 /// The path and host of a storage, for a message.

@@ -11,3 +11,4 @@ mod pushed_deliveries;
 mod redeliveries;
 mod routing;
 mod sending;
+mod wording;

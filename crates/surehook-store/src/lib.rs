@@ -35,6 +35,7 @@ pub mod privileges;
 pub mod pull_request_changes;
 pub mod push_search;
 pub mod pushes;
+mod reason_codes;
 pub mod relay;
 pub mod remotes;
 pub mod repositories;
@@ -83,6 +84,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_forge_comparisons",
     "20261231_build_facts",
     "20261231_build_alerts",
+    "20261231_reason_codes",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::alert::kind_names;
+use surehook_core::model::message::ReasonCode;
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
@@ -9,9 +10,7 @@ use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
 
 use super::alerts::{self, AlertChange, AlertKind};
-
-/// The start of the reason of a repository that is held because its capture crashes the process.
-pub const SUSPENDED: &str = "its capture is suspended after";
+use super::reason_codes;
 
 /// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,18 +118,16 @@ impl Repository {
         storage_root.join(std::ffi::OsStr::from_bytes(&self.path))
     }
 
-    /// Whether it is held because of crashes.
-    pub fn is_suspended(&self) -> bool {
-        is_suspension(self.state, self.state_reason.as_deref())
-    }
-
     pub fn hash_kind(&self) -> gix::hash::Kind {
         if self.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 }
     }
 }
 
-fn is_suspension(state: RepositoryState, reason: Option<&str>) -> bool {
-    state == RepositoryState::Held && reason.is_some_and(|reason| reason.starts_with(SUSPENDED))
+/// Why a repository is unavailable or held.
+#[derive(Clone, Copy, Debug)]
+pub struct Reason<'a> {
+    pub message: &'a str,
+    pub code: Option<ReasonCode>,
 }
 
 /// A repository to register.
@@ -257,6 +254,7 @@ pub async fn set_followed_state(
     state: RepositoryState,
     reason: Option<&str>,
 ) -> Result<StateChange, DatabaseError> {
+    let reason = reason.map(|message| Reason { message, code: None });
     set_state(database, repository_id, &["active", "unavailable", "held"], state, reason, None).await
 }
 
@@ -266,10 +264,20 @@ pub async fn set_observed_state(
     database: &Database,
     repository: &Repository,
     state: RepositoryState,
-    reason: Option<&str>,
+    reason: Option<Reason<'_>>,
 ) -> Result<StateChange, DatabaseError> {
     let from = ["active", "unavailable", "held"];
     set_state(database, repository.repository_id, &from, state, reason, Some(&repository.path)).await
+}
+
+/// Whether `repository` was held because of crashes when it was read.
+pub async fn is_suspended(database: &Database, repository: &Repository) -> Result<bool, DatabaseError> {
+    let sql = "SELECT (coalesce((SELECT code FROM repository_reason_codes WHERE repository_id = $1 AND message = $2),
+                                surehook_released_reason_code($2)) = $3) IS TRUE";
+    let code = ReasonCode::CaptureSuspended.as_str();
+    let session = database.session().await?;
+    let row = session.query_one(sql, &[&repository.repository_id, &repository.state_reason, &code]).await?;
+    Ok(repository.state == RepositoryState::Held && row.try_get(0)?)
 }
 
 /// Changes the state, and opens or resolves the matching alerts in the same transaction.
@@ -278,9 +286,11 @@ async fn set_state(
     repository_id: Uuid,
     from: &[&str],
     to: RepositoryState,
-    reason: Option<&str>,
+    reason: Option<Reason<'_>>,
     at_path: Option<&[u8]>,
 ) -> Result<StateChange, DatabaseError> {
+    let message = reason.map(|reason| reason.message);
+    let code = reason.and_then(|reason| reason.code);
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let changed = transaction
@@ -288,16 +298,19 @@ async fn set_state(
             "UPDATE repositories SET state = $3, state_reason = $4, updated_at = now()
              WHERE repository_id = $1 AND state = ANY ($2) AND (state, state_reason) IS DISTINCT FROM ($3, $4)
                AND path = coalesce($5, path) RETURNING name",
-            &[&repository_id, &from, &to.as_str(), &reason, &at_path],
+            &[&repository_id, &from, &to.as_str(), &message, &at_path],
         )
         .await?;
     let Some(row) = changed else { return Ok(StateChange::Unchanged) };
+    if let Some((code, message)) = code.zip(message) {
+        reason_codes::save(&transaction, repository_id, code, message).await?;
+    }
     let name: &str = row.try_get(0)?;
     let subject: String = repository_id.to_string();
-    let details = format!("{name}: {}", reason.unwrap_or("no reason recorded"));
+    let details = format!("{name}: {}", message.unwrap_or("no reason recorded"));
     let unavailable = AlertKind::RepositoryUnavailable;
     let held = AlertKind::RepositoryHeld;
-    let is_suspended = is_suspension(to, reason);
+    let is_suspended = code == Some(ReasonCode::CaptureSuspended);
     if !is_suspended {
         alerts::clear(&transaction, Kind::CaptureSuspended, &subject).await?;
     }

@@ -1,7 +1,7 @@
 //! Whether storages have a server, the moves of mirrors between them, and forgetting those that are lost.
 
 use jiff::Timestamp;
-use surehook_core::model::remote::MIRROR_LOCKED;
+use surehook_core::model::message::ReasonCode;
 use surehook_outbox::internal::{outdated_workers, read_row};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
@@ -101,9 +101,10 @@ pub async fn mirror_to_take(database: &Database, storage_id: Uuid) -> Result<Opt
     let sql = format!(
         "WITH polled AS (
              SELECT r.repository_id, r.storage_id, r.clone_url, r.state, m.url, m.failures,
-                    m.failures > 0 AND m.last_error = $2 AS is_locked,
+                    m.failures > 0 AND (coalesce(c.code, surehook_released_reason_code(m.last_error)) = $2) IS TRUE AS is_locked,
                     count(*) OVER (PARTITION BY r.storage_id) AS total
                FROM remotes AS m JOIN repositories AS r USING (repository_id)
+                    LEFT JOIN repository_reason_codes AS c ON c.repository_id = r.repository_id AND c.message = m.last_error
               WHERE r.state IN ('active', 'unavailable', 'held') AND NOT m.paused
                 AND EXISTS (SELECT FROM storages AS s WHERE s.storage_id <> $1 AND {IS_LEASED})
          )
@@ -113,7 +114,7 @@ pub async fn mirror_to_take(database: &Database, storage_id: Uuid) -> Result<Opt
             AND (p.url NOT LIKE 'file:%' OR s.node = (SELECT node FROM storages WHERE storage_id = $1))
           ORDER BY p.is_locked DESC, p.total DESC, random() LIMIT 1"
     );
-    let row = database.session().await?.query_opt(&sql, &[&storage_id, &MIRROR_LOCKED]).await?;
+    let row = database.session().await?.query_opt(&sql, &[&storage_id, &ReasonCode::MirrorLocked.as_str()]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 

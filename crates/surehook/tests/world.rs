@@ -23,6 +23,11 @@ pub(crate) const SECRET: &str = "s3cret";
 const PROGRAM_CONNECTIONS: &str =
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'surehook'";
 
+/// Notifications wake the worker, so it rarely depends on a poll. Ten polls a second were a third of an idle server's
+/// CPU time.
+const SERVE_CONFIG: &str =
+    "[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n[worker]\npoll_ms = 500\n[alerts]\nevery_s = 1\n";
+
 /// The binary under test. `TEST_SUREHOOK` names another one, to check that a regression test fails on a release.
 pub(crate) fn program() -> &'static str {
     static OTHER: std::sync::LazyLock<Option<String>> =
@@ -167,11 +172,7 @@ impl World {
 
     pub(crate) fn serve_with(&self, url: &str) -> Running {
         let config = self.data().join("surehook.toml");
-        std::fs::write(
-            &config,
-            "[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n[worker]\npoll_ms = 100\n[alerts]\nevery_s = 1\n",
-        )
-        .unwrap();
+        std::fs::write(&config, SERVE_CONFIG).unwrap();
         self.start_with(url, &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()])
     }
 
@@ -232,7 +233,10 @@ impl World {
     }
 
     pub(crate) async fn until(&self, what: &str, sql: &str) {
-        let met = try_eventually(DEADLINE, async || self.count(sql).await.eq(&1).then_some(())).await;
+        // Planning a statement over partitions costs more than running it, so all polls share one plan.
+        let statement = self.sql.prepare(sql).await.unwrap();
+        let count = async || self.sql.query_one(&statement, &[]).await.unwrap().get::<_, i64>(0);
+        let met = try_eventually(DEADLINE, async || count().await.eq(&1).then_some(())).await;
         assert!(met.is_some(), "{what} did not come true:\n{}", self.log());
     }
 

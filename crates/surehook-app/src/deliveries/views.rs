@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::pushes::{PushSummary, Pushes};
-use crate::{App, AppError};
+use crate::{App, AppError, OpenEnum};
 
 row_view! {
     /// The delivery of one event to one endpoint.
@@ -68,7 +68,8 @@ row_view! {
         pub outcome: String,
         /// The delivery's final status, if this attempt decided it.
         #[schema(value_type = Option<String>)]
-        pub ends: Option<DeliveryStatus> = attempt.ends.and_then(|status| status.parse().ok()),
+        pub ends: Option<OpenEnum<DeliveryStatus>> =
+            attempt.ends.map(|status| status.parse().map_or(OpenEnum::Unknown(status), OpenEnum::Known)),
         /// The HTTP status. Null without a response.
         pub status_code: Option<i32>,
         pub error: Option<String>,

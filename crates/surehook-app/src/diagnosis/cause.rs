@@ -41,13 +41,13 @@ pub(crate) enum CauseKind {
     ServerError,
     Rejected,
     NotSent,
+    #[serde(other)]
     Other,
 }
 
 impl Cause {
-    pub(super) fn new(Failure { cause, status_code, error }: Failure) -> Self {
+    pub(super) fn new(Failure { cause, status_code, error, location }: Failure) -> Self {
         let kind = CauseKind::parse(&cause).unwrap_or(CauseKind::Other);
-        let location = error.split_once("(Location: ").and_then(|(_, rest)| Some(rest.rsplit_once(')')?.0.to_owned()));
         Self { kind, message: kind.message().into(), fix: kind.fix().into(), error, status_code, location }
     }
 
@@ -169,8 +169,12 @@ mod tests {
             (301, "https://ci.test/hook?token=t", "/new", None),
             (301, "https://ci.test/new", "/new", None),
         ] {
-            let error = format!("HTTP {status} (Location: {location})");
-            let cause = Cause::new(Failure { cause: format!("http_{status}"), status_code: Some(status), error });
+            let cause = Cause::new(Failure {
+                cause: format!("http_{status}"),
+                status_code: Some(status),
+                error: String::new(),
+                location: Some(location.into()),
+            });
             assert_eq!(cause.new_url(current).as_deref(), offered, "{current} to {location}");
         }
     }

@@ -10,6 +10,7 @@ use surehook_store::forges::{Forge, Unfollowed, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use crate::OpenEnum;
 use crate::remotes::hook::HOOK_PATH;
 
 /// A listing that is later than this is reported as overdue.
@@ -42,7 +43,7 @@ pub struct ForgeView {
     pub org: String,
     /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected` or `hooks_silent`.
     #[schema(value_type = String)]
-    pub status: ForgeHealth,
+    pub status: OpenEnum<ForgeHealth>,
     /// The time between polls of each repository.
     pub interval_s: i32,
     /// Globs of the repositories that are left out.
@@ -144,7 +145,7 @@ impl ForgeView {
             kind: settings.kind,
             url: settings.url.as_str().to_owned(),
             org: settings.org,
-            status,
+            status: status.into(),
             interval_s: settings.interval_s,
             excludes: settings.excludes,
             paused: settings.paused,

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::hook::HOOK_PATH;
+use crate::OpenEnum;
 
 /// The health of a followed repository: the state of its polls, or the reason why it is not polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -84,7 +85,7 @@ pub struct RemoteView {
     /// `hooks_rejected`; `gone`, `hidden` or `excluded` if its forge connection no longer polls it; or the mirror's state if that is
     /// `unavailable` or `held`.
     #[schema(value_type = String)]
-    pub status: RemoteHealth,
+    pub status: OpenEnum<RemoteHealth>,
     /// The forge connection that provides its settings and credential.
     #[serde(default)]
     pub forge: Option<String>,
@@ -143,7 +144,7 @@ impl From<Remote> for RemoteView {
             repository_id: repository.repository_id,
             name: repository.name,
             remote_url: settings.url.as_str().to_owned(),
-            status,
+            status: status.into(),
             forge: remote.forge,
             interval_s: settings.interval_s,
             paused: settings.paused,

@@ -19,7 +19,7 @@ use super::{
     RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,
     show, unknown, without_suffix,
 };
-use crate::{App, AppError, WithWarnings, forges};
+use crate::{App, AppError, OpenEnum, WithWarnings, forges};
 
 /// Options for deleting a hosted repository.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -77,7 +77,7 @@ pub struct ConfirmedRepository {
     pub name: String,
     /// `active`, or `gone` if its deletion in a forge was confirmed.
     #[schema(value_type = String)]
-    pub state: ConfirmedState,
+    pub state: OpenEnum<ConfirmedState>,
     /// The number of events recorded.
     pub events: usize,
     /// The number of held refs that were skipped.
@@ -213,7 +213,12 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     if !is_held && !request.skip && remote.is_some_and(|remote| remote.stopped == Some(Stopped::Hidden)) {
         let change = async { members::confirm_gone(&app.database.session().await?, id).await };
         app.audited("repository.confirm", name, json!({ "gone": true }), change).await?;
-        return Ok(ConfirmedRepository { name: name.clone(), state: ConfirmedState::Gone, events: 0, skipped_refs: 0 });
+        return Ok(ConfirmedRepository {
+            name: name.clone(),
+            state: ConfirmedState::Gone.into(),
+            events: 0,
+            skipped_refs: 0,
+        });
     }
     let refusal = match (is_held, state == RepositoryState::Active && has_held_refs) {
         (false, false) => Some(format!("{name} is {}, not held: there is nothing to confirm.", state.as_str())),
@@ -252,7 +257,7 @@ pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Resul
     let details = if request.skip { json!({ "skip": true }) } else { json!({}) };
     let (events, skipped_refs) = app.audited("repository.confirm", name, details, change).await?;
     app.wake_workers().await;
-    Ok(ConfirmedRepository { name: name.clone(), state: ConfirmedState::Active, events, skipped_refs })
+    Ok(ConfirmedRepository { name: name.clone(), state: ConfirmedState::Active.into(), events, skipped_refs })
 }
 
 /// Blocks pushes and captures the last ones. Adds a warning if some may have been missed.

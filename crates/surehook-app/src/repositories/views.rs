@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::ListedOrigin;
+use crate::OpenEnum;
 
 /// A [`RepositoryState`] in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -49,16 +50,16 @@ row_view! {
         pub name: String,
         /// `creating`, `active`, `unavailable`, `held` or `deleting`.
         #[schema(value_type = String)]
-        pub state: RepositoryStatus = repository.state.into(),
+        pub state: OpenEnum<RepositoryStatus> = RepositoryStatus::from(repository.state).into(),
         /// Why it is unavailable or held.
         pub state_reason: Option<String>,
         /// `hosted`, `imported` or `followed`.
         #[schema(value_type = String)]
-        pub origin: ListedOrigin = match repository.origin {
+        pub origin: OpenEnum<ListedOrigin> = OpenEnum::Known(match repository.origin {
             _ if mirrors.contains(&repository.repository_id) => ListedOrigin::Followed,
             Origin::Hosted => ListedOrigin::Hosted,
             Origin::Imported => ListedOrigin::Imported,
-        },
+        }),
         /// `sha1` or `sha256`.
         pub object_format: String,
         /// The storage whose server hosts or watches it.

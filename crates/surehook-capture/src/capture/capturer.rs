@@ -9,12 +9,13 @@ use std::sync::atomic::AtomicUsize;
 use parking_lot::Mutex;
 use surehook_core::blocking;
 use surehook_core::model::cursor::HighWater;
+use surehook_core::model::message::ReasonCode;
 use surehook_git::owner::Owner;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use surehook_store::alerts::{self, AlertKind};
 use surehook_store::cursors as store;
 use surehook_store::leases::Lease;
-use surehook_store::repositories::{self, Repository, RepositoryState, SUSPENDED};
+use surehook_store::repositories::{self, Reason, Repository, RepositoryState};
 use surehook_store::sequence::{self, LockedRepository};
 use surehook_store::{remotes, storages, watches};
 use tokio::sync::Semaphore;
@@ -298,7 +299,7 @@ impl Capturer {
         }
         let git_dir = repository.git_dir(&self.storage_root);
         let name = repository.name.clone();
-        let is_resumed = confirmed == Confirmed::Yes && repository.is_suspended();
+        let is_resumed = confirmed == Confirmed::Yes && repositories::is_suspended(&self.database, &repository).await?;
         let run = Run {
             capturer: self,
             repository,
@@ -311,7 +312,12 @@ impl Capturer {
             attempt: Mutex::default(),
         };
         self.budgets.expire(repository_id);
-        let outcome = self.run_unless_suspended(&run, is_resumed).await;
+        let marker = Marker::of(&self.storage_root, repository_id);
+        let checked = marker.clone();
+        let suspicion = blocking::run(move || if is_resumed { Suspicion::None } else { checked.suspicion() });
+        let suspicion = suspicion.await.map_err(interrupted)?;
+        let code = matches!(suspicion, Suspicion::Suspended { .. }).then_some(ReasonCode::CaptureSuspended);
+        let outcome = self.run_unless_suspended(&run, marker, suspicion).await;
         if let Ok(result) = &outcome {
             self.update_ref_alerts(repository_id, &name, result).await?;
         }
@@ -323,8 +329,8 @@ impl Capturer {
             {
                 return outcome;
             }
-            Err(CaptureError::Unavailable(reason)) => (RepositoryState::Unavailable, Some(reason.as_str())),
-            Err(CaptureError::Held(reason)) => (RepositoryState::Held, Some(reason.as_str())),
+            Err(CaptureError::Unavailable(message)) => (RepositoryState::Unavailable, Some(Reason { message, code })),
+            Err(CaptureError::Held(message)) => (RepositoryState::Held, Some(Reason { message, code })),
             Err(_) => return outcome,
         };
         // The state of a deposed server's directory says nothing about the active one's.
@@ -338,19 +344,24 @@ impl Capturer {
     }
 
     /// Captures the repository, unless that has repeatedly crashed the process and no operator has resumed it.
-    async fn run_unless_suspended(&self, run: &Run<'_>, is_resumed: bool) -> Result<Captured, CaptureError> {
-        let marker = Marker::of(&self.storage_root, run.repository.repository_id);
-        let checked = marker.clone();
-        let _turn = match blocking::run(move || checked.suspicion()).await.map_err(interrupted)? {
-            Suspicion::Suspended { crashes } if !is_resumed => {
-                return Err(CaptureError::Held(format!("{SUSPENDED} {crashes} consecutive crashes during it")));
+    async fn run_unless_suspended(
+        &self,
+        run: &Run<'_>,
+        marker: Marker,
+        suspicion: Suspicion,
+    ) -> Result<Captured, CaptureError> {
+        let _turn = match suspicion {
+            Suspicion::Suspended { crashes } => {
+                // A running 0.3.0 still matches the start of this reason.
+                let reason = format!("its capture is suspended after {crashes} consecutive crashes during it");
+                return Err(CaptureError::Held(reason));
             }
-            Suspicion::Suspect if !is_resumed => {
+            Suspicion::Suspect => {
                 tracing::warn!(repository = %run.repository.name, "the process crashed during the last captures of this repository; retrying");
                 tokio::time::sleep(SUSPECT_DELAY).await;
                 Some(self.suspects.lock().await)
             }
-            _ => None,
+            Suspicion::None => None,
         };
         let attempt = blocking::run(move || marker.begin()).await.map_err(interrupted)?;
         *run.attempt.lock() = attempt;

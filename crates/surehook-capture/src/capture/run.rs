@@ -11,7 +11,7 @@ use surehook_outbox::crash::point;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
 use surehook_store::cursors as store;
-use surehook_store::repositories::{self, Repository, RepositoryState, StateChange};
+use surehook_store::repositories::{self, Reason, Repository, RepositoryState, StateChange};
 
 use super::backlog::Backlog;
 use super::capturer::{CaptureError, Captured, Capturer};
@@ -254,8 +254,13 @@ impl Run<'_> {
     }
 
     /// Saves the state in which the capture found the repository.
-    pub(super) async fn set_state(&self, state: RepositoryState, reason: Option<&str>) -> Result<(), CaptureError> {
-        if self.repository.state == state && self.repository.state_reason.as_deref() == reason {
+    pub(super) async fn set_state(
+        &self,
+        state: RepositoryState,
+        reason: Option<Reason<'_>>,
+    ) -> Result<(), CaptureError> {
+        let message = reason.map(|reason| reason.message);
+        if self.repository.state == state && self.repository.state_reason.as_deref() == message {
             return Ok(());
         }
         let database = &self.capturer.database;
@@ -270,7 +275,7 @@ impl Run<'_> {
                 tracing::error!(
                     repository = %repository.name,
                     state = state.as_str(),
-                    reason = reason.unwrap_or_default(),
+                    reason = message.unwrap_or_default(),
                     "capture is suspended until the repository is fixed"
                 );
             }

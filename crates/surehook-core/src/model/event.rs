@@ -10,7 +10,7 @@ use uuid::Uuid;
 pub const EVENT_TYPE: &str = "RepositoryPushed";
 /// The event type of a test request in the native format.
 pub const PING_EVENT: &str = "surehook.ping";
-/// The entry of `incomplete` that says nothing about commits or files.
+/// The entry of `incomplete` that says nothing about commits or files. Payloads use it as a code, so it never changes.
 pub const OPTIONS_SHORTENED: &str = "push_options are shortened";
 const OBJECT_ID: &str = "^([0-9a-f]{40}|[0-9a-f]{64})$";
 

@@ -10,7 +10,6 @@ mod headers;
 mod inspect;
 mod pool;
 mod proxy;
-mod redirect;
 mod traffic;
 
 use std::sync::Arc;
@@ -26,6 +25,7 @@ use self::pool::{Connection, ExchangeError, Pool};
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
+use crate::model::redirect;
 use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
 

@@ -13,6 +13,7 @@ pub mod pace;
 pub(crate) mod path_keys;
 pub(crate) mod random;
 pub mod ranges;
+pub(crate) mod redirect;
 pub mod retry;
 pub mod routing;
 pub(crate) mod scope;

@@ -66,6 +66,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261230_fan_out_steps",
     "20261230_relayed_events",
     "20261231_expected_pull_requests",
+    "20261231_gone_endpoints",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -142,7 +142,7 @@ const PROBLEMS: &str = concat!(
     endpoints_with!("dead", "outbox_dlq WHERE state = 'dead'", "endpoint_id, cause"),
     endpoints_with!("replaying", "outbox_dlq WHERE state = 'replaying'", "endpoint_id"),
     "watched AS NOT MATERIALIZED (
-        SELECT endpoint_id, name, state, state_reason FROM endpoints
+        SELECT endpoint_id, name, state, state_reason, gone_reason FROM endpoints
          WHERE state <> 'removed' AND event_types IS DISTINCT FROM ARRAY['surehook.alert']
     ), responses AS NOT MATERIALIZED (
         SELECT w.endpoint_id, (
@@ -180,7 +180,7 @@ const PROBLEMS: &str = concat!(
            ) AS q
     UNION ALL
     SELECT 'endpoint_gone', endpoint_id::text, name, false, format('endpoint %s is paused: %s', name, state_reason)
-      FROM watched WHERE state = 'paused' AND starts_with(state_reason, 'it answered 410')
+      FROM watched WHERE state = 'paused' AND outbox_is_gone(state_reason, gone_reason)
     UNION ALL
     SELECT 'circuit_open', w.endpoint_id::text, w.name, false,
            format('endpoint %s has been unavailable since %s; deliveries wait until a probe succeeds%s', w.name,

@@ -301,7 +301,8 @@ pub(crate) async fn record_in(
     for (_, endpoint_id, reason) in batch.pauses.iter().filter(|(lane, ..)| previous_seq.contains_key(lane)) {
         transaction
             .execute(
-                "UPDATE endpoints SET state = 'paused', state_reason = $2, updated_at = clock_timestamp() WHERE endpoint_id = $1 AND state = 'active'",
+                "UPDATE endpoints SET state = 'paused', state_reason = $2, gone_reason = $2, updated_at = clock_timestamp()
+                  WHERE endpoint_id = $1 AND state = 'active'",
                 &[endpoint_id, reason],
             )
             .await?;

@@ -10,7 +10,7 @@ use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::{HOOKS_REJECTED_MAX, Remote, from_row, resolve_alerts};
-use crate::{alerts, forges, poll_periods};
+use crate::{alerts, forges, poll_periods, reason_codes};
 
 /// The host and any port in the URL of the remote `m`. Empty for a local path.
 const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
@@ -150,6 +150,9 @@ pub async fn record(
         .await?;
     let Some(row) = row else { return Ok(()) };
     if let Some(error) = error {
+        if let Some(code) = error.code {
+            reason_codes::save(&transaction, id, code, &error.to_string()).await?;
+        }
         let is_repeated = polled.last_error.as_ref().is_some_and(|last| last.problem == error.problem);
         let is_persistent = row.try_get::<_, f64>("failing_s")? >= alert_after.as_secs_f64();
         let is_paused: bool = row.try_get("paused")?;

@@ -61,7 +61,10 @@ pub(super) async fn apply(globals: &Globals, args: ApplyArgs, out: Out) -> Resul
         }
         if let Some(error) = applied.error {
             let hint = "The changes that are listed were made. Apply the file again for the rest.";
-            let code = if applied.error_line.is_some() { ErrorCode::InvalidManifest } else { ErrorCode::Other };
+            let code = match applied.error_line {
+                Some(_) => ErrorCode::InvalidManifest,
+                None => ErrorCode::of_released_wording(&error),
+            };
             return Err(in_file(&label, AppError::invalid(error).code(code).hint(hint)));
         }
         Ok(())

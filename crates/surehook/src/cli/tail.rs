@@ -72,7 +72,8 @@ async fn next_page(client: Client<'_>, query: &FeedQuery, cursor: String) -> Res
 
 fn describe(item: &FeedItem, mask: Mask) -> String {
     let attempt = &item.attempt;
-    let outcome = if attempt.ends == Some(DeliveryStatus::Failed) { "dead letter" } else { attempt.outcome_label() };
+    let outcome =
+        if attempt.ends == Some(DeliveryStatus::Failed.into()) { "dead letter" } else { attempt.outcome_label() };
     let result = attempt.error.clone().or(attempt.status_code.map(|code| format!("HTTP {code}")));
     format!(
         "{:.0}  {outcome:11}  {:.8}  {} -> {}  attempt {}, {} ms  {}",

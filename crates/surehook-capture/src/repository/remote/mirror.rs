@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gix::hash::Kind;
-use surehook_core::model::remote::{MIRROR_LOCKED, PollError};
+use surehook_core::model::remote::PollError;
 use surehook_git::command::{Git, GitError};
 use surehook_git::lock::{self, Locked};
 use surehook_git::remote::{self, RefValues, Upstream};
@@ -46,7 +46,7 @@ impl Mirror {
     /// Locks a mirror, verifies its identity, and removes the files that a killed fetch left.
     pub(super) async fn lock(path: &Path, id: Uuid) -> Result<Self, PollError> {
         let Locked::Held(lock) = lock::exclusive(path, LOCK_WAIT_MAX).await.map_err(PollError::local)? else {
-            return Err(PollError::unreachable(MIRROR_LOCKED));
+            return Err(PollError::mirror_locked());
         };
         in_directory(path, move |path| {
             let hash = directory::open(path, id).map_err(io::Error::other)?.object_hash();

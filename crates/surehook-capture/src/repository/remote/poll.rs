@@ -80,6 +80,7 @@ impl Poller {
                 message: format!("the remote no longer lists {missing} of its refs; deleting them needs confirmation")
                     .into(),
                 is_rate_limited: false,
+                code: None,
             }),
         });
         polls::record(database, storage_id, remote, outcome.as_ref().err(), self.alert_after).await?;

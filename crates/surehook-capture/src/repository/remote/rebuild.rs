@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use surehook_core::files::if_exists;
-use surehook_core::model::remote::{MIRROR_LOCKED, PollError};
+use surehook_core::model::remote::PollError;
 use surehook_git::command::Git;
 use surehook_git::hosted::{GoneRepository, NewRepository};
 use surehook_git::lock::{self, Locked};
@@ -46,7 +46,7 @@ impl Poller {
         if remote.repository.storage_id != self.storage.storage_id
             && is_in_use(&remote.repository.git_dir(&self.storage.root))
         {
-            return Err(PollError::unreachable(MIRROR_LOCKED));
+            return Err(PollError::mirror_locked());
         }
         let _working = self.storage.working().await.map_err(PollError::local)?;
         let staged = self.storage.stage(&remote.repository).await.map_err(PollError::local)?;

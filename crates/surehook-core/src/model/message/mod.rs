@@ -2,6 +2,7 @@
 //!
 //! No code inspects the resulting text. To act on an error or a warning, use its code and its setting.
 
+mod reason;
 mod setting;
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,7 @@ mod warning;
 
 use std::fmt;
 
+pub use self::reason::ReasonCode;
 pub use self::setting::Setting;
 pub use self::warning::{Warning, WarningCode};
 

@@ -3,10 +3,7 @@
 mod location;
 
 pub use self::location::{RemoteUrl, Transport};
-use super::message::Message;
-
-/// The error of a poll that cannot lock its mirror. Another server then takes the repository.
-pub const MIRROR_LOCKED: &str = "the mirror is in use by another fetch, a backup or maintenance";
+use super::message::{Message, ReasonCode};
 
 /// The settings of a remote, except for its secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +53,8 @@ pub struct PollError {
     pub message: Message,
     /// The upstream has asked for fewer requests.
     pub is_rate_limited: bool,
+    /// Stored with the message. An error that was read from the database has none.
+    pub code: Option<ReasonCode>,
 }
 
 impl PollError {
@@ -65,11 +64,17 @@ impl PollError {
     }
 
     pub fn unreachable(message: impl Into<Message>) -> Self {
-        Self { problem: RemoteProblem::Unreachable, message: message.into(), is_rate_limited: false }
+        Self { problem: RemoteProblem::Unreachable, message: message.into(), is_rate_limited: false, code: None }
     }
 
     pub fn rejected(message: impl Into<Message>) -> Self {
         Self { problem: RemoteProblem::Rejected, ..Self::unreachable(message) }
+    }
+
+    pub fn mirror_locked() -> Self {
+        // A running 0.3.0 still matches this message.
+        let message = "the mirror is in use by another fetch, a backup or maintenance";
+        Self { code: Some(ReasonCode::MirrorLocked), ..Self::unreachable(message) }
     }
 
     /// A failure on this side, such as a full disk.

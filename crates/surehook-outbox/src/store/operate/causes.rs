@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::model::redirect;
 use crate::store::{Database, DatabaseError, Plan};
 
 /// The dead letters of one endpoint that failed in the same way.
@@ -57,6 +58,8 @@ pub struct Failure {
     pub status_code: Option<i32>,
     /// The error message.
     pub error: String,
+    /// The masked target of a redirect.
+    pub location: Option<String>,
 }
 
 /// The latest failure of each delivery that has one. If its attempts have expired, that is read from its dead letter.
@@ -64,16 +67,20 @@ pub async fn last_failures(
     database: &Database,
     delivery_ids: &[Uuid],
 ) -> Result<HashMap<Uuid, Failure>, DatabaseError> {
-    let sql = "SELECT id, latest.cause, latest.status_code, latest.error FROM unnest($1::uuid[]) AS id, LATERAL (
+    let sql = "SELECT id, latest.cause, latest.status_code, latest.error, latest.response_headers
+                 FROM unnest($1::uuid[]) AS id, LATERAL (
                (SELECT outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error) AS cause,
-                       a.status_code, a.error, 1 AS rank
+                       a.status_code, a.error, a.response_headers, 1 AS rank
                   FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
                  WHERE d.delivery_id = id AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
                  ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1)
-               UNION ALL SELECT cause, last_status_code, last_error, 2 FROM outbox_dlq WHERE delivery_id = id AND last_error IS NOT NULL
+               UNION ALL SELECT cause, last_status_code, last_error, NULL, 2 FROM outbox_dlq WHERE delivery_id = id AND last_error IS NOT NULL
                ORDER BY rank LIMIT 1) AS latest";
     let failure = |row: &Row| {
-        Ok((row.try_get(0)?, Failure { cause: row.try_get(1)?, status_code: row.try_get(2)?, error: row.try_get(3)? }))
+        let status_code = row.try_get("status_code")?;
+        let error: String = row.try_get("error")?;
+        let location = redirect::recorded_location(status_code, row.try_get("response_headers")?, &error);
+        Ok((row.try_get("id")?, Failure { cause: row.try_get("cause")?, status_code, error, location }))
     };
     Plan::Indexed.query(database, sql, &[&delivery_ids]).await?.iter().map(failure).collect()
 }

@@ -151,10 +151,10 @@ fn rejected_hooks(forge: &ForgeView) -> Markup {
 }
 
 fn status_badge(forge: &ForgeView) -> Markup {
-    let tone = match forge.status {
-        ForgeHealth::Healthy => Tone::Good,
-        ForgeHealth::Paused => Tone::Neutral,
-        ForgeHealth::Rejected | ForgeHealth::Unreachable => Tone::Bad,
+    let tone = match forge.status.known() {
+        Some(ForgeHealth::Healthy) => Tone::Good,
+        Some(ForgeHealth::Paused) => Tone::Neutral,
+        Some(ForgeHealth::Rejected | ForgeHealth::Unreachable) => Tone::Bad,
         _ => Tone::Warning,
     };
     ui::badge(tone, ui::label(&forge.status.to_string()))

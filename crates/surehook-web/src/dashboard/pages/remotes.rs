@@ -189,12 +189,12 @@ fn access(form: &Params) -> RemoteAccess {
 }
 
 fn status_badge(remote: &RemoteView) -> Markup {
-    let tone = match remote.status {
-        RemoteHealth::Healthy => Tone::Good,
-        RemoteHealth::Paused => Tone::Neutral,
-        RemoteHealth::Unpolled | RemoteHealth::Overdue | RemoteHealth::RefsSetAside | RemoteHealth::HooksRejected => {
-            Tone::Warning
-        }
+    let tone = match remote.status.known() {
+        Some(RemoteHealth::Healthy) => Tone::Good,
+        Some(RemoteHealth::Paused) => Tone::Neutral,
+        Some(
+            RemoteHealth::Unpolled | RemoteHealth::Overdue | RemoteHealth::RefsSetAside | RemoteHealth::HooksRejected,
+        ) => Tone::Warning,
         _ => Tone::Bad,
     };
     ui::badge(tone, ui::label(&remote.status.to_string()))

@@ -135,9 +135,9 @@ fn table(repositories: &[RepositorySummary]) -> Markup {
 }
 
 fn state_badge(repository: &RepositorySummary) -> Markup {
-    let tone = match repository.state {
-        RepositoryStatus::Active => Tone::Good,
-        RepositoryStatus::Held | RepositoryStatus::Unavailable => Tone::Bad,
+    let tone = match repository.state.known() {
+        Some(RepositoryStatus::Active) => Tone::Good,
+        Some(RepositoryStatus::Held | RepositoryStatus::Unavailable) => Tone::Bad,
         _ => Tone::Neutral,
     };
     ui::badge(tone, ui::label(&repository.state.to_string()))

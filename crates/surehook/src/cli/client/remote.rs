@@ -163,8 +163,11 @@ impl Remote {
             return error(format!("{} responded with HTTP {status}, but not from surehook's API.", self.base_url))
                 .hint("Check the URL, any proxy, and the server's version. Redirects are not followed.");
         };
-        // An older server sends no code, and a newer one may send an unknown code.
-        let code = code.parse().unwrap_or(ErrorCode::Other);
+        let code = match &*code {
+            "" => ErrorCode::of_released_wording(&detail),
+            // A newer server may send an unknown code.
+            name => name.parse().unwrap_or(ErrorCode::Other),
+        };
         AppError { code, hint: hint.map(Into::into), ..error(detail) }
     }
 
