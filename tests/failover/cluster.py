@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import psutil
-from machines import Failure, Machine, free_ports, get, kill, run, wait_for
+from machines import Failure, Machine, Volume, free_ports, get, kill, run, wait_for
 
 PASSWORD = secrets.token_hex(16)
 # Keep these in step with docs/guides/high-availability.md. Patroni accepts no ttl below 20.
@@ -150,6 +150,7 @@ class Cluster:
             for n, (name, data) in enumerate([("a", "shared"), ("b", "shared"), ("c", "local")])
         ]
         self.hosts, self.follower = self.servers[:2], self.servers[2]
+        self.volume = Volume(root / "shared")
 
     def url(self, first: int = 0, user: str = "surehook", database: str = "surehook") -> str:
         """Each server lists another node first, so that a failed node is met in every position."""
@@ -169,6 +170,7 @@ class Cluster:
 
     def restore(self) -> None:
         """Brings every machine back, and waits until the cluster can survive another fault."""
+        self.volume.thaw()
         for machine in [*self.nodes, *self.servers]:
             machine.start()
         wait_for("a primary and two standbys", self.replicating)
@@ -176,8 +178,12 @@ class Cluster:
             server.wait_until_ready()
 
     def stop(self) -> None:
+        # A process that waits for the disk cannot be killed.
+        with suppress(Failure):
+            self.volume.thaw()
         for server in self.servers:
             server.shut_down()
+        self.volume.unmount()
         for node in self.nodes:
             node.shut_down()
 

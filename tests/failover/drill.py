@@ -22,10 +22,33 @@ FAULTS = {
     "freeze-active": "that server is frozen",
     "freeze-follower": "the server that has only mirrors is frozen",
     "wipe-follower": "that server is killed, and returns with an empty disk",
+    "hang-disk": "the disk of the shared data directory hangs until an alert opens; needs root",
 }
 COLUMNS = ("database", "api", "publish", "push", "follow")
 KILL_GOAL_S = 15
 FREEZE_GOAL_S = 45
+ALERT_GOAL_S = 90
+
+
+def hang_disk(cluster: Cluster, load: Load) -> None:
+    """No server can replace the shared disk. It must be reported, while published events are still delivered."""
+    cluster.volume.hang()
+    since = time.monotonic()
+    load.log("injected hang-disk")
+
+    def reported() -> bool:
+        return any(alert["kind"] == "self_check_failing" for alert in cluster.follower("alert", "list"))
+
+    wait_for("an alert about the disk", reported)
+    alerted = time.monotonic()
+    published = [stream for stream in load.streams.values() if stream.kind == "publish"]
+    wait_for("published events while the disk hangs", lambda: all(stream.resumed(alerted) for stream in published))
+    cluster.volume.thaw()
+    verdict = "within" if alerted - since < ALERT_GOAL_S else "OVER"
+    remark = f"after the thaw; the alert took {alerted - since:.0f} s, {verdict} the goal of {ALERT_GOAL_S} s"
+    print_row("hang-disk", resume(cluster, load, time.monotonic()), remark)
+    wait_for("the alert to resolve", lambda: not reported())
+    cluster.restore()
 
 
 def inject(fault: str, cluster: Cluster, load: Load) -> None:
@@ -84,6 +107,9 @@ def inject_all(faults: list[str], cluster: Cluster, load: Load) -> None:
     print(f"{'fault':16}" + "".join(f"{column:>10}" for column in COLUMNS))
     print_row("none", resume(cluster, load, time.monotonic()))
     for fault in faults:
+        if fault == "hang-disk":
+            hang_disk(cluster, load)
+            continue
         inject(fault, cluster, load)
         seconds = resume(cluster, load, time.monotonic())
         goal_s = FREEZE_GOAL_S if fault.startswith("freeze") else KILL_GOAL_S
@@ -117,6 +143,8 @@ def drill(faults: list[str], directory: Path) -> list[str]:
     failures = []
     try:
         print(f"Starting three Patroni nodes and three servers in {directory}", flush=True)
+        if "hang-disk" in faults:
+            cluster.volume.mount()
         cluster.start()
         load.start()
         try:
@@ -150,6 +178,11 @@ def main() -> int:
     if unknown := [fault for fault in options.faults if fault not in FAULTS]:
         parser.error(f"unknown fault {unknown[0]}; choose from {', '.join(FAULTS)}")
 
+    faults = options.faults or list(FAULTS)
+    if not options.faults and os.geteuid() != 0:
+        print("Skipping hang-disk, which needs root")
+        faults.remove("hang-disk")
+
     # The machines have sessions of their own, so they must be stopped explicitly.
     for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
         signal.signal(number, interrupt)
@@ -157,7 +190,7 @@ def main() -> int:
     os.umask(0o022)
     directory = Path(tempfile.mkdtemp(prefix="surehook-failover.", dir="/var/tmp")).resolve()
     directory.chmod(0o755)
-    failures = drill(options.faults or list(FAULTS), directory)
+    failures = drill(faults, directory)
     print("\n".join(["FAILED", *failures]) if failures else "PASSED: nothing was lost, invented or reordered")
     if failures or options.keep:
         print(f"The logs are in {directory}")

@@ -137,3 +137,38 @@ class Machine:
         if self.process:
             self.process.wait()
         self.process, self.frozen = None, []
+
+
+class Volume:
+    """A file system in an image file, which can hang. It needs root."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.image = path.with_suffix(".image")
+        self.hanging = False
+
+    def mount(self) -> None:
+        self.path.mkdir()
+        run(["truncate", "--size=1G", self.image])
+        run(["mkfs.ext4", "-q", self.image])
+        run(["mount", "-o", "loop", self.image, self.path])
+
+    def fsfreeze(self, option: str) -> None:
+        """The command acts on whatever file system contains its path, so the image must be mounted there."""
+        device = run(["findmnt", "--noheadings", "--output=SOURCE", "--mountpoint", self.path])
+        if device not in run(["losetup", "--noheadings", "--output=NAME", "--associated", self.image]).split():
+            raise Failure(f"{self.image} is not mounted at {self.path}")
+        run(["fsfreeze", option, self.path])
+
+    def hang(self) -> None:
+        self.hanging = True
+        self.fsfreeze("--freeze")
+
+    def thaw(self) -> None:
+        if self.hanging:
+            self.hanging = False
+            self.fsfreeze("--unfreeze")
+
+    def unmount(self) -> None:
+        if self.path.is_mount():
+            run(["umount", "--lazy", self.path])

@@ -64,8 +64,11 @@ pub fn exclusive_now(repository: &Path) -> io::Result<Locked> {
 
 fn take(repository: &Path, operation: FlockOperation) -> io::Result<Locked> {
     let path = repository.join(LOCK_FILE);
-    let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path)?;
-    hand_over(&path)?;
+    // A hung disk must not stop the runtime's other tasks.
+    let file = surehook_core::blocking::in_place(|| {
+        let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path)?;
+        hand_over(&path).map(|()| file)
+    })?;
     match flock(&file, operation) {
         Ok(()) => Ok(Locked::Held(file.into())),
         Err(Errno::WOULDBLOCK) => Ok(Locked::Busy),

@@ -46,9 +46,12 @@ struct Region {
 impl RefLock {
     /// Opens the lock file without locking anything: git starts before the refs of a push are known.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let file = File::options().create(true).truncate(false).read(true).write(true).open(path)?;
-        hand_over(path)?;
-        Ok(Self(file))
+        // A hung disk must not stop the runtime's other tasks.
+        surehook_core::blocking::in_place(|| {
+            let file = File::options().create(true).truncate(false).read(true).write(true).open(path)?;
+            hand_over(path)?;
+            Ok(Self(file))
+        })
     }
 
     /// A descriptor for git to inherit.

@@ -58,6 +58,11 @@ pub fn skip_pooler_check(database: &crate::Database) {
     database.skip_pooler_check();
 }
 
+/// A delivery that is rolled back, for the self-check.
+pub mod rehearsal {
+    pub use crate::store::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
+}
+
 /// Backfills that can skip outdated pushes.
 pub mod backfill {
     pub use crate::store::jobs::backfill::{create, create_in, preview};
@@ -78,7 +83,7 @@ pub mod endpoints {
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
-    pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints};
+    pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
         BuildDeadline, FailingEndpoint, build_deadlines, failing, has_alert_endpoint, recent_aggregates,
         with_deliveries_of,

@@ -131,11 +131,10 @@ impl Lease {
         database.session().await?.execute(sql, &[&FENCE_LOCK, &self.storage_id]).await.map(drop)
     }
 
-    /// Extends the lease, even after it has expired. Returns false if another server has taken it.
-    pub async fn renew(&self, database: &Database) -> Result<bool, DatabaseError> {
+    /// Extends the lease of this epoch, even after it has expired. Returns false if another server has taken it.
+    pub async fn renew(&self, database: &Database, epoch: i64) -> Result<bool, DatabaseError> {
         let sql = "UPDATE storage_leases SET expires_at = now() + $4::integer * interval '1 second'
                     WHERE storage_id = $1 AND server_id = $2 AND epoch = $3";
-        let epoch = self.epoch();
         let session = database.session().await?;
         Ok(session.execute(sql, &[&self.storage_id, &self.server_id, &epoch, &TERM_S]).await? == 1)
     }
@@ -169,6 +168,13 @@ impl Lease {
                    INSERT INTO storage_standbys (server_id, storage_id, node) VALUES ($1, $2, $3)
                        ON CONFLICT (server_id) DO UPDATE SET seen_at = now()";
         database.session().await?.execute(sql, &[&self.server_id, &self.storage_id, &node]).await.map(drop)
+    }
+
+    /// Whether another server is ready to take the lease.
+    pub async fn has_standby(&self, database: &Database) -> Result<bool, DatabaseError> {
+        let sql = "SELECT EXISTS (SELECT FROM storage_standbys
+                                   WHERE storage_id = $1 AND server_id <> $2 AND seen_at > now() - interval '15 seconds')";
+        Ok(database.session().await?.query_one(sql, &[&self.storage_id, &self.server_id]).await?.try_get(0)?)
     }
 
     /// Ends the lease or the wait for it. Idempotent.

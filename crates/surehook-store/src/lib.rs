@@ -11,6 +11,7 @@ pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
 pub mod build_alerts;
+pub mod blockers;
 pub mod build_checks;
 pub mod build_reports;
 pub mod build_times;
@@ -42,6 +43,7 @@ pub mod repositories;
 pub mod repository_access;
 pub mod routes;
 pub mod scopes;
+pub mod self_checks;
 pub mod sequence;
 pub mod sessions;
 pub mod status_reads;
@@ -85,6 +87,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_build_facts",
     "20261231_build_alerts",
     "20261231_reason_codes",
+    "20261231_self_checks",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
@@ -98,4 +101,11 @@ pub const COMPONENTS: &[Component<'_>] =
 /// Applies pending migrations, all or none. Idempotent.
 pub async fn prepare(database: &Database) -> Result<(), DatabaseError> {
     migrate_all(database, COMPONENTS).await.map(drop)
+}
+
+/// The tables that the migrations create. Their schema may also hold an application's.
+fn table_names() -> Vec<&'static str> {
+    let scripts = COMPONENTS.iter().flat_map(|(_, migrations)| migrations.iter().map(|migration| migration.sql));
+    let definitions = scripts.flat_map(|sql| sql.split("CREATE TABLE ").skip(1));
+    definitions.filter_map(|definition| definition.split([' ', '(']).next()).collect()
 }

@@ -2,8 +2,6 @@
 
 use surehook_outbox::store::{Database, DatabaseError};
 
-use super::COMPONENTS;
-
 /// A producer may have been granted the outbox's tables on purpose. So a role counts only if default privileges name
 /// it, if it is PUBLIC, or if it can reach the tokens.
 const EXPOSED: &str = "
@@ -28,10 +26,6 @@ const EXPOSED: &str = "
 
 /// Each such role, with the statements that revoke its privileges.
 pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
-    // The schema may also hold an application's tables.
-    let scripts = COMPONENTS.iter().flat_map(|(_, migrations)| migrations.iter().map(|migration| migration.sql));
-    let definitions = scripts.flat_map(|sql| sql.split("CREATE TABLE ").skip(1));
-    let tables: Vec<&str> = definitions.filter_map(|definition| definition.split([' ', '(']).next()).collect();
-    let rows = database.session().await?.query(EXPOSED, &[&tables]).await?;
+    let rows = database.session().await?.query(EXPOSED, &[&super::table_names()]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

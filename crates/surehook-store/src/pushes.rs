@@ -25,9 +25,13 @@ pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) ->
 
 /// Like [`note`], and reads the state of the repository in the same round trip.
 pub async fn begin(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<PushTarget, DatabaseError> {
+    begin_in(&database.session().await?, repository_id, push).await
+}
+
+/// Like [`begin`], on the caller's connection.
+pub async fn begin_in(session: &impl Sql, repository_id: Uuid, push: &NotedPush) -> Result<PushTarget, DatabaseError> {
     let refs: Vec<&[u8]> = push.updates.keys().map(Vec::as_slice).collect();
     let ids: Vec<&[u8]> = push.updates.values().map(ObjectId::as_slice).collect();
-    let session = database.session().await?;
     let row = session
         .query_one(
             "WITH expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),

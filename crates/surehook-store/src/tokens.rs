@@ -279,6 +279,11 @@ fn new_text() -> Result<String, TokenError> {
     Ok(format!("{PREFIX}{}", base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)))
 }
 
+/// A well-formed token that [`new_text`] never returns.
+pub(super) fn unissued() -> String {
+    format!("{PREFIX:*<TEXT_BYTES$}")
+}
+
 /// A malformed token needs no query.
 pub(super) fn is_well_formed(text: &str) -> bool {
     text.len() == TEXT_BYTES && text.starts_with(PREFIX)

@@ -99,6 +99,9 @@ async fn ready(State(health): State<Health>) -> Response {
     let kinds: BTreeSet<Kind> = health.problems.all().iter().map(|problem| problem.kind).chain(storage).collect();
     let disabling = kinds.into_iter().filter(|kind| DISABLING_KINDS.contains(kind) || Some(*kind) == storage);
     reasons.extend(disabling.map(|kind| format!("{}: {}", kind.name(), kind.cause())));
+    if health.loops.self_check.is_storage_failing() {
+        reasons.push(format!("{}: the storage cannot be used", Kind::SelfCheckFailing.name()));
+    }
     let down = health.loops.loops.down();
     let is_ready = reasons.is_empty() && !down.iter().any(|(name, _)| ESSENTIAL_LOOPS.contains(name));
     reasons.extend(down.iter().map(|(name, _)| format!("{name} is down and restarting")));
@@ -116,7 +119,8 @@ async fn ready(State(health): State<Health>) -> Response {
 /// The problem of the storage, if it has one.
 async fn check_storage(storage: Option<(Uuid, PathBuf)>) -> Option<Kind> {
     let (storage_id, root) = storage?;
-    let check = surehook_core::blocking::run(move || {
+    let path = root.clone();
+    let check = surehook_core::blocking::probe(&path, move || {
         if read_id(&root).ok().flatten() != Some(storage_id) {
             return Some(Kind::StorageUnavailable);
         }

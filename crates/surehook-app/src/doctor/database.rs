@@ -6,12 +6,12 @@ use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;
 use surehook_store::{capacity, installation, privileges};
 
-use super::Finding;
+use super::{Finding, Purpose};
 use crate::AppError;
 
 const TRANSACTION_AGE_MAX_S: f64 = 300.0;
 
-pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let schema = health.schema_version.as_deref().unwrap_or("none");
     let mut findings = vec![
         Finding::ok("database", "reachable, and its schema is up to date"),
@@ -19,7 +19,10 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     ];
     if let Some(cause) = capacity::probe(database).await? {
         findings.push(Finding::problem(Problem::database_unwritable(cause)).with_check("database"));
-    } else if let Err(error) = diagnostics::probe_writes(database).await {
+    } else if purpose == Purpose::Report
+        && let Err(error) = diagnostics::probe_writes(database).await
+    {
+        // A running process finds this with its self-check.
         let error = AppError::of_database(error, database.settings()).after("cannot claim or record deliveries: ");
         findings.push(Finding::of_error("workers", error));
     }

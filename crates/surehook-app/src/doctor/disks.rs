@@ -31,12 +31,18 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
         let wal = Directory { path: path.join("pg_wal"), subject: "wal".into(), contents: "the database's WAL" };
         directories.extend([Directory { path, subject: "database".into(), contents: "the database" }, wal]);
     }
-    on_disk(move || {
-        let mut devices = HashSet::new();
-        directories.retain(|directory| directory.path.metadata().is_ok_and(|found| devices.insert(found.dev())));
-        directories.iter().flat_map(evaluate).collect()
-    })
-    .await
+    let mut devices = HashSet::new();
+    let mut findings = Vec::new();
+    for directory in directories {
+        let path = directory.path.clone();
+        let read = move || directory.path.metadata().ok().map(|found| (found.dev(), evaluate(&directory)));
+        if let Some((device, found)) = on_disk(&path, read).await?
+            && devices.insert(device)
+        {
+            findings.extend(found);
+        }
+    }
+    Ok(findings)
 }
 
 /// The ids and roots of the storages that this process can check.

@@ -12,27 +12,35 @@ use surehook_git::owner::{Owner, Relation};
 use surehook_git::{lock, ref_lock};
 use uuid::Uuid;
 
-use super::Finding;
 use super::disks::local_storages;
 use super::storage::on_disk;
+use super::{Finding, Purpose};
 use crate::wording::shell_quote;
 use crate::{App, AppError};
 
 /// Files beyond this limit go unchecked. A push that needs them still reports its failure.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+/// The same for `doctor`, whose caller waits.
+const REPORT_SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
 const READ_WRITE: Access = Access::READ_OK.union(Access::WRITE_OK);
 const MODIFY_DIRECTORY: Access = READ_WRITE.union(Access::EXEC_OK);
 
 /// A file that the account cannot use.
 struct Denied(PathBuf, Errno);
 
-pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(app: &App, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let storages = local_storages(app).await?;
     let is_server = app.served_storage_id().is_some();
-    on_disk(move || storages.iter().filter_map(|(id, root)| check_storage(*id, root, is_server)).collect()).await
+    let time_max = if purpose == Purpose::Report { REPORT_SEARCH_TIME_MAX } else { SEARCH_TIME_MAX };
+    let mut findings = Vec::new();
+    for (id, root) in storages {
+        let path = root.clone();
+        findings.extend(on_disk(&path, move || check_storage(id, &root, is_server, time_max)).await?);
+    }
+    Ok(findings)
 }
 
-fn check_storage(storage_id: Uuid, root: &Path, is_server: bool) -> Option<Finding> {
+fn check_storage(storage_id: Uuid, root: &Path, is_server: bool, time_max: Duration) -> Option<Finding> {
     let data = root.parent()?;
     let owner = Owner::of(data).ok()?;
     let account = match owner.relation() {
@@ -45,7 +53,7 @@ fn check_storage(storage_id: Uuid, root: &Path, is_server: bool) -> Option<Findi
         access(data, Access::EXEC_OK)?;
         let embedded = ["postgres.lock", "postgres.users", "postgres.log"];
         let found = embedded.iter().try_for_each(|name| require(&data.join(name), READ_WRITE));
-        Ok::<_, io::Error>(found.and_then(|()| search_group(root, Instant::now() + SEARCH_TIME_MAX)).err())
+        Ok::<_, io::Error>(found.and_then(|()| search_group(root, Instant::now() + time_max)).err())
     };
     let Denied(path, errno) = account.act(search).ok()??;
     let tree = if path.starts_with(root) { root } else { &path };

@@ -20,7 +20,8 @@ const NAMED_MAX: usize = 3;
 pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec<Finding>, AppError> {
     let mut findings = Vec::new();
     // An alert already reports a missing repository.
-    if !git_dir.join("config").is_file() {
+    let config = git_dir.join("config");
+    if !on_disk(git_dir, move || config.is_file()).await? {
         return Ok(findings);
     }
     let Repository { repository_id, name, .. } = repository;
@@ -48,7 +49,7 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
     }
     let directory = git_dir.to_owned();
     // The capture opens the alert for these.
-    for path in on_disk(move || unreadable(&directory)).await? {
+    for path in on_disk(git_dir, move || unreadable(&directory)).await? {
         let found = format!("{name}: {} cannot be read, so its ref updates send no webhooks", path.display());
         let advice = "Give the server's user read access, or run the server as the repository's owner or as root.";
         findings.push(Finding::warn("imported", found, advice));

@@ -21,16 +21,39 @@ mod remotes;
 mod repositories;
 mod retention;
 mod secrets;
+mod self_check;
 mod storage;
 mod watches;
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use strum::IntoEnumIterator as _;
+use surehook_core::blocking;
 use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
 use surehook_store::lookup::{self, Health};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
 
 pub use self::finding::{DoctorReport, Finding, Level};
 use super::{App, AppError};
+
+/// A check that takes longer is left out of the report.
+const DEADLINE: Duration = Duration::from_secs(9);
+/// The further time for reading the open alerts.
+const ALERTS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A command has three connections, and a check can need two.
+const DATABASE_CHECKS_MAX: usize = 2;
+
+/// Why the checks run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Report,
+    Alerts,
+}
 
 /// A group of checks. Its name is stored with the alerts that it opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumIter, strum::IntoStaticStr)]
@@ -55,11 +78,11 @@ enum Check {
 }
 
 impl Check {
-    async fn run(self, app: &App, health: &Health) -> Result<Vec<Finding>, AppError> {
+    async fn run(self, app: &App, health: &Health, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
         match self {
             Self::Disks => disks::check(app).await,
-            Self::Files => files::check(app).await,
-            Self::Database => database::check(&app.database, health).await,
+            Self::Files => files::check(app, purpose).await,
+            Self::Database => database::check(&app.database, health, purpose).await,
             Self::Secrets => secrets::check(app).await,
             Self::Deliveries => deliveries::check(&app.database, health).await,
             Self::Endpoints => endpoints::check(&app.database, health).await,
@@ -85,27 +108,93 @@ impl Check {
     }
 }
 
-/// Runs every check, and adds the open alerts. A check that cannot run becomes a failed finding.
+/// Runs every check, and adds the open alerts. A check that cannot run becomes a failed finding. Returns within 11 s.
 pub async fn check(app: &App) -> DoctorReport {
-    let health = match lookup::health(&app.database).await {
-        Ok(health) => health,
-        Err(error) => return without_database(AppError::of_database(error, app.database.settings())).await,
+    let deadline = Instant::now() + DEADLINE;
+    let (git, mut findings) =
+        tokio::join!(timeout_at(deadline, check_git()), check_installation(app, deadline).boxed());
+    self_check::add_unstored(app, &mut findings);
+    findings.insert(0, git.unwrap_or_else(|_| Finding::fail("git", "it does not respond", "Run: git --version")));
+    DoctorReport::of(findings)
+}
+
+/// What blocks the database now, for a command that could not get as far as [`check`].
+pub async fn blockers(app: &App) -> Vec<Finding> {
+    self_check::current_blockers(&app.database).await.unwrap_or_default()
+}
+
+async fn check_installation(app: &App, deadline: Instant) -> Vec<Finding> {
+    let health = match timeout_at(deadline, read_health(app).boxed()).await {
+        Ok(Ok(health)) => health,
+        Ok(Err(findings)) => return findings,
+        Err(_) => {
+            let found = format!("it has not responded within {} s", DEADLINE.as_secs());
+            return vec![Finding::fail("database", found, "Check PostgreSQL's machine, disk and log.")];
+        }
     };
-    let mut findings = vec![check_git().await];
+    let turns = Semaphore::new(DATABASE_CHECKS_MAX);
+    let mut runs = vec![self_check::check(&app.database).boxed()];
+    runs.extend(Check::iter().map(|check| run_in_turn(app, check, &health, &turns).boxed()));
+    let runs = Vec::from_iter(runs.into_iter().map(|run| timeout_at(deadline, run)));
+    let checks = std::iter::once(None).chain(Check::iter().map(Some));
+    let mut findings = Vec::new();
     let mut repeated = Vec::new();
-    for check in Check::iter() {
-        match check.run(app, &health).await {
-            Ok(found) => {
+    let mut late = Vec::new();
+    for (result, check) in join_all(runs).await.into_iter().zip(checks) {
+        let name = check.map_or("self-check", Check::name);
+        match result {
+            Ok(Ok(found)) => {
                 findings.extend(found);
-                repeated.extend((!check.is_local()).then_some(check.name()));
+                repeated.extend(check.filter(|check| !check.is_local()).map(Check::name));
             }
-            Err(error) => findings.push(Finding::of_error(check.name(), error)),
+            Ok(Err(error)) => findings.push(Finding::of_error(name, error)),
+            Err(_) => late.push(name),
         }
     }
-    if let Err(error) = alerts::add(app, &repeated, health.now, &mut findings).await {
-        findings.push(Finding::of_error("database", error));
+    match timeout_at(deadline + ALERTS_TIMEOUT, alerts::add(app, &repeated, health.now, &mut findings)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => findings.push(Finding::of_error("database", error)),
+        Err(_) => late.push("alerts"),
     }
-    DoctorReport::of(findings)
+    findings.extend(explain_late(&late));
+    findings
+}
+
+/// Fails with the whole report if the database is unusable or blocked. Queries that queue behind a lock would keep their
+/// connections after the deadline, so none is started then.
+async fn read_health(app: &App) -> Result<Health, Vec<Finding>> {
+    let blockers = self_check::lasting_blockers(&app.database).await.unwrap_or_default();
+    if blockers.is_empty() {
+        let unusable =
+            |error| vec![Finding::of_error("database", AppError::of_database(error, app.database.settings()))];
+        return lookup::health(&app.database).await.map_err(unusable);
+    }
+    let mut findings = Vec::new();
+    if let Ok(Ok(found)) = tokio::time::timeout(ALERTS_TIMEOUT, self_check::check(&app.database)).await {
+        findings = found;
+    }
+    findings.extend(blockers);
+    Err(findings)
+}
+
+/// Local checks wait for no turn, so that a hung disk delays no other check.
+async fn run_in_turn(app: &App, check: Check, health: &Health, turns: &Semaphore) -> Result<Vec<Finding>, AppError> {
+    let _turn = if check.is_local() { None } else { turns.acquire().await.ok() };
+    check.run(app, health, Purpose::Report).await
+}
+
+/// A large installation can be slow without a fault, so only a path that does not respond is a failure.
+fn explain_late(checks: &[&str]) -> Vec<Finding> {
+    if checks.is_empty() {
+        return Vec::new();
+    }
+    let found = format!("these checks did not finish within {} s: {}", DEADLINE.as_secs(), checks.join(", "));
+    let mut findings = vec![Finding::warn("deadline", found, "Check the load of the database and the disks.")];
+    for path in BTreeSet::from_iter(blocking::stalled_paths()) {
+        let found = format!("{} does not respond", path.display());
+        findings.push(Finding::fail("storage", found, "Check its volume, and the kernel's log."));
+    }
+    findings
 }
 
 /// Reports why the database is unusable, and runs the checks that do not need it.

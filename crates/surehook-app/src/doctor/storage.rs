@@ -47,7 +47,8 @@ async fn check_storage(database: &Database, storage: &Storage, is_here: bool) ->
     if !is_here {
         return Ok(vec![Finding::ok("storage", format!("{found}; not checked from this machine"))]);
     }
-    if read_id(root).ok().flatten() != Some(storage.storage_id) {
+    let path = root.to_owned();
+    if on_disk(root, move || read_id(&path).ok().flatten()).await? != Some(storage.storage_id) {
         let found = format!("{found}, but the directory is missing, unreadable or replaced");
         let id = storage.storage_id;
         let advice = format!(
@@ -61,7 +62,8 @@ async fn check_storage(database: &Database, storage: &Storage, is_here: bool) ->
     for watch in watches::of_storage(database, storage.storage_id).await? {
         let members = watches::members(database, storage.storage_id, Some(watch.watch_id)).await?;
         watched.extend(members.iter().map(|member| member.repository_id));
-        findings.extend(on_disk(move || super::watches::check(&watch, &members)).await?);
+        let path = watch.path.clone();
+        findings.extend(on_disk(&path, move || super::watches::check(&watch, &members)).await?);
     }
     for repository in repositories::list_of_storage(database, storage.storage_id).await? {
         let git_dir = repository.git_dir(root);
@@ -71,12 +73,18 @@ async fn check_storage(database: &Database, storage: &Storage, is_here: bool) ->
         {
             findings.extend(imported::check(&repository, &git_dir).await?);
         }
-        findings.extend(on_disk(move || locks::check(&repository, &git_dir)).await?);
+        let path = git_dir.clone();
+        findings.extend(on_disk(&path, move || locks::check(&repository, &git_dir)).await?);
     }
     Ok(findings)
 }
 
-/// Runs a check that reads the file system.
-pub(super) async fn on_disk<T: Send + 'static>(check: impl FnOnce() -> T + Send + 'static) -> Result<T, AppError> {
-    blocking::run(check).await.map_err(|error| AppError::unavailable(format!("Cannot check the files: {error}.")))
+/// Runs a check that reads `path`.
+pub(super) async fn on_disk<T: Send + 'static>(
+    path: &Path,
+    check: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, AppError> {
+    blocking::probe(path, check)
+        .await
+        .map_err(|error| AppError::unavailable(format!("Cannot check the files: {error}.")))
 }

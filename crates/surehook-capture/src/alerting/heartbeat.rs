@@ -1,7 +1,7 @@
-//! Calls the heartbeat URL while every loop is making progress, so that an external monitor notices a dead process.
+//! Calls the heartbeat URL while the process works and somebody can be paged. An external monitor reports its absence.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use jiff::Timestamp;
@@ -10,9 +10,11 @@ use surehook_core::config::file::AlertsConfig;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
+use surehook_outbox::internal::endpoints::are_all_alert_endpoints_failing;
 use surehook_outbox::internal::generate_secret;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::model::target::NATIVE;
+use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::loops::LoopHealth;
@@ -20,11 +22,15 @@ use super::loops::LoopHealth;
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A process that crashes soon after every start must not look alive.
 const FIRST_DELAY: Duration = Duration::from_secs(10);
+/// A short fault delays a heartbeat by this long, instead of a whole interval.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+const FIRST_CHECK_POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Sends or skips one heartbeat in each iteration.
 pub struct HeartbeatTask {
     url: String,
     every: Duration,
+    database: Database,
     loops: LoopHealth,
     metrics: Metrics,
     /// Created at the first heartbeat.
@@ -32,9 +38,27 @@ pub struct HeartbeatTask {
 }
 
 impl HeartbeatTask {
-    pub fn new(config: &AlertsConfig, loops: LoopHealth, metrics: Metrics) -> Self {
+    pub fn new(config: &AlertsConfig, database: Database, loops: LoopHealth, metrics: Metrics) -> Self {
         let every = Duration::from_secs(config.heartbeat_every_s);
-        Self { url: config.heartbeat_url.0.clone(), every, loops, metrics, sender: None }
+        Self { url: config.heartbeat_url.0.clone(), every, database, loops, metrics, sender: None }
+    }
+
+    /// The reasons to skip the heartbeat.
+    async fn faults(&self) -> Vec<String> {
+        let mut faults = self.loops.faults();
+        faults.extend(self.loops.self_check.fault(Instant::now()));
+        if faults.is_empty() {
+            match self.is_pager_failing().await {
+                Ok(false) => {}
+                Ok(true) => faults.push("every alert endpoint is failing or paused".into()),
+                Err(_) => faults.push("the alert endpoints cannot be read".into()),
+            }
+        }
+        faults
+    }
+
+    async fn is_pager_failing(&self) -> Result<bool, DatabaseError> {
+        are_all_alert_endpoints_failing(&self.database.session().await?).await
     }
 }
 
@@ -51,24 +75,28 @@ impl PeriodicTask for HeartbeatTask {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> io::Result<NextRun> {
+        if !self.loops.self_check.has_result() {
+            return Ok(NextRun::After(FIRST_CHECK_POLL_EVERY));
+        }
+        let faults = self.faults().await.join(", ");
+        if !faults.is_empty() {
+            tracing::warn!(faults, "skipping the heartbeat");
+            self.metrics.observe_heartbeat("skipped");
+            return Ok(NextRun::After(self.every.min(RETRY_AFTER)));
+        }
         // The sender signs every request, but only the URL authenticates a heartbeat.
         let secret = generate_secret().map_err(|error| io::Error::other(error.to_string()))?;
         let url = self.url.clone();
         let to = Direct { url, secret, format: NATIVE.into(), allow_private: true, timeout: SEND_TIMEOUT };
         let sender = self.sender.get_or_insert_with(Sender::new);
-        let result = beat(sender, &to, &self.loops).await;
+        let result = beat(sender, &to).await;
         self.metrics.observe_heartbeat(result);
         Ok(NextRun::AfterInterval)
     }
 }
 
 /// Returns the result's label in the metric.
-async fn beat(sender: &Sender, to: &Direct, loops: &LoopHealth) -> &'static str {
-    let faults = loops.faults().join(", ");
-    if !faults.is_empty() {
-        tracing::warn!(faults, "skipping the heartbeat");
-        return "skipped";
-    }
+async fn beat(sender: &Sender, to: &Direct) -> &'static str {
     let body = json!({ "event_type": "surehook.heartbeat", "name": surehook_core::config::node_name() }).to_string();
     #[expect(clippy::disallowed_methods, reason = "only the unused signature has this time")]
     let now = Timestamp::now();

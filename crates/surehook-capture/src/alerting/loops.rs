@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use surehook_core::config::file::Config;
 use surehook_core::model::runbook::FREQUENT_LOOPS;
+use surehook_core::model::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::Runner;
 use surehook_outbox::{Liveness, Loops};
 
@@ -19,6 +20,7 @@ pub struct LoopHealth {
     pub liveness: Liveness,
     /// Runs the periodic tasks, and knows which of them fail or are overdue.
     pub runner: Runner,
+    pub self_check: SelfCheckStatus,
     failing_checks: Arc<Mutex<Vec<&'static str>>>,
     stalled_after: Duration,
     scan_interval: Duration,
@@ -30,7 +32,8 @@ impl LoopHealth {
         // An idle loop records its progress about once a second.
         let stalled_after = Duration::from_secs(config.alerts.worker_stuck_s.max(2).into());
         let runner = Runner::new(loops.clone());
-        Self { loops, liveness, runner, failing_checks: Arc::default(), stalled_after, scan_interval }
+        let self_check = SelfCheckStatus::default();
+        Self { loops, liveness, runner, self_check, failing_checks: Arc::default(), stalled_after, scan_interval }
     }
 
     /// Replaces the names of the health checks that keep failing.

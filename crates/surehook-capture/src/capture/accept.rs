@@ -3,7 +3,7 @@
 use surehook_core::model::cursor::{HighWater, Position};
 use surehook_core::model::event::EVENT_TYPE;
 use surehook_outbox::crash::point;
-use surehook_outbox::internal::RoutedBatch;
+use surehook_outbox::internal::{RoutedBatch, rehearsal};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::repeats::note_restored;
 use surehook_outbox::store::{DatabaseError, Transaction};
@@ -163,10 +163,12 @@ impl<'a> Batch<'a> {
 }
 
 fn new_events<'e>(events: &'e [(Uuid, Vec<u8>)], aggregate_id: &'e str, name: &'e str) -> Vec<NewEvent<'e>> {
+    // An endpoint for all repositories must not match the self-check's.
+    let event_type = if name.starts_with(super::self_check::GROUP) { rehearsal::EVENT_TYPE } else { EVENT_TYPE };
     events
         .iter()
         .map(|(id, payload)| NewEvent {
-            event_type: EVENT_TYPE,
+            event_type,
             aggregate_id,
             payload,
             event_id: Some(*id),

@@ -34,6 +34,7 @@ pub mod refs;
 mod removal;
 pub(crate) mod reservation;
 mod run;
+pub mod self_check;
 pub mod snapshot;
 pub mod storage;
 pub mod transitions;

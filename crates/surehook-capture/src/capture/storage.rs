@@ -44,7 +44,9 @@ pub fn check(root: &Path, storage_id: Uuid) -> Result<(), String> {
 /// The id of the storage at `root`; `None` if there is no storage.
 pub fn read_id(root: &Path) -> io::Result<Option<Uuid>> {
     let path = root.join(STORAGE_ID_FILE);
-    let Some(text) = super::refs::absent_is_none(std::fs::read_to_string(&path))? else { return Ok(None) };
+    // Async code reads the id before it uses the storage, and a hung disk must not stop the runtime's other tasks.
+    let text = surehook_core::blocking::in_place(|| std::fs::read_to_string(&path));
+    let Some(text) = super::refs::absent_is_none(text)? else { return Ok(None) };
     let problem = format!("{} does not contain a valid storage id", path.display());
     text.trim().parse().map(Some).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, problem))
 }

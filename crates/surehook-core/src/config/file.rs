@@ -196,7 +196,7 @@ section! {
         pub mute: Vec<String> = Vec::new(),
         /// The URL of the runbook that alerts link to. If empty, they name the section of the manual.
         pub runbook_url: String = String::new(),
-        /// A URL that is called while every loop is making progress. Empty: none.
+        /// A URL that is called while the process works and can send alerts. Empty: none.
         pub heartbeat_url: Hidden = Hidden::default(),
         /// The interval between heartbeats, in seconds.
         pub heartbeat_every_s: u64 = 60,

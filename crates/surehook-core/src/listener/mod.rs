@@ -3,6 +3,7 @@
 mod activity;
 mod body;
 mod connection;
+mod loopback;
 mod share;
 mod tls;
 
@@ -19,6 +20,7 @@ use self::activity::Activity;
 pub use self::body::{BodyError, BodyLimit};
 use self::connection::Connection;
 pub use self::connection::Peer;
+pub use self::loopback::LoopbackClient;
 pub use self::share::{Saturation, Share, Slot};
 pub use self::tls::Tls;
 use crate::config::network::DEFAULT_CONNECTIONS_MAX;

@@ -17,5 +17,6 @@ pub mod push;
 pub mod remote;
 pub mod runbook;
 pub mod schedule;
+pub mod self_check;
 pub mod status;
 pub mod unproven;

@@ -51,6 +51,7 @@ const LOOP_NAMES: &[&str] = &[
     "builds",
     "health",
     "heartbeat_url",
+    "self_check",
     "upkeep",
     "listener",
 ];

@@ -38,3 +38,21 @@ pub async fn alert_endpoints(session: &Session) -> Result<Vec<AlertEndpoint>, Da
     }
     Ok(endpoints)
 }
+
+/// Whether endpoints receive alerts, and each of them is paused or failed its latest requests.
+pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, DatabaseError> {
+    let sql = "SELECT endpoint_id, state = 'paused' FROM endpoints WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)";
+    let rows = session.query(sql, &[]).await?;
+    if rows.is_empty() {
+        return Ok(false);
+    }
+    let failing = super::endpoint_checks::failing(session).await?;
+    for row in rows {
+        let endpoint_id: uuid::Uuid = row.try_get(0)?;
+        let is_paused: bool = row.try_get(1)?;
+        if !is_paused && failing.iter().all(|endpoint| endpoint.endpoint_id != endpoint_id) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

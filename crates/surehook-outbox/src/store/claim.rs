@@ -322,7 +322,7 @@ fn delivery(row: &Row) -> Option<delivery::Delivery> {
     })
 }
 
-fn target(session: &Session, row: &Row) -> Result<Target, DatabaseError> {
+pub(super) fn target(session: &impl Sql, row: &Row) -> Result<Target, DatabaseError> {
     let settings = read_settings(EndpointSecrets::from_row(session, row)?, row)?;
     let count = |value: i32| value.unsigned_abs();
     let milliseconds = |value: i32| Duration::from_millis(count(value).into());

@@ -37,6 +37,7 @@ mod pool;
 pub mod pooler;
 pub(crate) mod publish;
 pub mod record;
+pub(crate) mod rehearsal;
 mod remedy;
 pub mod repeats;
 pub mod retention;

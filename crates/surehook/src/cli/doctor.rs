@@ -1,40 +1,112 @@
 //! `surehook doctor`: prints the findings of the installation checks.
 
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use surehook_app::doctor::{self, DoctorReport, Finding, Level};
 use surehook_app::{App, AppError};
+use surehook_store::postgres::Role;
+use tokio::runtime::Handle;
 
 use super::client::with_client;
 use super::config::Selection;
-use super::connect::connect_existing;
+use super::connect::{connect_existing, connect_unmigrated, data_dir};
 use super::output::Out;
 use super::{CliError, Globals};
 
 const CONFIGURATION: &str = "configuration";
+/// The checks have a shorter deadline of their own. This one covers connecting, and calls that block the thread.
+const DEADLINE: Duration = Duration::from_secs(12);
+/// The further time for finding the cause, or for closing the connection.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The result of the report, once one has been printed.
+type Printed = Arc<Mutex<Option<Level>>>;
 
 pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliError> {
+    let printed = Printed::default();
+    let _alarm = start_alarm(globals.clone(), out, Arc::clone(&printed));
+    let print_once = |report: &DoctorReport| {
+        let mut printed = printed.lock();
+        *printed = Some(report.result);
+        print(report, out)
+    };
     if globals.server.is_some() {
-        return print(&with_client(globals, async |client| Ok(client.doctor().await?)).await?, out);
+        return print_once(&with_client(globals, async |client| Ok(client.doctor().await?)).await?);
     }
-    let mut report = match connect_existing(globals).await {
+    let (mut report, connected) = match connect_existing(globals).await {
         Ok(connected) => {
             let mut app = App::new(connected.database.clone());
             // A data directory and a database can be mismatched only if both were given.
             if let (Some(data), Some(_)) = (&globals.data, &globals.database_url) {
                 app = app.with_data_directory(data.clone());
             }
-            let report = doctor::check(&app).await;
-            connected.close().await;
-            report
+            (doctor::check(&app).await, Some(connected))
         }
-        Err(error) => doctor::without_database(AppError::unavailable(error.problem).hint(error.advice)).await,
+        Err(error) => (doctor::without_database(AppError::unavailable(error.problem).hint(error.advice)).await, None),
     };
     let file = &globals.configuration.file;
     if !matches!(file, Selection::None) {
         report.findings.insert(0, Finding::new(CONFIGURATION, Level::Ok, file.to_string(), None));
     }
-    print(&report, out)
+    let result = print_once(&report);
+    if let Some(connected) = connected {
+        connected.close().await;
+    }
+    result
+}
+
+/// Ends the process at the deadline, unless the result is dropped first. It is a thread, because a hung disk can block
+/// the runtime.
+fn start_alarm(globals: Globals, out: Out, printed: Printed) -> mpsc::Sender<()> {
+    let (cancel, cancelled) = mpsc::channel();
+    let runtime = Handle::current();
+    let alarm = move || {
+        if cancelled.recv_timeout(DEADLINE) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+        let late = late_finding(&globals);
+        let (found, blockers) = mpsc::channel();
+        if printed.lock().is_none() && globals.server.is_none() {
+            let found = found.clone();
+            runtime.spawn(async move { found.send(find_blockers(&globals).await).is_ok() });
+        }
+        let mut findings = blockers.recv_timeout(GRACE).unwrap_or_default();
+        if cancelled.try_recv() == Err(TryRecvError::Disconnected) {
+            return;
+        }
+        let printed = printed.lock();
+        if printed.is_none() {
+            findings.insert(0, late);
+            // The exit code still reports the failure.
+            let _ = print(&DoctorReport::of(findings), out);
+        }
+        std::process::exit(i32::from(printed.is_none_or(|result| result == Level::Fail)));
+    };
+    if let Err(error) = std::thread::Builder::new().name("deadline".into()).spawn(alarm) {
+        tracing::warn!(%error, "cannot limit the time of the checks");
+    }
+    cancel
+}
+
+fn late_finding(globals: &Globals) -> Finding {
+    let (check, subject) = match (&globals.server, &globals.database_url) {
+        (Some(_), _) => ("server", "the server".to_owned()),
+        (None, Some(_)) => ("database", "the database".to_owned()),
+        (None, None) => ("database", format!("the database in {}", data_dir(globals).display())),
+    };
+    let found = format!("{subject} has not responded within {} s", DEADLINE.as_secs());
+    Finding::new(check, Level::Fail, found, Some("Check its machine, disk and log.".into()))
+}
+
+async fn find_blockers(globals: &Globals) -> Vec<Finding> {
+    match Box::pin(connect_unmigrated(globals, Role::Surehook)).await {
+        Ok(connected) => doctor::blockers(&App::new(connected.database.clone())).await,
+        Err(_) => Vec::new(),
+    }
 }
 
 /// Runs no other check, because the installation is unknown.

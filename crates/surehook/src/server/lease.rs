@@ -1,7 +1,7 @@
 //! Acquires and renews the lease of the server's storage, and runs the storage's loops for as long as it is held.
 //!
-//! A server becomes a standby only when the database shows another holder. While the database is unavailable nobody can
-//! capture, so an outage changes no role.
+//! A server becomes a standby when the database shows another holder, or when its storage keeps failing the self-check
+//! and a standby is ready. While the database is unavailable nobody can capture, so an outage changes no role.
 
 use std::fs::File;
 use std::os::unix::ffi::OsStrExt as _;
@@ -13,12 +13,15 @@ use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
 use surehook_capture::repository::hosted::Storage;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec};
+use surehook_core::model::self_check::SelfCheckStatus;
+use surehook_outbox::internal::periodic::{
+    LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec, resume_panic,
+};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::leases::{self, Candidate, Lease, TERM_S, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::loops::StorageContext;
 
@@ -32,6 +35,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const OUTAGE_GRACE: Duration = Duration::from_secs(TERM_S as u64);
 /// A takeover completes interrupted repository operations, which can erase large directories.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1800);
+/// A longer clean-up is repeated after the start, when the self-check can notice a hung disk.
+const STARTUP_CLEAN_UP_MAX: Duration = Duration::from_secs(30);
 
 /// Keeps one server's lease.
 pub(super) struct Keeper {
@@ -77,7 +82,7 @@ impl Keeper {
             epoch = keeper.lease.acquire(database, &keeper.candidate, takeover).await?;
         }
         if let Some(epoch) = epoch {
-            keeper.activate(epoch).await;
+            let _ = timeout(STARTUP_CLEAN_UP_MAX, keeper.activate(epoch, &SelfCheckStatus::default())).await;
         } else {
             keeper.lease.stand_by(database, &keeper.candidate.node).await?;
             tracing::warn!(storage_id = %storage.storage_id, "another server is active for this storage; standing by (a standby delivers, but does not serve Git)");
@@ -110,23 +115,60 @@ impl Keeper {
         }
     }
 
-    /// Cleans up after the previous holder, then starts to accept pushes.
-    async fn activate(&self, epoch: i64) {
-        if let Err(error) = self.lease.abort_captures(&self.database).await {
-            tracing::warn!(error = %error_chain(&error), "cannot abort the captures of the previous server");
-        }
-        match self.storage.finish_leftovers().await {
-            Ok(finished) if finished == Default::default() => {}
-            Ok(finished) => {
-                let created = finished.created;
-                let deleted = finished.deleted;
-                tracing::info!(created, deleted, "completed interrupted repository operations");
+    /// Cleans up after the previous holder, then starts to accept pushes. Returns false if the lease ended meanwhile.
+    async fn activate(&self, epoch: i64, self_check: &SelfCheckStatus) -> bool {
+        // A task of its own, because it can block its thread.
+        let work = clean_up(self.lease.clone(), self.database.clone(), self.storage.clone());
+        let mut work = AbortOnDropHandle::new(tokio::spawn(work));
+        loop {
+            if let Ok(joined) = timeout(RENEW_EVERY, &mut work).await {
+                resume_panic(joined);
+                self.lease.set_epoch(Some(epoch));
+                return true;
             }
-            Err(error) => {
-                tracing::error!(error = %error_chain(&error), "cannot complete interrupted repository operations");
+            match self.keep(epoch, self_check).await {
+                Ok(true) => {}
+                Ok(false) => return false,
+                Err(error) => tracing::debug!(%error, "cannot renew the storage's lease during the clean-up"),
             }
         }
-        self.lease.set_epoch(Some(epoch));
+    }
+
+    /// Renews the lease, or gives it to a standby if the storage keeps failing. Returns whether it is still held.
+    ///
+    /// Without a standby the server stays active: it may still serve fetches and capture imported repositories.
+    async fn keep(&self, epoch: i64, self_check: &SelfCheckStatus) -> Result<bool, LeaseError> {
+        let Self { lease, database, storage, .. } = self;
+        if self_check.is_storage_failing() && with_timeout(lease.has_standby(database)).await? {
+            tracing::warn!(storage_id = %storage.storage_id, "this server cannot use its storage; giving the lease to a standby");
+            lease.set_epoch(None);
+            // Otherwise the lease expires.
+            let _ = with_timeout(lease.release(database)).await;
+            return Ok(false);
+        }
+        let is_held = with_timeout(lease.renew(database, epoch)).await?;
+        if !is_held {
+            lease.set_epoch(None);
+            tracing::warn!(storage_id = %storage.storage_id, "lost the storage's lease to another server; standing by");
+        }
+        Ok(is_held)
+    }
+}
+
+async fn clean_up(lease: Lease, database: Database, storage: Storage) {
+    if let Err(error) = lease.abort_captures(&database).await {
+        tracing::warn!(error = %error_chain(&error), "cannot abort the captures of the previous server");
+    }
+    match storage.finish_leftovers().await {
+        Ok(finished) if finished == Default::default() => {}
+        Ok(finished) => {
+            let created = finished.created;
+            let deleted = finished.deleted;
+            tracing::info!(created, deleted, "completed interrupted repository operations");
+        }
+        Err(error) => {
+            tracing::error!(error = %error_chain(&error), "cannot complete interrupted repository operations");
+        }
     }
 }
 
@@ -183,12 +225,11 @@ impl LeaseTask {
     }
 
     async fn renew(&mut self) -> Result<NextRun, LeaseError> {
-        let Keeper { lease, database, storage, .. } = &*self.keeper;
-        if with_timeout(lease.renew(database)).await? {
+        if let Some(epoch) = self.keeper.lease.epoch()
+            && self.keeper.keep(epoch, &self.context.self_check).await?
+        {
             return Ok(NextRun::AfterInterval);
         }
-        lease.set_epoch(None);
-        tracing::warn!(storage_id = %storage.storage_id, "lost the storage's lease to another server; standing by");
         self.term = None;
         self.heartbeat_at = Instant::now();
         self.grace_ends_at = Instant::now();
@@ -198,6 +239,14 @@ impl LeaseTask {
     /// Returns whether the server has become active.
     async fn try_take_over(&mut self) -> Result<bool, LeaseError> {
         let Keeper { lease, database, storage, candidate, .. } = &*self.keeper;
+        if self.context.self_check.is_storage_suspect() {
+            // The active server must not count on this one.
+            if self.heartbeat_at <= Instant::now() {
+                with_timeout(lease.release(database)).await?;
+                self.heartbeat_at = Instant::now() + STANDBY_HEARTBEAT_EVERY;
+            }
+            return Ok(false);
+        }
         let takeover = if Instant::now() < self.grace_ends_at { Takeover::None } else { Takeover::Expired };
         let poll = async {
             if self.heartbeat_at <= Instant::now() {
@@ -211,7 +260,9 @@ impl LeaseTask {
             self.grace_ends_at = Instant::now() + OUTAGE_GRACE;
         }
         let Some(epoch) = acquired? else { return Ok(false) };
-        self.keeper.activate(epoch).await;
+        if !self.keeper.activate(epoch, &self.context.self_check).await {
+            return Ok(false);
+        }
         tracing::info!(storage_id = %storage.storage_id, epoch, "took over as the active server of the storage");
         Ok(true)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::Router;
 use surehook_core::config::file::Config;
-use surehook_core::listener::{self, Options, Tls};
+use surehook_core::listener::{self, LoopbackClient, Options, Tls};
 use surehook_outbox::Loops;
 use surehook_web::api::accept_unescaped_slashes;
 use surehook_web::auth_failures::FailureLimiter;
@@ -55,6 +55,12 @@ impl Listeners {
 
     pub(super) fn address(&self) -> SocketAddr {
         self.main.as_ref().map_or(UNBOUND, |socket| socket.address)
+    }
+
+    /// A client for the main listener, if there is one.
+    pub(super) fn client(&self) -> Option<LoopbackClient> {
+        let socket = self.main.as_ref()?;
+        Some(LoopbackClient { bound: socket.address, has_tls: socket.options.tls.is_some() })
     }
 
     /// Serves `routes` and the health routes until `closing`.

@@ -16,6 +16,7 @@ use surehook_capture::repository::maintenance::{Maintenance, MaintenanceService,
 use surehook_capture::routing::EventRouter;
 use surehook_core::config::file::Config;
 use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::self_check::SelfCheckStatus;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::Git;
 use surehook_outbox::admin::jobs::JobSettings;
@@ -66,6 +67,7 @@ pub(super) struct StorageContext {
     pub(super) drift: Drift,
     pub(super) metrics: Metrics,
     pub(super) problems: LocalProblems,
+    pub(super) self_check: SelfCheckStatus,
     pub(super) scan_beat: LoopLiveness,
 }
 
@@ -96,7 +98,7 @@ impl ProcessContext {
     }
 
     fn heartbeat(&self) -> HeartbeatTask {
-        HeartbeatTask::new(&self.config.alerts, self.loops.clone(), self.metrics.clone())
+        HeartbeatTask::new(&self.config.alerts, self.database.clone(), self.loops.clone(), self.metrics.clone())
     }
 
     fn jobs(&self) -> JobService<'static> {

@@ -19,6 +19,7 @@ mod listeners;
 mod loops;
 mod recovery;
 mod scan;
+mod self_check;
 mod statistics;
 mod watch;
 mod watchdog;
@@ -59,8 +60,12 @@ use self::health::HealthChecks;
 use self::lease::Keeper;
 use self::listeners::Listeners;
 use self::loops::{ProcessContext, StorageContext};
+use self::self_check::{CheckRoute, CheckedProcess, CheckedStorage, SelfCheck};
 pub use self::watchdog::WatchdogSettings;
 use self::watchdog::WatchdogThread;
+
+/// The time that the loops get to stop, beyond the grace period. One that waits for a hung disk never stops.
+const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings of a server.
 #[derive(Debug)]
@@ -209,6 +214,32 @@ impl Engine {
         self.loops.runner.start(move || HealthChecks::new(app.clone(), &config, loops.clone()));
     }
 
+    /// Returns the route that the check needs on the listener. A worker has no `storage`.
+    fn start_self_check(
+        &self,
+        database: &Database,
+        listeners: &Listeners,
+        storage: Option<CheckedStorage>,
+        config: &Config,
+    ) -> Router {
+        let route = CheckRoute::default();
+        let router = route.router();
+        // The check would stop at a crash point that a test has armed for its own push.
+        if surehook_outbox::crash::is_watched() {
+            return router;
+        }
+        let id = uuid::Uuid::new_v4();
+        let listener = listeners.client();
+        let process = Arc::new(CheckedProcess { id, database: database.clone(), listener, route, storage });
+        let status = self.loops.self_check.clone();
+        let problems = self.problems.clone();
+        let config = config.clone();
+        self.loops
+            .runner
+            .start(move || SelfCheck::new(Arc::clone(&process), status.clone(), problems.clone(), &config));
+        router
+    }
+
     fn lease(&self) -> Option<Lease> {
         self.keeper.as_ref().map(|keeper| keeper.lease.clone())
     }
@@ -235,12 +266,19 @@ impl Engine {
         }
     }
 
-    async fn stop(&self, now: bool) {
+    /// Without a `grace` period, aborts the requests in flight.
+    async fn stop(&self, grace: Option<Duration>) {
         self.ready.store(false, Ordering::SeqCst);
         self.loops.runner.begin_stop();
         self.tasks.close();
-        let workers = async { if now { self.workers.stop_now().await } else { self.workers.stop().await } };
-        tokio::join!(workers, self.loops.runner.stop(), self.tasks.wait());
+        let workers = async { if grace.is_none() { self.workers.stop_now().await } else { self.workers.stop().await } };
+        let loops = async {
+            let stopped = async { tokio::join!(self.loops.runner.stop(), self.tasks.wait()) };
+            if tokio::time::timeout(grace.unwrap_or_default() + LOOPS_STOP_TIMEOUT, stopped).await.is_err() {
+                tracing::error!("a background loop does not stop; exiting without it");
+            }
+        };
+        tokio::join!(workers, loops);
         if let Some(watchdog) = &self.watchdog {
             watchdog.join().await;
         }
@@ -281,6 +319,7 @@ impl Server {
         );
         let backend = Arc::new(backend);
         let service = GitService::reporting_to(engine.problems.clone(), git.clone(), backend, git_settings(&config));
+        let checked = CheckedStorage { storage: storage.clone(), git: git.clone(), lease: keeper.lease.clone() };
         let context = StorageContext {
             config: config.clone(),
             database: database.clone(),
@@ -292,11 +331,13 @@ impl Server {
             drift,
             metrics: engine.metrics.clone(),
             problems: engine.problems.clone(),
+            self_check: engine.loops.self_check.clone(),
             scan_beat: engine.liveness.of("scan"),
         };
         engine.keeper = Some(keeper.start(&engine.loops.runner, context));
         engine.start_health_checks(&database, &config);
         let router = web::router(&database, Some(&storage), &config, &engine).merge(service.router());
+        let router = router.merge(engine.start_self_check(&database, &listeners, Some(checked), &config));
         let server = Self::listen(listeners, database, engine, Some(service), router, &config);
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
         Ok(server)
@@ -314,6 +355,7 @@ impl Server {
         let engine = Engine::start(&database, None, &config, watchdog)?;
         engine.start_health_checks(&database, &config);
         let router = listen.map(|_| web::router(&database, None, &config, &engine)).unwrap_or_default();
+        let router = router.merge(engine.start_self_check(&database, &listeners, None, &config));
         let server = Self::listen(listeners, database, engine, None, router, &config);
         tracing::info!(workers = config.worker.count, "delivering");
         Ok(server)
@@ -343,7 +385,7 @@ impl Server {
                 git.stop(grace).await;
             }
         };
-        tokio::join!(pushes, self.engine.stop(false));
+        tokio::join!(pushes, self.engine.stop(Some(grace)));
         self.release_lease().await;
         self.close_http(Duration::from_secs(2)).await;
         self.database.close().await;
@@ -356,7 +398,7 @@ impl Server {
                 let _ = tokio::time::timeout(Duration::from_secs(2), git.stop(Duration::ZERO)).await;
             }
         };
-        tokio::join!(pushes, self.engine.stop(true));
+        tokio::join!(pushes, self.engine.stop(None));
         self.release_lease().await;
         self.close_http(Duration::ZERO).await;
         self.database.close().await;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::model::problem::{Kind, LocalProblems, Problem};
+use surehook_core::model::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, error_chain};
@@ -20,6 +21,7 @@ use super::loops::{RETRY_AFTER, StorageContext};
 
 /// The longest wait for the scan that shows whether a new failure persists.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
+const SELF_CHECK_POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// The scan of one storage. It is safe to cancel, because the next scan finds any uncommitted updates.
 pub(super) struct Scan {
@@ -29,6 +31,8 @@ pub(super) struct Scan {
     drift: Drift,
     beat: LoopLiveness,
     problems: LocalProblems,
+    self_check: SelfCheckStatus,
+    was_storage_suspect: bool,
     every: Duration,
     /// The first scan finds updates made while the server was down, which are not drift.
     is_first: bool,
@@ -59,6 +63,14 @@ impl PeriodicTask for Scan {
         self.failing = failing;
         Ok(if has_new_failure { NextRun::After(self.every.min(CONFIRM_AFTER)) } else { NextRun::AfterInterval })
     }
+
+    /// Scans when the storage starts or stops failing the self-check, so that a missing volume gets its own alert first.
+    async fn wake_up(&mut self) {
+        while self.self_check.is_storage_suspect() == self.was_storage_suspect {
+            tokio::time::sleep(SELF_CHECK_POLL_EVERY).await;
+        }
+        self.was_storage_suspect = !self.was_storage_suspect;
+    }
 }
 
 impl Scan {
@@ -70,6 +82,8 @@ impl Scan {
             drift: context.drift.clone(),
             beat: context.scan_beat.clone(),
             problems: context.problems.clone(),
+            self_check: context.self_check.clone(),
+            was_storage_suspect: false,
             every: Duration::from_secs(context.config.scan.every_s),
             is_first: true,
             failing: HashSet::new(),

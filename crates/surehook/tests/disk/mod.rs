@@ -4,6 +4,7 @@ pub(crate) mod full;
 mod locks;
 mod maintenance;
 mod unavailable;
+pub(crate) mod volume;
 
 use std::path::{Path, PathBuf};
 

@@ -1,9 +1,11 @@
 //! Problems appear, and clear again, in `doctor`, alerts, the dashboard and the metrics.
 
 mod cases;
+mod dependencies;
 mod embedded;
 mod endpoints;
 mod process;
+mod self_check;
 mod site;
 mod sources;
 pub(crate) mod support;

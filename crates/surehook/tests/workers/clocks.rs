@@ -3,7 +3,7 @@
 //! The library below is put before the C library's clock in the processes under test alone. The monotonic clock is left.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -13,12 +13,20 @@ use super::fleet::Fleet;
 
 const SHIFT: &str = r#"
 #define _GNU_SOURCE
+#include <errno.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
-static long shift(void) { const char *s = getenv("CLOCK_SHIFT_S"); return s ? atol(s) : 0; }
+static long shift(void) {
+    char target[32] = "";
+    const char *s = getenv("CLOCK_SHIFT_S"), *link = getenv("CLOCK_SHIFT_LINK");
+    int saved = errno;
+    if (link && readlink(link, target, sizeof target - 1) > 0) s = target;
+    errno = saved;
+    return s ? atol(s) : 0;
+}
 int clock_gettime(clockid_t clock, struct timespec *t) {
     int result = syscall(SYS_clock_gettime, clock, t);
     if (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE) t->tv_sec += shift();
@@ -40,8 +48,9 @@ time_t time(time_t *t) {
 }
 "#;
 
-fn shift_library(fleet: &Fleet) -> PathBuf {
-    let (source, library) = (fleet.world.data().join("shift.c"), fleet.world.data().join("shift.so"));
+/// Builds a library that shifts the clock by `CLOCK_SHIFT_S`, or by the target of the symbolic link `CLOCK_SHIFT_LINK`.
+pub(crate) fn shift_library(directory: &Path) -> PathBuf {
+    let (source, library) = (directory.join("shift.c"), directory.join("shift.so"));
     std::fs::write(&source, SHIFT).unwrap();
     let compiler = std::env::var_os("CC").unwrap_or_else(|| "cc".into());
     let built = Command::new(compiler).args(["-shared", "-fPIC", "-O1", "-o"]).args([&library, &source]).status();
@@ -61,7 +70,7 @@ fn seen_by_a_process(environment: &[(&str, &str)]) -> i64 {
 #[tokio::test]
 async fn clock_skew_of_ten_minutes_affects_no_retry_timestamp_or_takeover() {
     let fleet = Fleet::new().await;
-    let library = shift_library(&fleet);
+    let library = shift_library(fleet.world.data());
     let library = library.to_str().unwrap();
     let (ahead, behind) =
         ([("LD_PRELOAD", library), ("CLOCK_SHIFT_S", "600")], [("LD_PRELOAD", library), ("CLOCK_SHIFT_S", "-600")]);

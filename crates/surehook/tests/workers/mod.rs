@@ -1,6 +1,6 @@
 //! Several workers on one backlog: killed, paused, cut off from the database, with clocks that are wrong.
 
-mod clocks;
+pub(crate) mod clocks;
 mod fleet;
 #[cfg(feature = "crash-points")]
 mod loops;

@@ -29,11 +29,13 @@ impl Markers {
     /// Without a directory, nothing is remembered.
     pub(super) async fn load(directory: Option<PathBuf>, process: String) -> Self {
         let mut markers = Self { directory: directory.clone(), process, current: BTreeSet::new() };
+        let Some(directory) = directory else { return markers };
+        let path = directory.clone();
         let list = move || {
-            let entries = directory.and_then(|path| path.read_dir().ok()).into_iter().flatten().flatten();
+            let entries = path.read_dir().into_iter().flatten().flatten();
             Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()))
         };
-        let names = on_disk(list).await.unwrap_or_default();
+        let names = on_disk(&directory, list).await.unwrap_or_default();
         markers.current = names.iter().filter_map(|name| markers.parse(name)).collect();
         markers
     }
@@ -52,7 +54,7 @@ impl Markers {
                 }
             }
         };
-        on_disk(apply).await;
+        on_disk(directory, apply).await;
     }
 
     fn file_name(&self, (recipient, (kind, subject)): &Marker) -> String {

@@ -13,7 +13,7 @@ mod recipient;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
@@ -27,6 +27,7 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::internal::endpoints::{AlertEndpoint, alert_endpoints};
 use surehook_outbox::model::clock::DatabaseClock;
+use surehook_outbox::store::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes;
 use tokio_util::sync::CancellationToken;
@@ -167,12 +168,15 @@ impl Watchdog {
             let hold = if condition == Condition::DatabaseUnavailable { long } else { short };
             (condition, self.evaluate(condition, name, &vitals, &stuck), hold)
         });
+        let alerting_delay = Duration::from_secs(self.config.alerts.every_s.max(1)).saturating_mul(2) + every;
+        // A failing self-check has already lasted, and its cause may stop the outbox too.
+        let graces = [(is_stopped, short), (is_impaired, long), (self.loops.self_check.is_failing(), alerting_delay)];
         Situation {
             conditions: conditions.into(),
             known,
-            outbox_grace: if is_stopped { Some(short) } else { is_impaired.then_some(long) },
+            outbox_grace: graces.into_iter().filter_map(|(applies, grace)| applies.then_some(grace)).min(),
             is_database_reachable: vitals.is_ok(),
-            alerting_delay: Duration::from_secs(self.config.alerts.every_s.max(1)).saturating_mul(2) + every,
+            alerting_delay,
             began,
             ended: Instant::now(),
             now,
@@ -196,6 +200,11 @@ impl Watchdog {
     async fn refresh(&self, outlet: &mut Outlet) -> Result<(), DatabaseError> {
         let session = self.database.session().await?;
         let stored = alert_changes::list_unmuted(&session).await?;
+        // Without the master key no endpoint can be read, so those in memory must report it.
+        if let Err(DatabaseError::Unsuitable(_)) = require_key(&session).await {
+            outlet.stored = Some(stored);
+            return Ok(());
+        }
         let endpoints = alert_endpoints(&session).await?;
         drop(session);
         outlet.update(stored, endpoints);
@@ -337,12 +346,13 @@ fn data_directory(config: &Config) -> Option<PathBuf> {
 
 /// A full disk stops the embedded server, possibly before a health check has found it.
 async fn full_disk_note(config: &Config) -> &'static str {
-    let directory = data_directory(config);
-    let is_full = on_disk(move || directory.is_some_and(|path| Space::of(&path).is_ok_and(Space::is_full))).await;
+    let Some(directory) = data_directory(config) else { return "" };
+    let path = directory.clone();
+    let is_full = on_disk(&directory, move || Space::of(&path).is_ok_and(Space::is_full)).await;
     if is_full == Some(true) { ", and the disk of the data directory is full" } else { "" }
 }
 
 /// Runs file system calls. Returns `None` if they hang, which must not stop the watchdog.
-async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    tokio::time::timeout(FLUSH_TIMEOUT, surehook_core::blocking::run(work)).await.ok()?.ok()
+async fn on_disk<T: Send + 'static>(directory: &Path, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    tokio::time::timeout(FLUSH_TIMEOUT, surehook_core::blocking::probe(directory, work)).await.ok()?.ok()
 }

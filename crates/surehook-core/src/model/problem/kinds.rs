@@ -52,6 +52,7 @@ impl Kind {
         matches!(
             self,
             Self::WorkersAway
+                | Self::SelfCheckFailing
                 | Self::DiskFull
                 | Self::FilesInaccessible
                 | Self::DatabaseUnwritable
@@ -172,21 +173,29 @@ kinds! {
         "Then verify: surehook doctor",
     ];
     /// A worker has been stalled, or lost without a replacement, for `alerts.worker_stuck_s`.
-    WorkerStuck = "worker_stuck", Some(Warning), explained_by: [DatabaseUnwritable], remedy: [
+    WorkerStuck = "worker_stuck", Some(Warning), explained_by: [DatabaseUnwritable, SelfCheckFailing], remedy: [
         "If the worker's /readyz or log shows a database error, fix that; it then resumes on its own.",
         "Otherwise save its log and restart it. Other workers take over its deliveries.",
         "If its machine is gone for good, see: surehook storage forget-worker --help",
         "Then verify: surehook doctor",
     ];
     /// A background loop or a health check keeps failing or is stalled.
-    LoopFailing = "loop_failing", Some(Error), explained_by: [DiskFull, DatabaseUnwritable], remedy: [
+    LoopFailing = "loop_failing", Some(Error), explained_by: [DiskFull, DatabaseUnwritable, SelfCheckFailing], remedy: [
         "Find the error in the log of the named process.",
         "If its cause is not the database, save the log and restart the process.",
+    ];
+    /// A process has failed three times in a row to send a test event through its own path.
+    SelfCheckFailing = "self_check_failing", Some(Critical),
+    explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable],
+    remedy: [
+        "Show each step, and what blocks it: surehook doctor",
+        "Repair what the named step needs. The alert resolves when the check passes.",
     ];
     /// The server failed to process the latest push to a repository.
     PushesFailing = "pushes_failing", Some(Error),
     explained_by: [
-        DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, RefLocked, CaptureFailing
+        DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, RefLocked, CaptureFailing,
+        SelfCheckFailing
     ],
     remedy: [
         "Find the error in the server's log, then verify: surehook doctor",
@@ -236,7 +245,9 @@ kinds! {
         "If it is lost for good, see: surehook storage forget --help",
     ];
     /// No server has served a data directory for two minutes, so its repositories send no webhooks.
-    StorageUnserved = "storage_unserved", Some(Error), explained_by: [StorageUnavailable, DatabaseUnwritable], remedy: [
+    StorageUnserved = "storage_unserved", Some(Error),
+    explained_by: [StorageUnavailable, DatabaseUnwritable, SelfCheckFailing],
+    remedy: [
         "Start the server for that data directory: surehook serve",
         "It then captures the ref updates that were made meanwhile.",
         "If it is lost for good: surehook storage forget {name}",
@@ -258,7 +269,7 @@ kinds! {
     ];
     /// The ref updates of a repository cannot be captured.
     CaptureFailing = "capture_failing", Some(Error),
-    explained_by: [DiskFull, DatabaseUnwritable, StorageUnavailable, RepositoryUnavailable],
+    explained_by: [DiskFull, DatabaseUnwritable, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
     remedy: [
         "Find the error in the server's log. Every scan retries, and no update is lost.",
     ];

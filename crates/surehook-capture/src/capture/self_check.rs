@@ -1,0 +1,124 @@
+//! The internal repository of the self-check. It exists on disk for one round, and in the database only in a
+//! transaction that is rolled back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use surehook_core::blocking;
+use surehook_core::model::push::NotedPush;
+use surehook_git::backend::ObjectFormat;
+use surehook_git::command::Git;
+use surehook_git::hosted::{self, HostedRepositories};
+use surehook_git::stale;
+use surehook_outbox::store::{DatabaseError, Transaction};
+use surehook_store::leases::Lease;
+use surehook_store::{cursors, pushes, self_checks};
+use uuid::Uuid;
+
+use super::accept::{Accepted, RefUpdate, accept_push};
+use super::prepare::{FactsCache, PrepareError, PrepareRequest, PreparedUpdate, prepare};
+use super::storage;
+use crate::payload::facts::Limits;
+use crate::payload::native::Push;
+
+/// Its directory in the storage, and the group in its name. No other name starts with a dot.
+pub const GROUP: &str = ".self-check";
+/// A repository that is older than this was left by a process that was killed.
+const LEFTOVER_AGE: Duration = Duration::from_secs(3600);
+const OBJECT_FORMAT: ObjectFormat = ObjectFormat::Sha1;
+
+/// An empty hosted repository that no list contains.
+pub struct CheckRepository {
+    pub id: Uuid,
+    pub path: PathBuf,
+    storage_id: Uuid,
+}
+
+impl CheckRepository {
+    /// Creates it, and replaces an earlier one with this id. Writes nothing unless `root` is the storage.
+    pub async fn create(root: &Path, storage_id: Uuid, git: Git, id: Uuid) -> io::Result<Self> {
+        let directory = root.join(GROUP);
+        let root = root.to_owned();
+        blocking::run(move || storage::check(&root, storage_id)).await?.map_err(io::Error::other)?;
+        let created = HostedRepositories::new(directory, git).create(id, OBJECT_FORMAT).await;
+        Ok(Self { id, path: created.map_err(io::Error::other)?.path().to_owned(), storage_id })
+    }
+
+    /// Reads the ref update of a push and syncs it to disk, as a capture does.
+    pub async fn read(&self) -> io::Result<PreparedUpdate> {
+        let git_dir = self.path.clone();
+        let repository_id = self.id;
+        let read = move || {
+            let request = PrepareRequest {
+                git_dir: &git_dir,
+                repository_id,
+                object_format: OBJECT_FORMAT.as_str(),
+                cursors: &BTreeMap::new(),
+                aside: &[],
+                only: None,
+                deletions: &BTreeSet::new(),
+                confirmed: false,
+            };
+            prepare(&request, &Limits::default(), &FactsCache::default())
+        };
+        match blocking::run(read).await? {
+            Ok(mut prepared) => prepared.steps.pop().ok_or_else(|| io::Error::other("the pushed ref is not on disk")),
+            Err(PrepareError::Unavailable(reason) | PrepareError::Held(reason)) => Err(io::Error::other(reason)),
+        }
+    }
+
+    /// Deletes its files, and those that killed processes have left.
+    pub async fn remove(&self) -> io::Result<()> {
+        let path = self.path.clone();
+        blocking::run(move || {
+            for (_, other) in hosted::list(hosted::parent(&path)).unwrap_or_default() {
+                if stale::is_older(&other, LEFTOVER_AGE) {
+                    // Another server may be deleting it too.
+                    let _ = std::fs::remove_dir_all(other);
+                }
+            }
+            std::fs::remove_dir_all(path)
+        })
+        .await?
+    }
+
+    /// Registers the repository and writes the push, its event and its cursor. The caller must roll back. If the server
+    /// is active, the transaction must have entered the fence.
+    pub async fn capture(
+        &self,
+        transaction: &Transaction<'_>,
+        update: &PreparedUpdate,
+        lease: &Lease,
+    ) -> Result<(), DatabaseError> {
+        let id = self.id;
+        let transition = &update.step.transition;
+        self_checks::insert_repository(transaction, id, &format!("{GROUP}/{id}"), self.storage_id).await?;
+        let updates = [(update.step.name.clone(), transition.after)].into();
+        pushes::begin_in(transaction, id, &NotedPush { push_id: id, updates, ..NotedPush::default() }).await?;
+        cursors::read_refs(transaction, id).await?;
+        let was_active = lease.is_active();
+        if !lease.covers(transaction, id).await? && was_active {
+            return Err(DatabaseError::Unsuitable("the database does not confirm this server's lease".into()));
+        }
+        let push = Push {
+            repository_id: id,
+            default_branch: None,
+            name: &update.step.name,
+            before: transition.before,
+            after: transition.after,
+            reconstructed: false,
+            facts: &update.facts,
+            pusher: None,
+            push_options: &[],
+        };
+        let updates = [RefUpdate { push, seq: update.seq, place: transition.place }];
+        match accept_push(transaction, id, &updates, None, &Limits::default()).await? {
+            Accepted::Written { .. } => Ok(()),
+            Accepted::Raced | Accepted::Refused(_) => {
+                Err(DatabaseError::Unsuitable("the database did not record the ref update".into()))
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The task that runs the self-check: starts rounds, judges them, and reports a failure that lasts.
+//!
+//! A round is never abandoned, because its threads, processes and statements would go on waiting. While one is overdue,
+//! no other starts, and each iteration counts as a failure.
+
+mod report;
+mod round;
+mod routes;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use surehook_core::config::file::Config;
+use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::self_check::{Dependency, RoundOutcome, SelfCheckStatus, Step};
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStop, PeriodicTask, TaskSpec, resume_panic};
+use surehook_store::self_checks;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use self::report::{DatabaseState, Reporter};
+use self::round::{Cause, StepLog};
+pub(super) use self::round::{CheckedProcess, CheckedStorage};
+pub(super) use self::routes::CheckRoute;
+
+const EVERY: Duration = Duration::from_secs(20);
+/// The time that a round may take, and the time between two failures.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// The other loops first catch up after a start.
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+/// The time allowed at shutdown for the running round, and again for deleting its result.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) struct SelfCheck {
+    process: Arc<CheckedProcess>,
+    status: SelfCheckStatus,
+    reporter: Reporter,
+    first_delay: Option<Duration>,
+    overdue: Option<RunningRound>,
+}
+
+struct RunningRound {
+    task: AbortOnDropHandle<Result<(), Cause>>,
+    log: StepLog,
+}
+
+impl SelfCheck {
+    pub(super) fn new(
+        process: Arc<CheckedProcess>,
+        status: SelfCheckStatus,
+        problems: LocalProblems,
+        config: &Config,
+    ) -> Self {
+        // The first heartbeat waits for the first round.
+        let first_delay = config.alerts.heartbeat_url.0.is_empty().then_some(FIRST_DELAY);
+        let reporter = Reporter::new(Arc::clone(&process), problems);
+        Self { process, status, reporter, first_delay, overdue: None }
+    }
+
+    fn start_round(&self) -> RunningRound {
+        let log = StepLog::default();
+        let task = tokio::spawn(Box::pin(round::run(Arc::clone(&self.process), log.clone())));
+        RunningRound { task: AbortOnDropHandle::new(task), log }
+    }
+
+    /// What a step that hangs is waiting for.
+    fn describe_wait(&self, step: Step) -> String {
+        match self.process.storage.as_ref().filter(|_| step.dependency() == Dependency::Storage) {
+            Some(checked) => format!("git or the disk of {} does not respond", checked.storage.root.display()),
+            None => format!("it has not finished after {} s", DEADLINE.as_secs()),
+        }
+    }
+
+    async fn record_failure(&mut self, log: &StepLog, mut cause: String) {
+        let step = log.current();
+        // The keys are looked up in the database.
+        if step.dependency() == Dependency::Database || step == Step::Keys {
+            match report::examine(&self.process.database).await {
+                DatabaseState::Down => {
+                    tracing::debug!(%step, cause, "the self-check failed because the database is down");
+                    self.status.record(RoundOutcome::DatabaseDown(step), Instant::now());
+                    return;
+                }
+                DatabaseState::Up { blockers } => blockers.iter().for_each(|blocker| cause += &format!("; {blocker}")),
+            }
+        }
+        self.status.record(RoundOutcome::Failed(step), Instant::now());
+        self.reporter.report(log, &cause, self.status.is_failing());
+    }
+}
+
+impl PeriodicTask for SelfCheck {
+    /// A failed round is a finding.
+    type Error = Infallible;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            first_delay: self.first_delay,
+            on_stop: OnStop::FinishWithin(STOP_TIMEOUT),
+            ..TaskSpec::new("self_check", EVERY, "cannot run the self-check")
+        }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, Infallible> {
+        let started = Instant::now();
+        let is_late = self.overdue.is_some();
+        let mut round = self.overdue.take().unwrap_or_else(|| self.start_round());
+        let log = round.log.clone();
+        let wait = if is_late { Duration::ZERO } else { DEADLINE };
+        let Ok(joined) = timeout(wait, &mut round.task).await else {
+            self.overdue = Some(round);
+            let cause = self.describe_wait(log.current());
+            self.record_failure(&log, cause).await;
+            return Ok(NextRun::After(DEADLINE));
+        };
+        match resume_panic(joined) {
+            // The runtime is shutting down.
+            None => {}
+            Some(Ok(())) => {
+                let outcome = if is_late { RoundOutcome::PassedLate } else { RoundOutcome::Passed };
+                self.status.record(outcome, Instant::now());
+                if !self.status.is_failing() {
+                    self.reporter.resolve();
+                    return Ok(NextRun::AfterInterval);
+                }
+            }
+            Some(Err(Cause(cause))) => self.record_failure(&log, cause).await,
+        }
+        Ok(NextRun::After(DEADLINE.saturating_sub(started.elapsed())))
+    }
+
+    async fn finish(&mut self) {
+        if self.status.has_result() {
+            // Otherwise the row expires.
+            let _ = timeout(STOP_TIMEOUT, self_checks::remove(&self.process.database, self.process.id)).await;
+        }
+    }
+}

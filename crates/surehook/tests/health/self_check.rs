@@ -1,0 +1,162 @@
+//! The self-check leaves no trace, `doctor` shows it, and the lease follows it.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+use surehook_testkit::receiver::Receiver;
+use surehook_testkit::{DEADLINE, eventually, try_eventually};
+
+use super::support::{assert_cleared, assert_reported};
+use crate::disk::volume::LoopVolume;
+use crate::world::{NEVER, Running, World};
+
+const SERVER_STEPS: &str = "storage listener push sync authorize keys capture claim commit clock webhook";
+const WORKER_STEPS: &str = "keys capture claim commit clock webhook";
+
+async fn stepped_world() -> World {
+    let mut world = World::new().await;
+    world.enable_loop_control();
+    world.set_loop_interval("self_check", NEVER);
+    world
+}
+
+fn serve_in(world: &World, data: &Path) -> Running {
+    world.start_with(&world.database_url, &["serve", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()])
+}
+
+/// The result and the text of each finding of this check.
+fn doctor(world: &World, check: &str) -> Vec<String> {
+    let output = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let findings = report["findings"].as_array().unwrap().iter().filter(|finding| finding["check"] == check);
+    findings.map(|finding| format!("{} {}", finding["result"], finding["found"]).replace('"', "")).collect()
+}
+
+async fn until_git_status(world: &World, server: &Running, status: u16) {
+    let met = try_eventually(DEADLINE, async || (server.get("/readyz/git").await.0 == status).then_some(())).await;
+    assert!(met.is_some(), "/readyz/git is not {status}:\n{}", world.log_tail());
+}
+
+#[tokio::test]
+async fn every_kind_of_process_passes_and_leaves_no_trace() {
+    let mut world = stepped_world().await;
+    let everything = Receiver::accepting().await;
+    world.endpoint("all", "*", &everything.url("/"), &[]);
+    world.environment.push(("SUREHOOK_PROXY", everything.url("").into()));
+    let mut active = world.serve();
+    let standby = world.serve();
+    let other_storage = serve_in(&world, &world.data().join("other"));
+    let worker = world.start_with(&world.database_url, &["worker"]);
+    for _ in 0..3 {
+        world.run_loop("self_check").await;
+    }
+
+    let findings = doctor(&world, "self-check");
+    let processes =
+        [(&active, SERVER_STEPS), (&standby, SERVER_STEPS), (&other_storage, SERVER_STEPS), (&worker, WORKER_STEPS)];
+    for (process, expected) in processes {
+        let finding = findings.iter().find(|finding| finding.contains(&format!("(process {}) passed", process.id())));
+        let times =
+            finding.unwrap_or_else(|| panic!("{findings:#?}\n{}", world.log_tail())).split_once("ago: ").unwrap().1;
+        let steps = times.split(", ").filter(|time| time.ends_with(" ms")).map(|time| time.split(' ').next().unwrap());
+        assert_eq!(Vec::from_iter(steps).join(" "), expected);
+    }
+    for table in
+        ["repositories", "repository_refs", "pushes", "outbox_events", "outbox_lanes", "outbox_attempts", "alerts"]
+    {
+        assert_eq!(world.count(&format!("SELECT count(*) FROM {table}")).await, 0, "{table}");
+    }
+    assert_eq!(world.count("SELECT count(*) FROM endpoints").await, 1);
+    assert_eq!(world.count("SELECT count(last_value) FROM pg_sequences").await, 0);
+    assert_eq!(world.data().join("repositories/.self-check/.new").read_dir().unwrap().count(), 0);
+    assert_eq!(everything.connections(), 0);
+    assert!(!world.log().contains("self-check"), "{}", world.log());
+
+    active.signal("TERM");
+    active.ended().await;
+    assert_eq!(doctor(&world, "self-check").len(), 3);
+}
+
+#[tokio::test]
+async fn the_third_failure_in_a_row_opens_an_alert_that_names_the_step() {
+    let world = stepped_world().await;
+    let server = world.serve();
+    let reject = "CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not today'; END $$;
+                  CREATE CONSTRAINT TRIGGER reject AFTER INSERT ON repository_refs INITIALLY DEFERRED
+                      FOR EACH ROW EXECUTE FUNCTION reject()";
+    world.sql.batch_execute(reject).await.unwrap();
+    for _ in 0..2 {
+        world.run_loop("self_check").await;
+    }
+    world.until("the failure", "SELECT count(failure) FROM self_checks").await;
+    let finding = doctor(&world, "self-check").remove(0);
+    assert!(finding.starts_with("warn") && finding.contains("not today"), "{finding}");
+    assert_eq!(world.count("SELECT count(*) FROM alerts").await, 0);
+
+    world.set_loop_interval("self_check", Duration::from_millis(500));
+    let alert = assert_reported(&world, &server, "self_check_failing").await;
+    assert!(alert.to_string().contains("fails at its claim step"), "{alert}");
+    world.sql.batch_execute("DROP FUNCTION reject CASCADE").await.unwrap();
+    assert_cleared(&world, &server, "self_check_failing").await;
+}
+
+#[tokio::test]
+async fn doctor_names_the_holder_of_a_lock() {
+    let world = World::new().await;
+    let holder = world.database.client().await;
+    let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
+    holder.batch_execute("CREATE TABLE orders (); BEGIN; LOCK TABLE orders").await.unwrap();
+    assert!(doctor(&world, "database")[0].starts_with("ok"), "an application's table blocks nothing");
+    // The second blocks the command while it connects.
+    for table in ["remotes", "surehook_migrations"] {
+        holder.batch_execute(&format!("LOCK TABLE {table}")).await.unwrap();
+        let finding = doctor(&world, "database").pop().unwrap();
+        assert!(finding.starts_with(&format!("fail database process {pid}")), "{finding}");
+        assert!(finding.contains("holds AccessExclusiveLock on") && finding.contains(table), "{finding}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_with_a_hung_disk_gives_its_lease_to_a_standby_until_the_disk_works() {
+    let Some(volume) = LoopVolume::mount() else { return };
+    let world = stepped_world().await;
+    let first = serve_in(&world, volume.data());
+    let copy = world.data().join("copy");
+    std::fs::create_dir(&copy).unwrap();
+    assert!(Command::new("cp").arg("-a").arg(volume.root()).arg(&copy).status().unwrap().success());
+    let frozen = volume.freeze();
+    world.set_loop_interval("self_check", Duration::from_millis(500));
+    until_git_status(&world, &first, 503).await;
+    world.run_loop("lease").await;
+    assert_eq!(world.count("SELECT count(server_id) FROM storage_leases").await, 1, "a single server stays active");
+
+    let mut second = serve_in(&world, &copy);
+    until_git_status(&world, &second, 200).await;
+    second.signal("TERM");
+    second.ended().await;
+    world.run_loop("lease").await;
+    assert_eq!(world.count("SELECT count(server_id) FROM storage_leases").await, 0, "its disk still hangs");
+    drop(frozen);
+    until_git_status(&world, &first, 200).await;
+}
+
+#[tokio::test]
+async fn the_lease_is_renewed_during_the_clean_up_after_a_takeover() {
+    let world = stepped_world().await;
+    let mut first = world.serve();
+    let second = world.serve();
+    let holder = world.database.client().await;
+    holder.batch_execute("BEGIN; LOCK TABLE repositories").await.unwrap();
+    first.signal("KILL");
+    first.ended().await;
+    world.sql.batch_execute("UPDATE storage_leases SET server_id = NULL WHERE epoch = 1").await.unwrap();
+    let expiry = "SELECT (extract(epoch FROM expires_at) * 1000)::bigint FROM storage_leases WHERE epoch = 2";
+    world.until("the takeover", "SELECT count(*) FROM storage_leases WHERE epoch = 2").await;
+    let taken = world.count(expiry).await;
+    eventually(DEADLINE, async || (world.count(expiry).await > taken).then_some(())).await;
+    assert_eq!(second.get("/readyz/git").await.0, 503);
+    holder.batch_execute("ROLLBACK").await.unwrap();
+    until_git_status(&world, &second, 200).await;
+}
