@@ -1,9 +1,13 @@
 //! Lists, shows and dismisses dead letters. The `replay` module sends them again.
 
+use std::sync::Arc;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::json::Document;
+use surehook_outbox::internal::bodies::{find_dead_letter, load_letter_body};
+use surehook_outbox::internal::memory::Reservation;
 pub use surehook_outbox::store::operate::DeadLetterState;
 use surehook_outbox::store::operate::{
     self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, Dismissed,
@@ -138,6 +142,9 @@ pub struct DeadLetterDetail {
     /// The latest 1,000 attempts, oldest first.
     pub attempt_list: Vec<AttemptView>,
     pub diagnosis: Diagnosis,
+    /// Covers the body and its copy in a response.
+    #[serde(skip)]
+    pub memory: Arc<Reservation>,
 }
 
 /// The result of dismissing dead letters.
@@ -159,16 +166,24 @@ pub async fn list(app: &App, query: DeadLetterQuery, page: PageRequest) -> Resul
 }
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
-    let (letter, body) = operate::show_dead_letter(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let letter = find(app, id).await?.ok_or_else(|| not_found(id))?;
     let facts = operate::explain(&app.database, id).await?;
     let diagnosis = diagnosis::of_dead_letter(app, &letter, facts.as_ref()).await?;
     let pushes = Pushes::load(app, vec![letter.event_id]).await?;
+    let attempt_list = AttemptView::load(app, id, facts.map(|facts| facts.attempts).unwrap_or_default()).await?;
+    let body = load_letter_body(&app.database, &letter).await?;
     Ok(DeadLetterDetail {
         letter: DeadLetterView::new(letter, &pushes),
-        body: body.as_deref().map(Document::or_base64),
-        attempt_list: AttemptView::load(app, id, facts.map(|facts| facts.attempts).unwrap_or_default()).await?,
+        body: body.as_ref().map(|body| Document::or_base64(&body.bytes)),
+        attempt_list,
         diagnosis,
+        memory: Arc::new(body.map(|body| body.memory).unwrap_or_default()),
     })
+}
+
+/// A dead letter without its body.
+pub(super) async fn find(app: &App, id: Uuid) -> Result<Option<DeadLetter>, AppError> {
+    Ok(find_dead_letter(&app.database.session().await?, id).await?)
 }
 
 /// Marks a dead letter as no longer needed. It can still be replayed until retention removes it.

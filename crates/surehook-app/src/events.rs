@@ -1,14 +1,17 @@
 //! Lists and shows events.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain;
 use surehook_core::model::json::Document;
+use surehook_outbox::internal::bodies::{LoadedBody, find_event, load_payload};
+use surehook_outbox::internal::memory::Reservation;
 use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventKey, EventSelection};
-use surehook_outbox::store::operate::{self, DeliveryStatus, Event};
+use surehook_outbox::store::operate::{DeliveryStatus, Event};
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -98,6 +101,9 @@ pub struct EventDetail {
     /// The payload, or a base64 string if it is not JSON.
     #[schema(value_type = Value)]
     pub payload: Document,
+    /// Covers the payload and its copy in a response. Drop it before reading another event.
+    #[serde(skip)]
+    pub memory: Arc<Reservation>,
 }
 
 /// The outcome of an event at one endpoint.
@@ -167,12 +173,18 @@ pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest
 }
 
 pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
-    let (event, payload) = operate::show_event(&app.database, event_id).await?.ok_or_else(|| not_found(event_id))?;
+    let event = find_event(&app.database, event_id).await?;
+    let event =
+        event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| not_found(event_id))?;
     let endpoints = outcomes(app, &event).await?;
+    let statuses = StatusCounts::load(app, &[event_id]).await?;
+    // Last, because the outcomes may wait for the same memory.
+    let LoadedBody { bytes, memory } = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
     Ok(EventDetail {
-        event: EventView::new(event, &StatusCounts::load(app, &[event_id]).await?, PushSummary::of(&payload)),
+        event: EventView::new(event, &statuses, PushSummary::of(&bytes)),
         endpoints,
-        payload: Document::or_base64(&payload),
+        payload: Document::or_base64(&bytes),
+        memory: Arc::new(memory),
     })
 }
 

@@ -3,14 +3,12 @@
 use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::operate;
+use surehook_outbox::internal::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{App, AppError};
 
-/// Payloads read per query, to bound memory use.
-const PAYLOAD_BATCH: usize = 64;
 /// Longer commit subjects are cut, and end with an ellipsis.
 const SUBJECT_CHARS_MAX: usize = 200;
 
@@ -61,11 +59,10 @@ impl Pushes {
         event_ids.sort_unstable();
         event_ids.dedup();
         let mut pushes = HashMap::new();
-        for batch in event_ids.chunks(PAYLOAD_BATCH) {
-            for (event_id, payload) in operate::event_payloads(&app.database, batch).await? {
-                pushes.insert(event_id, PushSummary::of(&payload));
-            }
-        }
+        inspect_payloads(&app.database, &event_ids, |event_id, event| {
+            pushes.insert(event_id, PushSummary::of(event.payload));
+        })
+        .await?;
         Ok(Self(pushes))
     }
 

@@ -3,12 +3,10 @@
 //! Every URL is the configured base and one of our routes. Neither a redirect nor a link is followed, so the token
 //! cannot reach another host.
 
-use std::any::Any;
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::fmt::Debug;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -16,16 +14,24 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
 use surehook_core::model::message::{Message, Setting};
-use surehook_outbox::internal::{ApiClient, ApiError};
+use surehook_outbox::internal::memory::{Reservation, Share};
+use surehook_outbox::internal::{ApiBody, ApiClient, ApiError};
 
+use super::cache::{Cache, approximate_bytes};
 use super::rate_limit;
+use super::shorten::{KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, STEP_BYTES, Shortened};
 
 /// For one request, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Once more than this is kept of a response, it takes its memory from the budget.
+const UNRESERVED_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The text, and the values that are parsed from it.
+const COPIES: usize = 2;
 const PAGES_MAX: usize = 500;
-/// Enough for the longest listing, and the statuses of as many commits.
-const CACHED_MAX: usize = 2 * PAGES_MAX;
+/// The memory for the items of one list. 500 pages of repositories take about half.
+const LIST_BYTES_MAX: usize = 48 * 1024 * 1024;
+/// The most items that [`Api::newest`] returns.
+const NEWEST_MAX: usize = 1000;
 const MESSAGE_CHARS_MAX: usize = 300;
 
 /// The query parameter that sets the size of a page, and the size to request.
@@ -43,6 +49,25 @@ pub(super) struct Page<T> {
     pub(super) next_query: Option<String>,
     /// The length of the whole list.
     total: Option<usize>,
+    received_bytes: usize,
+    /// The approximate memory of `body`.
+    parsed_bytes: usize,
+}
+
+/// What to do with a page that exceeds a limit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnExcess {
+    Fail,
+    /// Its whole items count, and no page follows it.
+    KeepItems,
+}
+
+/// The body of a response, as far as it was read.
+struct Content {
+    shortened: Shortened,
+    /// The limit at which reading stopped.
+    excess: Option<String>,
+    _memory: Reservation,
 }
 
 pub(super) struct Api {
@@ -54,8 +79,7 @@ pub(super) struct Api {
 
 #[derive(Default)]
 struct State {
-    /// By route.
-    cached: HashMap<String, Cached>,
+    cache: Cache,
     limited_until: Option<Instant>,
     /// Consecutive responses that refused a request because of a rate limit.
     refusals: u32,
@@ -63,17 +87,9 @@ struct State {
     date: Option<(Timestamp, Instant)>,
 }
 
-struct Cached {
-    etag: HeaderValue,
-    /// A [`Page`], which is far smaller than the response.
-    page: Arc<dyn Any + Send + Sync>,
-    used_at: Instant,
-}
-
 impl Api {
     pub(super) fn new(settings: &ForgeSettings, token: &SecretString) -> Self {
-        let http =
-            ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT, RESPONSE_BYTES_MAX);
+        let http = ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT);
         Self { token: token.clone(), base: settings.url.api(settings.kind), http, state: Mutex::default() }
     }
 
@@ -84,61 +100,141 @@ impl Api {
 
     /// Reads all pages of an array, which is the body or its `field`. `parse` returns `None` for an invalid item, which
     /// fails the list, and `Some(None)` for one to skip.
-    pub(super) async fn list<T: Clone + PartialEq + Send + Sync + 'static>(
+    pub(super) async fn list<T: Clone + Debug + PartialEq + Send + Sync + 'static>(
+        &self,
+        route: &str,
+        paging: Paging,
+        field: Option<&str>,
+        parse: impl Fn(&Value) -> Option<Option<T>>,
+    ) -> Result<Vec<T>, ForgeError> {
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        let collect = |page: Page<Vec<Option<T>>>| {
+            items.extend(page.body.into_iter().flatten());
+            bytes += page.parsed_bytes;
+            if bytes > LIST_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let has_ended = self.read_pages(route, paging, field, OnExcess::Fail, parse, collect).await?;
+        let excess = match has_ended {
+            true => return Ok(items),
+            false if bytes > LIST_BYTES_MAX => format!("{LIST_BYTES_MAX} bytes of items"),
+            false => format!("{PAGES_MAX} pages"),
+        };
+        Err(ForgeError::Unreachable(format!("{} has more than {excess}", path_of(route))))
+    }
+
+    /// The newest items of a list that any writer of a repository can flood. Unlike [`Self::list`], it ends at a limit
+    /// instead of failing. `parse` returns `None` for an item to skip, and newer items have a higher `id`.
+    ///
+    /// The route should list the newest first. If the forge does not, all pages are read and the oldest items dropped.
+    pub(super) async fn newest<T: Clone + Debug + PartialEq + Send + Sync + 'static>(
+        &self,
+        route: &str,
+        paging: Paging,
+        field: Option<&str>,
+        parse: impl Fn(&Value) -> Option<T>,
+        id: fn(&T) -> i64,
+    ) -> Result<Vec<T>, ForgeError> {
+        let mut items: Vec<T> = Vec::new();
+        let mut received_bytes = 0;
+        let collect = |page: Page<Vec<Option<T>>>| {
+            items.extend(page.body.into_iter().flatten());
+            received_bytes += page.received_bytes;
+            let is_oldest_first = items.first().map(id) < items.last().map(id);
+            if is_oldest_first {
+                items.drain(..items.len().saturating_sub(NEWEST_MAX));
+            }
+            items.truncate(NEWEST_MAX);
+            let has_enough = received_bytes > RECEIVED_BYTES_MAX || (items.len() == NEWEST_MAX && !is_oldest_first);
+            if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        self.read_pages(route, paging, field, OnExcess::KeepItems, |fields| Some(parse(fields)), collect).await?;
+        Ok(items)
+    }
+
+    /// Passes each page to `collect`. Returns whether the list ended, as opposed to `collect` or [`PAGES_MAX`] stopping it.
+    async fn read_pages<T: Clone + Debug + PartialEq + Send + Sync + 'static>(
         &self,
         route: &str,
         Paging { parameter, size }: Paging,
         field: Option<&str>,
+        on_excess: OnExcess,
         parse: impl Fn(&Value) -> Option<Option<T>>,
-    ) -> Result<Vec<T>, ForgeError> {
+        mut collect: impl FnMut(Page<Vec<Option<T>>>) -> ControlFlow<()>,
+    ) -> Result<bool, ForgeError> {
         let separator = if route.contains('?') { '&' } else { '?' };
         let parse_page = |body: &Value| -> Option<Vec<Option<T>>> {
             field.map_or(body, |field| &body[field]).as_array()?.iter().map(&parse).collect()
         };
-        let mut items: Vec<Option<T>> = Vec::new();
+        let mut previous: Vec<Option<T>> = Vec::new();
+        let mut listed = 0;
         for number in 1..=PAGES_MAX {
-            let page = match self.get(&format!("{route}{separator}{parameter}={size}&page={number}"), &parse_page).await
-            {
+            let page_route = format!("{route}{separator}{parameter}={size}&page={number}");
+            let (page, is_whole) = match self.fetch(&page_route, on_excess, &parse_page).await {
                 Err(ForgeError::NotFound(message)) if number > 1 => return Err(ForgeError::Unreachable(message)),
-                page => page?,
+                fetched => fetched?,
             };
-            if page.body.iter().any(Option::is_some) && page.body.len() >= size && items.ends_with(&page.body) {
+            if page.body.iter().any(Option::is_some) && page.body.len() >= size && previous == page.body {
                 return Err(ForgeError::Unreachable(format!("{} ignores the page number", path_of(route))));
             }
+            listed += page.body.len();
             // An ETag covers only the body, so a full page may have gained a successor since it was cached.
             let is_full = page.body.len() == size;
-            let is_short = !page.body.is_empty() && page.total > Some(items.len() + page.body.len());
-            items.extend(page.body);
-            if !(page.next_query.is_some() || is_full || is_short) {
-                return Ok(items.into_iter().flatten().collect());
+            let is_short = !page.body.is_empty() && page.total > Some(listed);
+            let has_next = page.next_query.is_some() || is_full || is_short;
+            previous.clone_from(&page.body);
+            if collect(page).is_break() || !is_whole {
+                return Ok(false);
+            }
+            if !has_next {
+                return Ok(true);
             }
         }
-        Err(ForgeError::Unreachable(format!("{} has more than {PAGES_MAX} pages", path_of(route))))
+        Ok(false)
     }
 
     /// A conditional request. GitHub does not charge for it if nothing has changed.
-    pub(super) async fn get<T: Clone + Send + Sync + 'static>(
+    pub(super) async fn get<T: Clone + Debug + Send + Sync + 'static>(
         &self,
         route: &str,
         parse: impl FnOnce(&Value) -> Option<T>,
     ) -> Result<Page<T>, ForgeError> {
-        let cached = self.cached::<T>(route);
+        Ok(self.fetch(route, OnExcess::Fail, parse).await?.0)
+    }
+
+    /// Like [`Self::get`], and returns whether the page is whole.
+    async fn fetch<T: Clone + Debug + Send + Sync + 'static>(
+        &self,
+        route: &str,
+        on_excess: OnExcess,
+        parse: impl FnOnce(&Value) -> Option<T>,
+    ) -> Result<(Page<T>, bool), ForgeError> {
+        let cached = self.state.lock().cache.get::<Page<T>>(route);
         let response = self.send(Method::GET, route, cached.as_ref().map(|(etag, _)| etag)).await?;
         if let Some((_, page)) = cached.filter(|_| response.status() == StatusCode::NOT_MODIFIED) {
-            return Ok(page);
+            return Ok((page, true));
         }
-        let body = serde_json::from_slice::<Value>(response.body()).ok().and_then(|body| parse(&body));
+        let (head, mut content) = response.into_parts();
+        if let Some(excess) = &content.excess
+            && !(on_excess == OnExcess::KeepItems && content.shortened.end_list())
+        {
+            return Err(ForgeError::Unreachable(format!("the response {excess}")));
+        }
+        let body = serde_json::from_slice::<Value>(&content.shortened.json).ok().and_then(|body| parse(&body));
         let body = body.ok_or_else(|| {
             let url = format!("{}{}", self.base, path_of(route));
             ForgeError::Unreachable(format!("{url} did not return the expected JSON; check the forge's URL and kind"))
         })?;
-        let headers = response.headers();
+        let headers = &head.headers;
         let total = ["x-total-count", "x-total"].iter().find_map(|name| text(headers, name)?.parse().ok());
-        let page = Page { body, next_query: next_query(headers), total };
-        if let Some(etag) = headers.get(header::ETAG) {
-            self.cache(route, etag, Arc::new(page.clone()));
+        let next_query = next_query(headers);
+        let parsed_bytes = approximate_bytes(&body) + next_query.as_ref().map_or(0, String::len);
+        let page = Page { body, next_query, total, received_bytes: content.shortened.received_bytes, parsed_bytes };
+        let is_whole = content.excess.is_none();
+        if let Some(etag) = headers.get(header::ETAG).filter(|_| is_whole) {
+            self.state.lock().cache.insert(route, etag, &page, parsed_bytes);
         }
-        Ok(page)
+        Ok((page, is_whole))
     }
 
     /// Reads an object that is too large, and too rarely needed again, to cache.
@@ -158,7 +254,7 @@ impl Api {
         method: Method,
         route: &str,
         etag: Option<&HeaderValue>,
-    ) -> Result<Response<Bytes>, ForgeError> {
+    ) -> Result<Response<Content>, ForgeError> {
         if let Some(wait) = self.remaining_wait() {
             return Err(ForgeError::RateLimited(wait));
         }
@@ -175,14 +271,8 @@ impl Api {
         }
         let request =
             request.body(()).map_err(|error| ForgeError::Rejected(format!("invalid token or name: {error}").into()))?;
-        let response = self.http.send(request).await.map_err(|error| match error {
-            ApiError::PrivateAddress(host) => ForgeError::Rejected(Message::needs_allow_private(
-                format!("{host} is not a public address"),
-                "connection",
-            )),
-            ApiError::Certificate(message) => ForgeError::Rejected(message.into()),
-            ApiError::Failed(message) => ForgeError::Unreachable(message),
-        })?;
+        let (head, body) = self.http.send(request).await.map_err(request_failed)?.into_parts();
+        let response = Response::from_parts(head, Content::read(body).await?);
         let status = response.status();
         let is_success = status.is_success() || (status == StatusCode::NOT_MODIFIED && etag.is_some());
         let message = if is_success { String::new() } else { self.message(&response) };
@@ -211,8 +301,8 @@ impl Api {
     }
 
     /// The reason that a failed response gives, as a suffix that is safe to store and print.
-    fn message(&self, response: &Response<Bytes>) -> String {
-        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    fn message(&self, response: &Response<Content>) -> String {
+        let body: Value = serde_json::from_slice(&response.body().shortened.json).unwrap_or_default();
         let location = text(response.headers(), "location").map(path_of);
         let reason =
             location.or(["message", "error_description", "error"].iter().find_map(|name| body[*name].as_str()));
@@ -234,23 +324,34 @@ impl Api {
     fn remaining_wait(&self) -> Option<Duration> {
         self.state.lock().limited_until?.checked_duration_since(Instant::now())
     }
+}
 
-    fn cached<T: Clone + 'static>(&self, route: &str) -> Option<(HeaderValue, Page<T>)> {
-        let mut state = self.state.lock();
-        let cached = state.cached.get_mut(route)?;
-        cached.used_at = Instant::now();
-        Some((cached.etag.clone(), cached.page.downcast_ref::<Page<T>>()?.clone()))
-    }
-
-    fn cache(&self, route: &str, etag: &HeaderValue, page: Arc<dyn Any + Send + Sync>) {
-        // The header shares the buffer of the whole response.
-        let Ok(etag) = HeaderValue::from_bytes(etag.as_bytes()) else { return };
-        let mut state = self.state.lock();
-        state.cached.insert(route.to_owned(), Cached { etag, page, used_at: Instant::now() });
-        if state.cached.len() > CACHED_MAX {
-            let oldest = state.cached.values().map(|cached| cached.used_at).min();
-            state.cached.retain(|_, cached| Some(cached.used_at) > oldest);
+impl Content {
+    /// Reads a body up to its end, or up to a limit.
+    async fn read(mut body: ApiBody<'_>) -> Result<Self, ForgeError> {
+        let mut shortened = Shortened::default();
+        let mut memory = Reservation::default();
+        while let Some(chunk) = body.next_chunk().await.map_err(request_failed)? {
+            if shortened.json.len() > UNRESERVED_BYTES_MAX && memory.is_empty() {
+                let reserved = Share::Api.reserve_in_time(KEPT_BYTES_MAX * COPIES).await;
+                memory = reserved.map_err(|busy| ForgeError::Unreachable(busy.to_string()))?;
+                shortened.json.reserve_exact(KEPT_BYTES_MAX + STEP_BYTES - shortened.json.len());
+            }
+            if let Err(excess) = shortened.push(&chunk) {
+                return Ok(Self { shortened, excess: Some(excess), _memory: memory });
+            }
         }
+        Ok(Self { shortened, excess: None, _memory: memory })
+    }
+}
+
+fn request_failed(error: ApiError) -> ForgeError {
+    match error {
+        ApiError::PrivateAddress(host) => {
+            ForgeError::Rejected(Message::needs_allow_private(format!("{host} is not a public address"), "connection"))
+        }
+        ApiError::Certificate(message) => ForgeError::Rejected(message.into()),
+        ApiError::Failed(message) => ForgeError::Unreachable(message),
     }
 }
 

@@ -26,9 +26,9 @@ impl Dialect for Gitea {
         format!("/repositories/{id}")
     }
 
-    /// By index, because the default order has ties.
+    /// By index, because the default order has ties. Despite its name, `leastindex` lists the newest first.
     fn statuses_route(&self, _id: i64, full_name: &str, sha: &str) -> String {
-        format!("/repos/{full_name}/commits/{sha}/statuses?sort=highestindex")
+        format!("/repos/{full_name}/commits/{sha}/statuses?sort=leastindex")
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {

@@ -82,8 +82,8 @@ impl Client {
             return Ok(Vec::new());
         }
         let route = format!("/repos/{full_name}/commits/{sha}/check-runs");
-        let parse = |fields: &Value| Some(check_run(fields, self.clock()));
-        let mut runs = self.api.list(&route, PAGING, Some("check_runs"), parse).await?;
+        let parse = |fields: &Value| check_run(fields, self.clock());
+        let mut runs = self.api.newest(&route, PAGING, Some("check_runs"), parse, |run| run.id).await?;
         if runs.iter().any(|run| run.creator.as_deref() == Some(ACTIONS)) {
             let workflows = self.workflow_runs(full_name, sha).await?;
             for ForgeStatus { origin, .. } in &mut runs {

@@ -27,8 +27,9 @@ impl Dialect for Gitlab {
         format!("/projects/{id}")
     }
 
+    /// Versions before 17.8 ignore `sort`, and list the oldest first.
     fn statuses_route(&self, id: i64, _full_name: &str, sha: &str) -> String {
-        format!("/projects/{id}/repository/commits/{sha}/statuses")
+        format!("/projects/{id}/repository/commits/{sha}/statuses?sort=desc")
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {

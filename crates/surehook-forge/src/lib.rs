@@ -6,11 +6,13 @@
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 mod api;
+mod cache;
 mod gitea;
 mod github;
 mod gitlab;
 mod pull_requests;
 mod rate_limit;
+mod shorten;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +28,7 @@ use uuid::Uuid;
 
 use self::api::{Api, Paging};
 pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
+pub use self::shorten::parse_shortened;
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);
@@ -127,11 +130,11 @@ impl Client {
         Ok(self.api.get(&self.dialect().repository_route(id), |fields| self.parse_repository(fields)).await?.body)
     }
 
-    /// The statuses of a commit, in no particular order.
+    /// The newest statuses of a commit, in no particular order.
     pub async fn statuses(&self, id: i64, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
         let dialect = self.dialect();
         let route = dialect.statuses_route(id, full_name, sha);
-        self.api.list(&route, dialect.paging(), None, |fields| Some(dialect.status(fields))).await
+        self.api.newest(&route, dialect.paging(), None, |fields| dialect.status(fields), |status| status.id).await
     }
 
     async fn list(&self, routes: &[String]) -> Result<Vec<ForgeRepository>, ForgeError> {

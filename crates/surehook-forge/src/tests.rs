@@ -31,6 +31,21 @@ fn client_of(forge: &MockForge, dialect: Dialect, org: &str) -> Client {
     Client::new(&settings(forge, dialect, org), &TOKEN.into())
 }
 
+/// A client for a Gitea whose responses the test writes itself.
+fn gitea_at(server: &Receiver) -> Client {
+    let settings = ForgeSettings {
+        kind: "gitea".parse().unwrap(),
+        url: ForgeUrl::parse(&server.url("/")).unwrap(),
+        org: "acme".into(),
+        interval_s: 60,
+        excludes: Vec::new(),
+        allow_private: true,
+        ca_certificates: None,
+        paused: false,
+    };
+    Client::new(&settings, &TOKEN.into())
+}
+
 async fn start(dialect: Dialect, names: &[&str]) -> (MockForge, Client) {
     let forge = MockForge::start(dialect).await;
     for name in names {
@@ -136,6 +151,41 @@ async fn one_bad_page_fails_the_listing() {
     let (forge, client) = start(Dialect::Github, &[]).await;
     forge.fail(Fault::Route("/repos", response(200, &[("Link", r#"<?page=2>; rel="next""#)], "[]")));
     assert!(client.repositories().await.unwrap_err().to_string().contains("more than 500 pages"));
+}
+
+#[tokio::test]
+async fn a_listing_that_outgrows_its_memory_fails() {
+    let forge = Receiver::start(|request| {
+        let page: usize = request.path.rsplit('=').next().unwrap().parse().unwrap();
+        let long = "x".repeat(2000);
+        let item = format!(r#"{{"id":{page},"full_name":"acme/a","default_branch":"{long}","ssh_url":"{long}"}}"#);
+        response(200, &[("Link", r#"<?page=2>; rel="next""#)], &format!("[{}]", vec![item; 400].join(",")))
+    })
+    .await;
+    let listed = gitea_at(&forge).repositories().await;
+    assert!(listed.unwrap_err().to_string().contains("more than 50331648 bytes of items"));
+}
+
+#[tokio::test]
+async fn the_newest_statuses_are_kept_in_either_order() {
+    for is_oldest_first in [false, true] {
+        let forge = Receiver::start(move |request| {
+            let page: usize = request.path.rsplit('=').next().unwrap().parse().unwrap();
+            let ids = (1..=1230).map(|nth| if is_oldest_first { nth } else { 1231 - nth });
+            let status = |id| format!(r#"{{"id":{id},"status":"success","created_at":"2026-01-01T00:00:00Z"}}"#);
+            response(
+                200,
+                &[],
+                &format!("[{}]", Vec::from_iter(ids.skip(50 * (page - 1)).take(50).map(status)).join(",")),
+            )
+        })
+        .await;
+        let statuses = gitea_at(&forge).statuses(1, "acme/app", SHA).await.unwrap();
+        let mut ids = Vec::from_iter(statuses.iter().map(|status| status.id));
+        ids.sort_unstable();
+        assert_eq!(ids, Vec::from_iter(231..=1230));
+        assert_eq!(forge.requests().len(), if is_oldest_first { 25 } else { 20 });
+    }
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 pub use crate::admin::jobs::service::JobService;
 pub use crate::client::worker::{Listener, WorkerParts};
-pub use crate::http::api::{ApiClient, ApiError};
+pub use crate::http::api::{ApiBody, ApiClient, ApiError};
 pub use crate::http::connect::resolve_public;
 use crate::http::direct::Direct;
 use crate::http::{Sender, Sent};
@@ -73,6 +73,20 @@ pub mod backfill {
 /// The events of deliveries that fail or wait.
 pub mod stuck {
     pub use crate::store::stuck::{Stuck, StuckEvent, events};
+}
+
+/// The memory budget for large bodies.
+pub mod memory {
+    pub use crate::model::memory::{MemoryBusy, Reservation, Share};
+}
+
+/// Reads of events and dead letters whose memory use is bounded.
+pub mod bodies {
+    pub use crate::store::bodies::{
+        DeliveryExcerpt, LoadedBody, inspect_payloads, load_event, load_letter_body, load_payload, read_excerpt,
+    };
+    pub use crate::store::operate::dead_letters::find_dead_letter;
+    pub use crate::store::operate::events::find_event;
 }
 
 /// Endpoints with all their settings.

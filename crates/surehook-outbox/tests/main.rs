@@ -15,6 +15,7 @@ mod fairness;
 mod faults;
 mod handover;
 mod jobs;
+mod large_bodies;
 mod lost_responses;
 mod notifications;
 mod operate;

@@ -50,6 +50,7 @@ pub mod status_reads;
 pub mod statuses;
 pub mod storages;
 pub mod tokens;
+pub mod unknown_statuses;
 pub mod watches;
 
 use surehook_outbox::internal::migrations;
@@ -88,6 +89,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_build_alerts",
     "20261231_reason_codes",
     "20261231_self_checks",
+    "20261231_unselected_hooks",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

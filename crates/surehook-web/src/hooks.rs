@@ -12,17 +12,18 @@ use surehook_app::forges::relay::ConnectionHook;
 use surehook_app::remotes::hook::{self, HOOK_PATH, InboundHook, Proof};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::BodyLimit;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use surehook_outbox::internal::memory::Share;
 
 use super::WebState;
 use super::api::Problem;
+use super::large_bodies::{UploadError, UploadLimit};
 use super::state::too_many_anonymous;
 
 const MIB: usize = 1024 * 1024;
-/// The memory for the parts of all bodies that exceed 1 MiB. Large uploads thus cannot keep ordinary webhooks out.
-static SHARED_MIB: Semaphore = Semaphore::const_new(100);
 /// GitHub's limit on a payload.
 const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 25 * MIB, timeout: Duration::from_secs(10) };
+/// A connection keeps a body before it is verified. Large uploads cannot keep ordinary webhooks out.
+const UPLOAD_LIMIT: UploadLimit = UploadLimit { body: BODY_LIMIT, share: Share::Hooks, unreserved_bytes: MIB };
 /// GitHub, Gitea, Forgejo, Gogs and another surehook.
 const SIGNATURE_HEADERS: [&str; 5] =
     ["x-hub-signature-256", "x-gitea-signature", "x-forgejo-signature", "x-gogs-signature", "x-signature"];
@@ -47,17 +48,18 @@ async fn receive(
     let slot = state.admit_hook()?;
     let id = id.parse().map_err(|_| hook::unknown())?;
     if let Some(hook) = ConnectionHook::open(app, id).await.map_err(for_sender)? {
-        let mut buffer = Buffer::default();
-        let reading = BODY_LIMIT.stream(body, |chunk| buffer.push(chunk));
-        if let Err(error) = slot.wait_for_client(reading).await.ok_or_else(too_many_anonymous)? {
-            hook.reject(app, "the body is too large or incomplete").await.map_err(for_sender)?;
-            return Err(error.into());
-        }
-        if buffer.is_dropped {
-            hook.reject(app, "too many large bodies arrived at once").await.map_err(for_sender)?;
-            return Err(too_many_anonymous().into());
-        }
-        let outcome = hook.accept(app, proof, &headers, &buffer.bytes).await.map_err(for_sender)?;
+        let upload = match slot.wait_for_client(UPLOAD_LIMIT.read(body)).await.ok_or_else(too_many_anonymous)? {
+            Ok(upload) => upload,
+            Err(error) => {
+                let reason = match error {
+                    UploadError::Body(_) => "the body is too large or incomplete",
+                    UploadError::Busy(_) => "too many large bodies arrived at once",
+                };
+                hook.reject(app, reason).await.map_err(for_sender)?;
+                return Err(error.into());
+            }
+        };
+        let outcome = hook.accept(app, proof, &headers, &upload.bytes).await.map_err(for_sender)?;
         return Ok((StatusCode::ACCEPTED, format!("{outcome}\n")).into_response());
     }
     let mut hook = InboundHook::open(app, id).await.map_err(for_sender)?;
@@ -65,30 +67,6 @@ async fn receive(
     slot.wait_for_client(reading).await.ok_or_else(too_many_anonymous)??;
     hook.accept(app, proof).await.map_err(for_sender)?;
     Ok(StatusCode::ACCEPTED.into_response())
-}
-
-/// A body that is kept before it is verified.
-#[derive(Default)]
-struct Buffer {
-    bytes: Vec<u8>,
-    /// One for each MiB after the first.
-    permits: Vec<SemaphorePermit<'static>>,
-    /// [`SHARED_MIB`] ran out.
-    is_dropped: bool,
-}
-
-impl Buffer {
-    fn push(&mut self, chunk: &[u8]) {
-        while !self.is_dropped && self.bytes.len() + chunk.len() > (1 + self.permits.len()) * MIB {
-            match SHARED_MIB.try_acquire() {
-                Ok(permit) => self.permits.push(permit),
-                Err(_) => *self = Self { is_dropped: true, ..Self::default() },
-            }
-        }
-        if !self.is_dropped {
-            self.bytes.extend_from_slice(chunk);
-        }
-    }
 }
 
 /// Returns `None` for a request that does not look like a webhook.
@@ -109,26 +87,4 @@ fn for_sender(error: AppError) -> AppError {
     }
     tracing::warn!(%error, "cannot record an inbound webhook");
     AppError::unavailable("The database is unavailable. Send the webhook again; a poll finds ref updates without it.")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn large_bodies_share_a_limit_that_spares_small_ones() {
-        let filled = |mib: usize| {
-            let mut buffer = Buffer::default();
-            let chunk = vec![0; MIB];
-            (0..mib).for_each(|_| buffer.push(&chunk));
-            buffer
-        };
-        let mut large = Vec::from_iter((0..5).map(|_| filled(21)));
-        assert!(large.iter().all(|buffer| buffer.bytes.len() == 21 * MIB));
-        let refused = filled(2);
-        assert!(refused.is_dropped && refused.bytes.is_empty());
-        assert_eq!(filled(1).bytes.len(), MIB);
-        large.pop();
-        assert_eq!(filled(2).bytes.len(), 2 * MIB);
-    }
 }

@@ -11,6 +11,7 @@ pub mod git;
 mod github;
 pub mod health;
 mod hooks;
+mod large_bodies;
 mod state;
 
 use axum::http::StatusCode;

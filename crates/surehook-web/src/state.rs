@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::api::Problem;
+use super::large_bodies::{RequestMemory, detach_body};
 
 /// A quarter of the listener's connections, so that waiting requests leave room for pushes.
 const REQUESTS_MAX: usize = 256;
@@ -76,7 +77,11 @@ pub(super) fn too_many_anonymous() -> AppError {
 
 /// Limits concurrency, and runs each request in its own task. A disconnect would otherwise stop a change halfway, or
 /// return a connection to the pool while its query is still running.
-pub(super) async fn admit(State(state): State<WebState>, request: Request, next: Next) -> Result<Response, Problem> {
+pub(super) async fn admit(
+    State(state): State<WebState>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
     let WebState { closing, requests, saturation, tasks, .. } = state;
     if closing.is_cancelled() {
         return Err(AppError::unavailable("The server is shutting down.").hint("Try again in a moment.").into());
@@ -85,12 +90,12 @@ pub(super) async fn admit(State(state): State<WebState>, request: Request, next:
         saturation.log();
         AppError::unavailable("The server is handling too many requests.").hint("Try again in a moment.")
     })?;
+    let memory = RequestMemory::default();
+    request.extensions_mut().insert(memory.clone());
+    let deadline = after_grace(closing.clone());
     let task = tasks.spawn(async move {
         let _permit = permit;
-        let deadline = async {
-            closing.cancelled().await;
-            tokio::time::sleep(SHUTDOWN_GRACE).await;
-        };
+        let _memory = memory;
         tokio::select! {
             response = next.run(request) => Ok(response),
             () = deadline => Err(AppError::unavailable("The server shut down during the request.")
@@ -98,8 +103,22 @@ pub(super) async fn admit(State(state): State<WebState>, request: Request, next:
                 .into()),
         }
     });
-    task.await.unwrap_or_else(|error| {
+    let mut response = task.await.unwrap_or_else(|error| {
         tracing::error!(%error, "a request handler panicked");
         Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "The request failed unexpectedly. See the server's log."))
-    })
+    })?;
+    if let Some(sending) = detach_body(&mut response) {
+        tasks.spawn(async move {
+            tokio::select! {
+                () = sending => {}
+                () = after_grace(closing) => {}
+            }
+        });
+    }
+    Ok(response)
+}
+
+async fn after_grace(closing: CancellationToken) {
+    closing.cancelled().await;
+    tokio::time::sleep(SHUTDOWN_GRACE).await;
 }

@@ -2,8 +2,10 @@
 
 import resource
 from urllib.parse import urlsplit
+from uuid import uuid4
 
 import pytest
+from harness import flood
 from harness.api import Api
 from harness.history import Clone
 from harness.limits import CAPPED, PACK_BYTES_MAX, Route
@@ -90,3 +92,34 @@ def routes(surehook, api, receiver, canary):
         "fetch": git("git-upload-pack", bearer | {"Git-Protocol": "version=2"}),
         "anonymous fetch": git("git-upload-pack", {"Git-Protocol": "version=2"}),
     }
+
+
+@pytest.fixture(scope="session")
+def connection(api):
+    """A connection to a Gitea with four repositories."""
+    with flood.gitea() as forge:
+        repositories = {name: forge.mock("create", name) for name in ("acme/a", "acme/b", "acme/c", "acme/d")}
+        for name in repositories:
+            forge.mock("commit", name, "main")
+        access = {"url": forge.url, "token": forge.mock.token, "allow_private": True}
+        saved = api("POST", "/forges", {"name": "acme", "kind": "gitea", "org": "acme"} | access)
+        mirrors = "the first fetches"
+        wait_for(mirrors, lambda: (shown := api("GET", "/forges/acme"))["repositories"] == 4 and not shown["pending"])
+        hook = Route(api.port, urlsplit(saved["hook_url"]).path, {})
+        yield flood.Connection(forge, hook, saved["hook_secret"], repositories)
+
+
+@pytest.fixture
+def add_endpoint(api):
+    """Adds endpoints that last until the end of the test, and returns their names."""
+    names = []
+
+    def add(settings):
+        request = {"name": uuid4().hex, "format": settings.pop("format", "native")}
+        api("POST", "/endpoints", request | {"settings": {"allow_private": True, "timeout_ms": 120_000} | settings})
+        names.append(request["name"])
+        return request["name"]
+
+    yield add
+    for name in names:
+        api("DELETE", f"/endpoints/{name}")

@@ -12,10 +12,8 @@ pytestmark = pytest.mark.limits
 # No server here has a disk of the size or slowness that these limits need.
 THRESHOLDS = ("surehook-core/src/files.rs", "thresholds_are_relative_on_small_disks_and_absolute_on_large_ones")
 UNIT_TESTS = {
-    "Buffered bodies of connections' hooks": (
-        "surehook-web/src/hooks.rs",
-        "large_bodies_share_a_limit_that_spares_small_ones",
-    ),
+    "Items of a forge's list": ("surehook-forge/src/tests.rs", "a_listing_that_outgrows_its_memory_fails"),
+    "Cached responses of a forge": ("surehook-forge/src/cache.rs", "cached_responses_are_limited_by_their_size"),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),

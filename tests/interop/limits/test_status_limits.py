@@ -6,8 +6,10 @@ from contextlib import closing
 from http.client import HTTPConnection
 
 import pytest
+from harness.api import database_url
 from harness.limits import covers, covers_each
-from harness.processes import TIMEOUT_S
+from harness.network import fetch
+from harness.processes import TIMEOUT_S, run
 
 pytestmark = pytest.mark.limits
 
@@ -48,6 +50,30 @@ def test_a_long_description_is_cut(statuses, limit):
 def test_counts(statuses, limit, context):
     assert [statuses(context=context(number))[0] for number in range(limit + 1)] == [201] * limit + [422]
     assert statuses(context="0")[0] == 201
+
+
+@covers("Statuses of commits that no push lists")
+def test_old_statuses_of_unknown_commits_make_room(surehook, api, canary, push_is_delivered, limit):
+    def sql(statement):
+        return run(["psql", database_url(surehook), "-Atc", statement])
+
+    def report(sha):
+        headers = {"Authorization": f"token {api.token}"}
+        assert (
+            fetch(api.port, f"/api/v3/repos/team/canary/statuses/{sha}", headers, '{"state":"success"}').status == 201
+        )
+
+    push_is_delivered()
+    pushed, unknown = canary.git("rev-parse", "main"), secrets.token_hex(20)
+    report(pushed)
+    report(unknown)
+    sql(f"""INSERT INTO commit_statuses (repository_id, sha, state, context, creator)
+            SELECT repository_id, lpad(n::text, 40, 'f'), 'success', 'flood', 'ci'
+              FROM commit_statuses, generate_series(1, {limit - 2}) AS n WHERE sha = '{unknown}'""")
+    oldest = f"SELECT sha FROM commit_statuses WHERE sha IN ('{pushed}', '{unknown}') ORDER BY status_id"
+    for kept in ([pushed, unknown], [pushed]):
+        report(secrets.token_hex(20))
+        assert sql(oldest).split() == kept
 
 
 @covers("Statuses per page")

@@ -40,9 +40,6 @@ impl Caller {
 
     pub async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {
         let mut detail = events::show(&self.app, id).await?;
-        if !filters::is_visible(&self.app, &detail.event.aggregate_id) {
-            return Err(events::not_found(id));
-        }
         detail.endpoints.retain(|outcome| self.actor().is_admin || !outcome.deliveries.is_empty());
         Ok(detail)
     }

@@ -1,6 +1,7 @@
 //! Rebuilds a delivery's request for display. Attempts store only the response.
 
 use surehook_outbox::http::SentRequest;
+use surehook_outbox::internal::bodies::read_excerpt;
 use surehook_outbox::store::claim::{self, Range};
 
 use super::DeliveryView;
@@ -8,8 +9,11 @@ use crate::endpoints::probe::TestRequest;
 use crate::mask::{HIDDEN, Mask};
 use crate::{App, AppError, endpoints};
 
-/// The stored body with the endpoint's current URL and headers, and with credentials hidden. `None` if the body has
-/// expired, or the endpoint was removed or does not use HTTP.
+/// More than the dashboard shows, so that it can tell when a body is cut.
+const BODY_BYTES_MAX: usize = 256 * 1024;
+
+/// The start of the stored body, with the endpoint's current URL and headers, and with credentials hidden. `None` if the
+/// body has expired, or the endpoint was removed or does not use HTTP.
 pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRequest>, AppError> {
     let endpoint = endpoints::find(app, &delivery.endpoint_id.to_string()).await?;
     let session = app.database.session().await?;
@@ -20,10 +24,8 @@ pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRe
         until_seq: delivery.seq,
         format: endpoint.format,
     };
-    let stored = claim::read_anywhere(&session, &[range]).await?.into_values().flatten().next();
-    let Some(SentRequest { url, mut headers, body, .. }) =
-        stored.and_then(|stored| SentRequest::preview(&target, &stored, 0))
-    else {
+    let Some(stored) = read_excerpt(&session, range, BODY_BYTES_MAX).await? else { return Ok(None) };
+    let Some(SentRequest { url, mut headers, body, .. }) = SentRequest::preview(&target, &stored.delivery, 0) else {
         return Ok(None);
     };
     for (name, value) in &mut headers {
@@ -34,6 +36,8 @@ pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRe
             *value = HIDDEN.into();
         } else if name.ends_with("timestamp") {
             *value = "(time of the attempt)".into();
+        } else if name == "content-length" && stored.body_bytes > BODY_BYTES_MAX {
+            *value = stored.body_bytes.to_string();
         }
     }
     Ok(Some(TestRequest { url: Mask::Hide.url(&url), headers, body: String::from_utf8_lossy(&body).into_owned() }))

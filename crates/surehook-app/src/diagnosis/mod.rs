@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use waiting::Waiting;
 
 use super::wording::{count, when};
-use super::{App, AppError, endpoints};
+use super::{App, AppError, dead_letters, endpoints};
 
 /// The reason for a delivery's status, and the next steps.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -76,8 +76,8 @@ pub(super) async fn of_delivery(
     let mut cause = last_failure(app, delivery.delivery_id).await?;
     let summary = match delivery.status {
         DeliveryStatus::Pending => return of_pending(app, facts, blocker).await,
-        DeliveryStatus::Failed => match operate::show_dead_letter(&app.database, delivery.delivery_id).await? {
-            Some((letter, _)) => return of_dead_letter(app, &letter, Some(facts)).await,
+        DeliveryStatus::Failed => match dead_letters::find(app, delivery.delivery_id).await? {
+            Some(letter) => return of_dead_letter(app, &letter, Some(facts)).await,
             None => format!("Failed after {attempts}. Its dead letter has expired."),
         },
         DeliveryStatus::Published => {

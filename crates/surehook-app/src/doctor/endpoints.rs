@@ -9,8 +9,9 @@ use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::event::PushEvent;
 use surehook_core::model::filter::PushFilter;
 use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::endpoints::{self, CertificateSummary, FailingEndpoint, StoredEndpoint};
-use surehook_outbox::store::operate::{DeliveryFilter, database_time, event_payloads, list_deliveries};
+use surehook_outbox::store::operate::{DeliveryFilter, database_time, list_deliveries};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::departures::{self, Departure};
 use surehook_store::lookup::Health;
@@ -165,9 +166,9 @@ async fn is_misspelled(
     };
     let event_ids = Vec::from_iter(list_deliveries(database, &recent).await?.iter().map(|delivery| delivery.event_id));
     for batch in event_ids.chunks(PAYLOAD_BATCH) {
-        let payloads = event_payloads(database, batch).await?;
-        let pushes = payloads.iter().filter_map(|(_, payload)| serde_json::from_slice::<PushEvent>(payload).ok());
-        if !filter.is_misspelled(&Vec::from_iter(pushes)) {
+        let mut pushes: Vec<PushEvent> = Vec::new();
+        inspect_payloads(database, batch, |_, event| pushes.extend(serde_json::from_slice(event.payload).ok())).await?;
+        if !filter.is_misspelled(&pushes) {
             return Ok(false);
         }
     }

@@ -5,11 +5,13 @@ use serde_json::json;
 use surehook_capture::routing::preview;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
+use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::memory::Reservation;
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::store::claim::target_of;
-use surehook_outbox::store::operate::{database_time, show_event};
+use surehook_outbox::store::operate::database_time;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -19,6 +21,9 @@ use crate::{App, AppError};
 
 /// How many of an endpoint's newest events are searched for one that passes its filters.
 const SEARCHED_MAX: i64 = 1_000;
+
+/// A report has only the start of a larger body, which can only be a forge's webhook.
+const REPORTED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The content of a test.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
@@ -85,7 +90,9 @@ impl TestReport {
             attempt.error = attempt.error.as_deref().map(|error| mask.text(error));
             if let Some(request) = &mut attempt.request {
                 request.url = mask.url(&request.url);
-                request.body = mask_ping(&request.body, mask);
+                if self.event_id.is_none() {
+                    request.body = mask_ping(&request.body, mask);
+                }
                 for (name, value) in request.headers.iter_mut().filter(|(name, _)| self.custom_headers.contains(name)) {
                     *value = mask.header(name, value).to_owned();
                 }
@@ -114,12 +121,12 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
         AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))
             .hint("Only HTTP endpoints can be tested.")
     })?;
-    let (event_id, webhooks) = render(database, endpoint, subject).await?;
+    let Rendered { event_id, webhooks, _memory } = render(database, endpoint, subject).await?;
     let event = match event_id {
-        Some(event_id) => show_event(database, event_id).await?,
+        Some(event_id) => find_event(database, event_id).await?,
         None => None,
     };
-    let (event_type, aggregate_id) = event.map(|(event, _)| (event.event_type, event.aggregate_id)).unwrap_or_default();
+    let (event_type, aggregate_id) = event.map(|event| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
     let mut attempts = Vec::new();
     for webhook in webhooks {
@@ -171,13 +178,19 @@ fn hint(name: &str, subject: TestSubject, failed: &TestAttempt) -> String {
     }
 }
 
-async fn render(
-    database: &Database,
-    endpoint: &StoredEndpoint,
-    subject: TestSubject,
-) -> Result<(Option<Uuid>, Vec<Webhook>), AppError> {
+/// The webhooks of a test.
+struct Rendered {
+    event_id: Option<Uuid>,
+    webhooks: Vec<Webhook>,
+    _memory: Reservation,
+}
+
+async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<Rendered, AppError> {
     let only = match subject {
-        TestSubject::Ping => return Ok((None, vec![preview::ping(database, endpoint).await?])),
+        TestSubject::Ping => {
+            let webhooks = vec![preview::ping(database, endpoint).await?];
+            return Ok(Rendered { event_id: None, webhooks, _memory: Reservation::default() });
+        }
         TestSubject::Latest => None,
         TestSubject::Event(event_id) => Some(event_id),
     };
@@ -187,8 +200,10 @@ async fn render(
             .await?
     {
         match preview::decide(database, endpoint.endpoint_id, event_id).await? {
-            Some(Decision::Send(webhooks)) => return Ok((Some(event_id), webhooks)),
-            Some(Decision::Skip(reason)) if first_reason.is_none() => first_reason = Some(reason),
+            Some((Decision::Send(webhooks), _memory)) => {
+                return Ok(Rendered { event_id: Some(event_id), webhooks, _memory });
+            }
+            Some((Decision::Skip(reason), _)) if first_reason.is_none() => first_reason = Some(reason),
             _ => {}
         }
     }
@@ -208,7 +223,7 @@ async fn render(
 impl From<Exchange> for TestAttempt {
     fn from(exchange: Exchange) -> Self {
         let Exchange { request, response_headers, response_truncated, accepted, sent, .. } = exchange;
-        let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();
+        let text = |body: &[u8]| String::from_utf8_lossy(&body[..body.len().min(REPORTED_BYTES_MAX)]).into_owned();
         Self {
             accepted,
             error: sent.error.filter(|_| !accepted),

@@ -47,6 +47,10 @@ pub enum HookOutcome {
     OtherEvent,
     #[strum(to_string = "Accepted, but not relayed: it is not about a repository of this connection.")]
     OtherRepository,
+    #[strum(
+        to_string = "Accepted, but not stored: no endpoint selects it, and today's limit on such events is reached."
+    )]
+    Unselected,
 }
 
 /// A connection's webhook that is being received.
@@ -120,9 +124,10 @@ impl ConnectionHook {
             (true, Some(relayed), Some(target)) => {
                 if is_superseded(&transaction, id, &target, &request, body).await? {
                     HookOutcome::Superseded
-                } else {
-                    target.enqueue(&transaction, &EventRouter, id, &request.delivery_id, relayed, body).await?;
+                } else if target.enqueue(&transaction, &EventRouter, id, &request.delivery_id, relayed, body).await? {
                     HookOutcome::Stored
+                } else {
+                    HookOutcome::Unselected
                 }
             }
             (true, _, None) => HookOutcome::OtherRepository,
@@ -141,6 +146,7 @@ impl ConnectionHook {
 impl Target {
     /// Adds an event to the outbox. Its id follows from `name`, so receivers see the same one after a restore of the
     /// database.
+    /// Returns false if it is not stored, because no endpoint selects it and their limit is reached.
     pub(super) async fn enqueue(
         &self,
         transaction: &Transaction<'_>,
@@ -149,7 +155,7 @@ impl Target {
         name: &str,
         relayed: Relayed<'_>,
         body: &[u8],
-    ) -> Result<(), DatabaseError> {
+    ) -> Result<bool, DatabaseError> {
         // A lane of its own, so that outsiders' events cannot delay pushes. It stays when the mirror appears.
         let key = format!("{connection_id}/{}", self.upstream_id);
         let aggregate_id = self.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
@@ -163,8 +169,12 @@ impl Target {
             ordering_key: Some(&key),
             idempotency_key: None,
         };
+        if !forges::unselected_hooks::admit(transaction, connection_id, &event).await? {
+            return Ok(false);
+        }
         crate::expectations::note_relayed(transaction, &event).await?;
-        enqueue_routed(transaction, router, &[event], &[]).await.map(drop)
+        enqueue_routed(transaction, router, &[event], &[]).await?;
+        Ok(true)
     }
 }
 

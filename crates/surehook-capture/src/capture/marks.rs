@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 
 use surehook_git::owner::Owner;
+use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::store::Transaction;
-use surehook_outbox::store::operate::show_event;
 use surehook_store::repositories::Origin;
 use surehook_store::sequence::LockedRepository;
 
@@ -67,7 +67,7 @@ impl Run<'_> {
             return Ok(false);
         }
         let Some(event_id) = reservation.last_event() else { return Ok(true) };
-        Ok(show_event(&self.capturer.database, event_id).await?.is_none())
+        Ok(find_event(&self.capturer.database, event_id).await?.is_none())
     }
 
     pub(super) async fn read_reservation(&self) -> Result<Option<Reservation>, CaptureError> {

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use percent_encoding::percent_decode;
 use serde::Deserialize;
-use serde_json::Value;
 use surehook_core::model::comparison::PullAction;
+use serde_json::value::RawValue;
 use surehook_outbox::model::routing::Webhook;
 
 use super::formats::{Forge, gitea};
@@ -171,20 +171,22 @@ impl Subject {
     /// Reads the body of the event `name`, which is JSON or a form. `None` for an event of the organization.
     pub fn read(forge: Forge, name: &str, body: &[u8]) -> serde_json::Result<Option<Self>> {
         #[derive(Deserialize)]
-        struct Fields {
+        struct Fields<'a> {
             repository: Option<Subject>,
             forkee: Option<Subject>,
             project: Option<Subject>,
             project_id: Option<i64>,
-            action: Option<Value>,
-            event_name: Option<Value>,
-            path_with_namespace: Option<Value>,
-            r#ref: Option<Value>,
+            // These can have any type and size, so they are decoded only if they are strings.
+            #[serde(borrow)]
+            action: Option<&'a RawValue>,
+            event_name: Option<&'a RawValue>,
+            path_with_namespace: Option<&'a RawValue>,
+            r#ref: Option<&'a RawValue>,
         }
         let json = json_of(body);
         let Fields { repository, forkee, project, project_id, action, event_name, path_with_namespace, r#ref } =
             serde_json::from_slice(&json)?;
-        let text = |value: Option<Value>| value?.as_str().map(str::to_owned);
+        let text = |value: Option<&RawValue>| serde_json::from_str::<String>(value?.get()).ok();
         let change = match (name, text(event_name.or(action)).as_deref()) {
             ("repository", Some("deleted")) | ("project" | "system", Some("project_destroy")) => Some(Change::Deleted),
             ("repository", Some("transferred")) => {
@@ -219,6 +221,11 @@ pub fn json_of(body: &[u8]) -> Cow<'_, [u8]> {
 
 /// Decodes the value of a form's field. Unlike `form_urlencoded`, it keeps bytes that are not UTF-8.
 pub fn decode_form(value: &[u8]) -> Vec<u8> {
-    let value = Vec::from_iter(value.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }));
-    percent_decode(&value).collect()
+    let mut decoded = Vec::with_capacity(value.len() + 1);
+    for word in value.split(|byte| *byte == b'+') {
+        decoded.extend(percent_decode(word));
+        decoded.push(b' ');
+    }
+    decoded.pop();
+    decoded
 }

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
+use surehook_outbox::internal::bodies::load_payload;
 use surehook_outbox::model::routing::{self, Decision};
 use surehook_outbox::store::audience::EndpointMatch;
-use surehook_outbox::store::operate::{Event, show_event};
+use surehook_outbox::store::operate::Event;
 use surehook_outbox::store::routing::subscriptions;
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
@@ -38,7 +39,7 @@ pub async fn absences(
     let absent = || endpoints.iter().filter(|endpoint| endpoint.deliveries.is_empty());
     let undecided = absent().filter(|endpoint| exclusion(event, endpoint).is_none());
     let undecided = Vec::from_iter(undecided.map(|endpoint| endpoint.endpoint_id));
-    let mut skipped = skipped(database, event.event_id, &undecided).await?;
+    let mut skipped = skipped(database, event, &undecided).await?;
     let explain = |endpoint: &EndpointMatch| {
         let reason = exclusion(event, endpoint).or_else(|| skipped.remove(&endpoint.endpoint_id));
         (endpoint.endpoint_id, reason.map_or_else(|| unsent(event, endpoint), Absence::Filtered))
@@ -58,12 +59,12 @@ fn exclusion(event: &Event, endpoint: &EndpointMatch) -> Option<String> {
 }
 
 /// The reason of each endpoint whose current filter and format skip the event.
-async fn skipped(database: &Database, event_id: Uuid, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, DatabaseError> {
+async fn skipped(database: &Database, stored: &Event, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, DatabaseError> {
     let mut reasons = HashMap::new();
-    let stored = if ids.is_empty() { None } else { show_event(database, event_id).await? };
-    let Some((stored, payload)) = stored else { return Ok(reasons) };
+    let payload = if ids.is_empty() { None } else { load_payload(database, stored).await? };
+    let Some(payload) = payload else { return Ok(reasons) };
     let session = database.session().await?;
-    let event = routing::Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
+    let event = routing::Event::new(&stored.event_type, &stored.aggregate_id, &payload.bytes, stored.created_at);
     let mut source = Source::load(&session, event, &mut Identities::new()).await?;
     let subscriptions = subscriptions(&session, ids).await?;
     drop(session);

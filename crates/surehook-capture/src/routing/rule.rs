@@ -37,9 +37,9 @@ impl<'a> Rule<'a> {
         let webhook = match self.format {
             Some(Format::Native) => Webhook::new(event.event_type, source.payload.clone()),
             Some(Format::Forge(forge)) => return self.decide_forge(forge, source),
-            Some(Format::Slack) => match (&source.push, source.json()) {
+            Some(Format::Slack) => match (&source.push, (event.event_type == ALERT_EVENT).then(|| source.json())) {
                 (Ok(push), _) => slack::push(push),
-                (_, Ok(alert)) if event.event_type == ALERT_EVENT => slack::alert(&alert),
+                (_, Some(Ok(alert))) => slack::alert(&alert),
                 _ => slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type)),
             },
             Some(Format::Template) => self.render_template(source.template_context()),

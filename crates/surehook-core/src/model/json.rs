@@ -22,8 +22,7 @@ impl Document {
         let mut depth = 0;
         for token in tokens(raw.get()).filter(|token| !token.trim_ascii().is_empty()) {
             depth = depth_after(depth, token);
-            let has_lone_surrogate = token.contains("\\u") && serde_json::from_str::<String>(token).is_err();
-            if depth > DEPTH_MAX || has_lone_surrogate {
+            if depth > DEPTH_MAX || has_lone_surrogate(token) {
                 return None;
             }
             compact.push_str(token);
@@ -34,8 +33,12 @@ impl Document {
     /// The JSON in `bytes`, or else a string with their base64 encoding.
     pub fn or_base64(bytes: &[u8]) -> Self {
         Self::parse(bytes).unwrap_or_else(|| {
-            let encoded = base64::engine::general_purpose::STANDARD.encode(bytes);
-            Self(serde_json::value::to_raw_value(&encoded).unwrap_or_default())
+            // A string that grows could take twice the memory.
+            let mut quoted = String::with_capacity(bytes.len().div_ceil(3) * 4 + 2);
+            quoted.push('"');
+            base64::engine::general_purpose::STANDARD.encode_string(bytes, &mut quoted);
+            quoted.push('"');
+            Self(RawValue::from_string(quoted).unwrap_or_default())
         })
     }
 
@@ -93,6 +96,21 @@ pub fn replace_fields(json: &str, names: &[&str], mut replace: impl FnMut(&str) 
     text
 }
 
+/// Checks a valid token without decoding it, because a string can have megabytes.
+fn has_lone_surrogate(mut token: &str) -> bool {
+    let leading_code = |text: &str| u16::from_str_radix(text.strip_prefix("\\u")?.get(..4)?, 16).ok();
+    while let Some(start) = token.find('\\') {
+        let escape = &token[start..];
+        let length = match (leading_code(escape), escape.get(6..).and_then(leading_code)) {
+            (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 12,
+            (Some(0xd800..=0xdfff), _) => return true,
+            _ => 2,
+        };
+        token = escape.get(length..).unwrap_or_default();
+    }
+    false
+}
+
 fn depth_after(depth: usize, token: &str) -> usize {
     match token {
         "[" | "{" => depth + 1,
@@ -122,4 +140,26 @@ pub fn tokens(mut json: &str) -> impl Iterator<Item = &str> {
         json = rest;
         Some(token)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lone_surrogates_are_found_as_the_parser_finds_them() {
+        for text in [
+            r"\ud83d\ude00",
+            r"\ud83d",
+            r"\ude00\ud83d",
+            r"\ud83dx\ude00",
+            r"\\ud83d",
+            r"\\\ud83d",
+            r"\u00e9é\n",
+            r"\ud83d\u0041",
+        ] {
+            let token = format!("\"{text}\"");
+            assert_eq!(has_lone_surrogate(&token), serde_json::from_str::<String>(&token).is_err(), "{text}");
+        }
+    }
 }

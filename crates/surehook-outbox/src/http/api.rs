@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, Uri, header};
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
 
 use crate::error::error_chain;
-use crate::http::pool::{ExchangeError, Pool};
+use crate::http::pool::{Connection, ExchangeError, Pool};
 use crate::http::{Details, failure};
 use crate::model::failure::FailureCause;
 use crate::model::target::route::{Origin, TlsSettings};
@@ -20,7 +21,16 @@ pub struct ApiClient {
     allow_private: bool,
     ca_certificates: Option<Arc<str>>,
     timeout: Duration,
-    response_bytes_max: usize,
+}
+
+/// The body of a response, which the caller reads in chunks. Dropping it before its end closes the connection.
+pub struct ApiBody<'a> {
+    client: &'a ApiClient,
+    origin: Origin,
+    /// `None` after the end.
+    connection: Option<Box<Connection>>,
+    incoming: Incoming,
+    deadline: Instant,
 }
 
 /// Why there was no complete response.
@@ -36,31 +46,21 @@ pub enum ApiError {
 
 impl ApiClient {
     /// `timeout` covers a whole request and its response.
-    pub fn new(
-        allow_private: bool,
-        ca_certificates: Option<&str>,
-        timeout: Duration,
-        response_bytes_max: usize,
-    ) -> Self {
+    pub fn new(allow_private: bool, ca_certificates: Option<&str>, timeout: Duration) -> Self {
         let ca_certificates = ca_certificates.map(Arc::from);
-        Self { pool: Pool::new(), allow_private, ca_certificates, timeout, response_bytes_max }
+        Self { pool: Pool::new(), allow_private, ca_certificates, timeout }
     }
 
     /// Sends a request for an absolute URL. It is repeated if a reused connection closes without a response.
-    pub async fn send(&self, request: Request<()>) -> Result<Response<Bytes>, ApiError> {
+    pub async fn send(&self, request: Request<()>) -> Result<Response<ApiBody<'_>>, ApiError> {
         let started = Instant::now();
         let (origin, request) = self.prepare(request).ok_or_else(|| ApiError::Failed("invalid URL".into()))?;
         let deadline = started + self.timeout;
         let mut was_resent = false;
         self.pool.close_idle();
         let exchanged = self.pool.exchange(&origin, || Ok(request.clone()), deadline, &mut was_resent).await;
-        let (response, mut connection) = exchanged.map_err(|error| self.explain(error, &origin, started))?;
-        let (head, body) = response.into_parts();
-        let reading = connection.drive(read(body, self.response_bytes_max));
-        let late = |_| ApiError::Failed(format!("no complete response within {:?}", self.timeout));
-        let body = tokio::time::timeout_at(deadline.into(), reading).await.map_err(late)??;
-        self.pool.give_back(&origin, connection).await;
-        Ok(Response::from_parts(head, body))
+        let (response, connection) = exchanged.map_err(|error| self.explain(error, &origin, started))?;
+        Ok(response.map(|incoming| ApiBody { client: self, origin, connection: Some(connection), incoming, deadline }))
     }
 
     fn prepare(&self, request: Request<()>) -> Option<(Origin, Request<Full<Bytes>>)> {
@@ -92,12 +92,22 @@ impl ApiClient {
     }
 }
 
-async fn read(body: hyper::body::Incoming, bytes_max: usize) -> Result<Bytes, ApiError> {
-    match Limited::new(body, bytes_max).collect().await {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => {
-            Err(ApiError::Failed(format!("the response is larger than {bytes_max} bytes")))
+impl ApiBody<'_> {
+    /// The next bytes, or `None` at the end.
+    pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
+        let Some(mut connection) = self.connection.take() else { return Ok(None) };
+        let late = || ApiError::Failed(format!("no complete response within {:?}", self.client.timeout));
+        // A timeout alone never expires while data keeps arriving.
+        if Instant::now() >= self.deadline {
+            return Err(late());
         }
-        Err(error) => Err(ApiError::Failed(error_chain(&*error))),
+        let reading = connection.drive(self.incoming.frame());
+        let Some(frame) = tokio::time::timeout_at(self.deadline.into(), reading).await.map_err(|_| late())? else {
+            self.client.pool.give_back(&self.origin, connection).await;
+            return Ok(None);
+        };
+        let frame = frame.map_err(|error| ApiError::Failed(error_chain(&error)))?;
+        self.connection = Some(connection);
+        Ok(Some(frame.into_data().unwrap_or_default()))
     }
 }

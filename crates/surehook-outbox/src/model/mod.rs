@@ -9,6 +9,7 @@ pub mod delivery;
 pub mod endpoint;
 pub(crate) mod failure;
 pub mod mask;
+pub(crate) mod memory;
 pub mod pace;
 pub(crate) mod path_keys;
 pub(crate) mod random;

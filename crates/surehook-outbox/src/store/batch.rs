@@ -17,8 +17,8 @@ use crate::model::target::NATIVE;
 pub struct RoutedBatch {
     /// One value of `outbox_events.routes` per event.
     routes: Vec<Map<String, Value>>,
-    /// Headers and body, by event, format and webhook name.
-    bodies: BTreeMap<(usize, String, String), (String, Bytes)>,
+    /// Headers and body, by event, format and webhook name. `None` stands for the event's payload.
+    bodies: BTreeMap<(usize, String, String), (String, Option<Bytes>)>,
     sizes: Vec<usize>,
 }
 
@@ -41,7 +41,7 @@ impl RoutedBatch {
             let mut size = event.payload.len();
             for (subscription, decision) in subscriptions.iter().zip(decisions) {
                 routes.insert(subscription.endpoint_id.to_string(), summary(&decision));
-                size += self.add_bodies(subscription, decision)?;
+                size += self.add_bodies(subscription, decision, event.payload)?;
             }
             self.routes.push(routes);
             self.sizes.push(size);
@@ -63,6 +63,7 @@ impl RoutedBatch {
     ) -> Result<Vec<Enqueued>, DatabaseError> {
         let mut renderings = renderings.to_vec();
         for ((event, format, webhook_name), (headers, body)) in &self.bodies {
+            let body = body.as_deref().unwrap_or_else(|| events[*event].payload);
             renderings.push(Rendering { event: *event, format, webhook_name, headers, body });
         }
         let routes = self.routes.iter().any(|routes| !routes.is_empty()).then(|| json!(self.routes).to_string());
@@ -70,7 +71,12 @@ impl RoutedBatch {
     }
 
     /// Adds the bodies of the next event that no other endpoint has supplied. Returns their size.
-    fn add_bodies(&mut self, subscription: &Subscription, decision: Decision) -> Result<usize, DatabaseError> {
+    fn add_bodies(
+        &mut self,
+        subscription: &Subscription,
+        decision: Decision,
+        payload: &[u8],
+    ) -> Result<usize, DatabaseError> {
         let webhooks = match decision {
             Decision::Send(webhooks) if subscription.format != NATIVE => webhooks,
             _ => return Ok(0),
@@ -81,7 +87,7 @@ impl RoutedBatch {
             if let Entry::Vacant(entry) = self.bodies.entry(key) {
                 let headers = subscription.stored_headers(&webhook).map_err(DatabaseError::Unsuitable)?;
                 size += headers.len() + webhook.body.len();
-                entry.insert((headers, webhook.body));
+                entry.insert((headers, Some(webhook.body).filter(|body| body[..] != *payload)));
             }
         }
         Ok(size)

@@ -10,6 +10,7 @@ use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::bodies::BodyKey;
 pub(crate) use super::claim_statements::POLL_DUE_ENDPOINTS;
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
 use super::encryption::EndpointSecrets;
@@ -25,7 +26,7 @@ use crate::model::target::{NATIVE, Prepared, Target};
 /// The time that a lease allows for recording results, in addition to the request timeouts.
 pub const LEASE_MARGIN: Duration = Duration::from_secs(10);
 
-/// A read of one lane stops after the delivery that reaches this many bytes, which bounds memory for large bodies.
+/// A read of one lane stops before the delivery that would exceed this many bytes, unless that is its first.
 pub const READ_BYTES_MAX: i64 = 256 * 1024;
 
 /// The duration of a lease that covers `deliveries` requests, counted from the claim or renewal.
@@ -155,7 +156,8 @@ pub async fn claim(
     quotas: &[Quota],
     reading: Reading,
 ) -> Result<Claimed, DatabaseError> {
-    claim_of(session, worker, quotas, reading, false).await
+    let claimed = claim_of(session, worker, quotas, reading, false, READ_BYTES_MAX).await?;
+    with_whole_bodies(session, claimed).await
 }
 
 /// Claims one lane that is suspected of crashing workers. The caller must hold no other lane, so that a crash counts
@@ -168,19 +170,42 @@ pub async fn claim_suspect(
     not_before: Timestamp,
 ) -> Result<Option<ClaimedLane>, DatabaseError> {
     let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
-    Ok(claim_of(session, worker, &[quota], Reading { deliveries_max: 1, not_before, only_native: false }, true)
-        .await?
-        .lanes
-        .pop())
+    let reading = Reading { deliveries_max: 1, not_before, only_native: false };
+    let claimed = claim_of(session, worker, &[quota], reading, true, READ_BYTES_MAX).await?;
+    Ok(with_whole_bodies(session, claimed).await?.lanes.pop())
 }
 
-/// Claims either suspect lanes or all others.
+/// The public functions return large bodies too. A worker loads those separately, within the memory budget.
+async fn with_whole_bodies(session: &Session, mut claimed: Claimed) -> Result<Claimed, DatabaseError> {
+    for lane in claimed.lanes.iter_mut().filter(|lane| lane.deliveries.iter().any(|delivery| delivery.body.is_none())) {
+        let endpoint =
+            session.query_one("SELECT format FROM endpoints WHERE endpoint_id = $1", &[&lane.endpoint_id]).await?;
+        load_bodies(session, &mut lane.deliveries, endpoint.try_get(0)?).await?;
+    }
+    Ok(claimed)
+}
+
+async fn load_bodies(
+    session: &Session,
+    deliveries: &mut [delivery::Delivery],
+    format: &str,
+) -> Result<(), DatabaseError> {
+    for delivery in deliveries {
+        if delivery.body.is_none() {
+            delivery.body = BodyKey::new(delivery, format).load(session, usize::MAX).await?.map(Bytes::from);
+        }
+    }
+    Ok(())
+}
+
+/// Claims either suspect lanes or all others, and reads up to `bytes_max` of each. A larger body is left out.
 pub(crate) async fn claim_of(
     session: &impl Sql,
     worker: Uuid,
     quotas: &[Quota],
     reading: Reading,
     suspects: bool,
+    bytes_max: i64,
 ) -> Result<Claimed, DatabaseError> {
     let rows = session
         .query(
@@ -195,7 +220,7 @@ pub(crate) async fn claim_of(
                 &i64::from(milliseconds(LEASE_MARGIN)),
                 &reading.not_before,
                 &suspects,
-                &READ_BYTES_MAX,
+                &bytes_max,
             ],
         )
         .await?;
@@ -265,8 +290,8 @@ pub async fn read(
     ranges: &[Range],
     not_before: Timestamp,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    let statement = if ranges.iter().all(|range| range.format == NATIVE) { READ_NATIVE } else { READ };
-    read_by(statement, session, ranges, not_before).await
+    let found = read_within(session, ranges, not_before, READ_BYTES_MAX).await?;
+    ranges_with_whole_bodies(session, ranges, found).await
 }
 
 /// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
@@ -274,7 +299,41 @@ pub async fn read_anywhere(
     session: &Session,
     ranges: &[Range],
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    read_by(READ_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH).await
+    let found = read_anywhere_within(session, ranges, READ_BYTES_MAX).await?;
+    ranges_with_whole_bodies(session, ranges, found).await
+}
+
+/// Like [`read`], but reads up to `bytes_max` of each range, and leaves a larger body out.
+pub(crate) async fn read_within(
+    session: &Session,
+    ranges: &[Range],
+    not_before: Timestamp,
+    bytes_max: i64,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    let statement = if ranges.iter().all(|range| range.format == NATIVE) { READ_NATIVE } else { READ };
+    read_by(statement, session, ranges, not_before, bytes_max).await
+}
+
+/// Like [`read_within`], but searches all rows.
+pub(crate) async fn read_anywhere_within(
+    session: &Session,
+    ranges: &[Range],
+    bytes_max: i64,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    read_by(READ_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
+}
+
+async fn ranges_with_whole_bodies(
+    session: &Session,
+    ranges: &[Range],
+    mut found: HashMap<i64, Vec<delivery::Delivery>>,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    for range in ranges {
+        if let Some(deliveries) = found.get_mut(&range.lane_id) {
+            load_bodies(session, deliveries, &range.format).await?;
+        }
+    }
+    Ok(found)
 }
 
 async fn read_by(
@@ -282,6 +341,7 @@ async fn read_by(
     session: &Session,
     ranges: &[Range],
     not_before: Timestamp,
+    bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     let rows = session
         .query(
@@ -292,7 +352,7 @@ async fn read_by(
                 &column(ranges, |r| r.until_seq),
                 &not_before,
                 &column(ranges, |r| r.format.as_str()),
-                &READ_BYTES_MAX,
+                &bytes_max,
             ],
         )
         .await?;

@@ -171,6 +171,20 @@ macro_rules! recent {
     };
 }
 
+/// The first of a lane's `$deliveries` whose bodies fit in `$bytes`, and at least one. A body that alone exceeds `$bytes`
+/// stays in the database, and its column is NULL.
+macro_rules! within {
+    ($bytes:literal, $deliveries:expr) => {
+        concat!(
+            "SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggregate_name, t.webhook_name, t.replay,
+                    t.event_created_at, t.headers, CASE WHEN octet_length(t.body) <= ", $bytes, "::bigint THEN t.body END AS body, t.before
+               FROM (SELECT s.*, coalesce(sum(octet_length(s.body)) OVER (ORDER BY s.seq ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
+                       FROM (", $deliveries, ") AS s) AS t
+              WHERE t.before = 0 OR t.before + coalesce(octet_length(t.body), 0) <= ", $bytes
+        )
+    };
+}
+
 macro_rules! claim {
     ($formats:ident) => {
         concat!(
@@ -207,13 +221,12 @@ macro_rules! claim {
            c.may_have_arrived, c.age_s, c.others, c.lease_ms, n.chosen
       FROM (SELECT count(*) AS chosen FROM chosen) AS n
       LEFT JOIN claimed AS c ON true
-      LEFT JOIN LATERAL (
-          SELECT * FROM (
-              SELECT s.*, coalesce(sum(octet_length(s.body)) OVER (ORDER BY s.seq ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
-                FROM (",
-            deliveries!($formats, by_ctid, "$8"),
-            " AND d.lane_id = c.lane_id AND d.seq > c.done_seq AND d.seq <= c.done_seq + CASE WHEN c.crashes > 0 THEN 1 ELSE $6 END) AS s) AS t
-           WHERE t.before < $10) AS r ON true"
+      LEFT JOIN LATERAL (",
+            within!("$10", concat!(
+                deliveries!($formats, by_ctid, "$8"),
+                " AND d.lane_id = c.lane_id AND d.seq > c.done_seq AND d.seq <= c.done_seq + CASE WHEN c.crashes > 0 THEN 1 ELSE $6 END"
+            )),
+            ") AS r ON true"
         )
     };
 }
@@ -223,13 +236,12 @@ macro_rules! read {
         concat!(
             "
     SELECT c.lane_id, r.* FROM unnest($1::bigint[], $2::bigint[], $3::bigint[], $5::text[]) AS c (lane_id, after_seq, until_seq, format)
-     CROSS JOIN LATERAL (
-          SELECT * FROM (
-              SELECT s.*, coalesce(sum(octet_length(s.body)) OVER (ORDER BY s.seq ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0) AS before
-                FROM (",
-            deliveries!($formats, $lookup, "$4"),
-            " AND d.lane_id = c.lane_id AND d.seq > c.after_seq AND d.seq <= c.until_seq) AS s) AS t
-           WHERE t.before < $6) AS r"
+     CROSS JOIN LATERAL (",
+            within!("$6", concat!(
+                deliveries!($formats, $lookup, "$4"),
+                " AND d.lane_id = c.lane_id AND d.seq > c.after_seq AND d.seq <= c.until_seq"
+            )),
+            ") AS r"
         )
     };
 }

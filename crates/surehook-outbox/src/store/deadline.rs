@@ -4,7 +4,7 @@
 //! whether it is running a statement that old. If it is not, or if no server responds, the call is lost.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -37,6 +37,8 @@ const OLDEST_STATEMENT: &str = "
 pub(super) struct Traffic {
     calls: AtomicUsize,
     last_at: Mutex<Instant>,
+    /// A message has enlarged the connection's buffers, which never shrink.
+    pub(super) was_large: AtomicBool,
 }
 
 /// A call in flight.
@@ -44,7 +46,11 @@ pub(super) struct Call<'a>(&'a Traffic);
 
 impl Traffic {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self { calls: AtomicUsize::new(0), last_at: Mutex::new(Instant::now()) })
+        Arc::new(Self {
+            calls: AtomicUsize::new(0),
+            last_at: Mutex::new(Instant::now()),
+            was_large: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn call(&self) -> Call<'_> {

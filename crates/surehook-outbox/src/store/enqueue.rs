@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use jiff::Timestamp;
+use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use uuid::Uuid;
 
-use super::claim::{ClaimedLane, lease};
-use super::session::Params;
+use super::claim::{ClaimedLane, READ_BYTES_MAX, lease};
+use super::session::{LARGE_MESSAGE_BYTES, Params, expect_large_message};
 use super::{DatabaseError, Sql, column};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
@@ -99,6 +100,36 @@ const FAN_OUT: &str = "
     SELECT event_id, already FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14::text::jsonb)
      ORDER BY event_position";
 
+/// [`FAN_OUT`], where a body that is NULL stands for the payload of its event.
+const FAN_OUT_LARGE: &str = "
+    SELECT event_id, already FROM outbox_fan_out($1, $2, $3::bytea[], $4, $5, $6, $7, $8, $9::integer[], $10, $11, $12,
+           ARRAY(SELECT coalesce(b.body, ($3::bytea[])[b.event])
+                   FROM unnest($13::bytea[], $9::integer[]) WITH ORDINALITY AS b (body, event, nth) ORDER BY b.nth),
+           $14::text::jsonb)
+     ORDER BY event_position";
+
+/// The payloads of a statement. Large ones leave room for the following parameters, which would otherwise double the
+/// driver's buffer.
+#[derive(Debug)]
+struct Payloads<'a>(Vec<&'a [u8]>);
+
+impl ToSql for Payloads<'_> {
+    fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        const OTHER_PARAMETERS_BYTES: usize = 1024 * 1024;
+        let bytes: usize = self.0.iter().map(|payload| payload.len()).sum();
+        if bytes > LARGE_MESSAGE_BYTES {
+            out.reserve(bytes + OTHER_PARAMETERS_BYTES);
+        }
+        self.0.to_sql(ty, out)
+    }
+
+    fn accepts(ty: &Type) -> bool {
+        <Vec<&[u8]> as ToSql>::accepts(ty)
+    }
+
+    to_sql_checked!();
+}
+
 /// `decisions` is a JSON array with one value of `outbox_events.routes` per event.
 pub(super) async fn fan_out(
     transaction: &impl Sql,
@@ -107,10 +138,16 @@ pub(super) async fn fan_out(
     renderings: &[Rendering<'_>],
     decisions: Option<&str>,
 ) -> Result<Vec<Enqueued>, DatabaseError> {
+    let is_large = events.iter().any(|event| event.payload.len() > LARGE_MESSAGE_BYTES);
+    if is_large {
+        expect_large_message(transaction);
+    }
+    let omits_copies = is_large && decisions.is_some();
+    let is_omitted = |r: &Rendering<'_>| omits_copies && events.get(r.event).is_some_and(|e| e.payload == r.body);
     let params: Params<'_> = &[
         &column(events, |e| e.event_type),
         &column(events, |e| e.aggregate_id),
-        &column(events, |e| e.payload),
+        &Payloads(column(events, |e| e.payload)),
         &column(events, |e| e.event_id),
         &column(events, |e| e.aggregate_name),
         &column(events, |e| e.ordering_key),
@@ -120,11 +157,15 @@ pub(super) async fn fan_out(
         &column(renderings, |r| r.format),
         &column(renderings, |r| r.webhook_name),
         &column(renderings, |r| r.headers),
-        &column(renderings, |r| r.body),
+        &column(renderings, |r| (!is_omitted(r)).then_some(r.body)),
         &decisions,
     ];
     // An application's role may call only outbox_enqueue_many.
-    let (sql, params) = if decisions.is_some() { (FAN_OUT, params) } else { (ENQUEUE_MANY, &params[..13]) };
+    let (sql, params) = match decisions {
+        Some(_) if omits_copies => (FAN_OUT_LARGE, params),
+        Some(_) => (FAN_OUT, params),
+        None => (ENQUEUE_MANY, &params[..13]),
+    };
     let rows = transaction.query(sql, params).await?;
     Ok(rows
         .iter()
@@ -175,6 +216,7 @@ pub(crate) async fn enqueue_and_claim(
     let event_id: Uuid = first.get(0);
     let enqueued = if first.get(1) { Enqueued::Already(event_id) } else { Enqueued::New(event_id) };
     let mut claimed = Claimed { enqueued, lanes: Vec::new(), more_is_due: false };
+    let body = handed_over(event.payload);
     for row in &rows {
         let Some(lane_id) = row.get::<_, Option<i64>>(2) else { continue };
         let endpoint_id: Option<Uuid> = row.get(6);
@@ -196,7 +238,7 @@ pub(crate) async fn enqueue_and_claim(
             replay: false,
             event_created_at: created_at,
             headers: "{}".into(),
-            body: Some(Bytes::copy_from_slice(event.payload)),
+            body: body.clone(),
         };
         claimed.lanes.push(ClaimedLane {
             lane_id,
@@ -211,6 +253,11 @@ pub(crate) async fn enqueue_and_claim(
         });
     }
     Ok(claimed)
+}
+
+/// The copy of a payload that the claimed lanes share. They load a large one within the memory budget instead.
+fn handed_over(payload: &[u8]) -> Option<Bytes> {
+    i64::try_from(payload.len()).is_ok_and(|bytes| bytes <= READ_BYTES_MAX).then(|| Bytes::copy_from_slice(payload))
 }
 
 /// Records an event in a sqlx transaction.

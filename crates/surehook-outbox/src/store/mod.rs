@@ -4,6 +4,7 @@
 pub(crate) mod alert_endpoints;
 pub mod audience;
 pub(crate) mod batch;
+pub(crate) mod bodies;
 pub mod claim;
 mod claim_statements;
 pub mod concurrency;

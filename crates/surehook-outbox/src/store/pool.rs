@@ -1,7 +1,9 @@
 //! The life cycle of pooled connections: creation, configuration, reuse, and the tasks that perform their I/O.
 
+use std::ops::{Deref, DerefMut};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -38,6 +40,38 @@ pub(super) struct Connection {
     /// Cancelled when a call is lost on any connection that was open at the same time.
     suspect: CancellationToken,
     configured_at: Option<Instant>,
+}
+
+/// A connection in use. When dropped it returns to the pool, or closes if that frees large buffers.
+#[derive(Debug)]
+pub(super) struct Checkout(Option<Object>);
+
+impl From<Object> for Checkout {
+    fn from(object: Object) -> Self {
+        Self(Some(object))
+    }
+}
+
+impl Deref for Checkout {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        self.0.as_ref().expect("only drop takes the connection")
+    }
+}
+
+impl DerefMut for Checkout {
+    fn deref_mut(&mut self) -> &mut Connection {
+        self.0.as_mut().expect("only drop takes the connection")
+    }
+}
+
+impl Drop for Checkout {
+    fn drop(&mut self) {
+        if let Some(object) = self.0.take_if(|object| object.traffic.was_large.load(Ordering::Relaxed)) {
+            drop(Object::take(object));
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::bodies::stored_body;
 use super::{DatabaseError, Session, Sql, Transaction, column};
 use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
@@ -238,7 +239,9 @@ pub const RECORD: &str = record!("NULL", "NULL");
 const RECORD_WITH_EXTRAS: &str = record!("$25", "$26");
 
 /// The worker's copy of a rendered path is replaced if the stored one was encrypted while the request was in flight.
-const DEAD: &str = "
+/// A large body is not passed in, but copied inside the database.
+const DEAD: &str = concat!(
+    "
     INSERT INTO outbox_dlq (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
                             webhook_name, format, headers, body, reason, attempts, last_status_code, last_error, lane_id, seq,
                             event_created_at, failed_at, updated_at)
@@ -247,12 +250,17 @@ const DEAD: &str = "
                SELECT jsonb_build_object(':path', b.headers -> ':path') FROM outbox_bodies AS b
                 WHERE starts_with(($7::text)::jsonb ->> ':path', '/') AND starts_with(b.headers ->> ':path', 'encrypted:')
                   AND (b.event_id, b.format, b.webhook_name, b.created_at) = ($2, e.format, $6, $15)), '{}'),
-           $8, $9, $10, $11, $12, $13, $14, $15, clock_timestamp(), clock_timestamp()
-      FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id WHERE l.lane_id = $13
+           s.body, CASE WHEN s.body IS NULL THEN 'row_missing' ELSE $9::text END, $10, $11, $12, $13, $14, $15, clock_timestamp(), clock_timestamp()
+      FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
+     CROSS JOIN LATERAL (SELECT coalesce($8::bytea, ",
+    stored_body!(letter: "$1::uuid", event: "$2::uuid", created_at: "$15::timestamptz", format: "e.format", name: "$6::text"),
+    ") AS body OFFSET 0) AS s
+     WHERE l.lane_id = $13
     ON CONFLICT (delivery_id) DO UPDATE
        SET state = 'dead', reason = excluded.reason, body = coalesce(outbox_dlq.body, excluded.body), attempts = outbox_dlq.attempts + excluded.attempts, seq = excluded.seq,
            lane_id = excluded.lane_id, last_status_code = excluded.last_status_code, last_error = excluded.last_error,
-           failed_at = excluded.failed_at, updated_at = excluded.updated_at";
+           failed_at = excluded.failed_at, updated_at = excluded.updated_at"
+);
 
 /// Records a batch for `worker`. Safe to repeat after an error, because results that are already stored are skipped.
 pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Result<Recorded, DatabaseError> {

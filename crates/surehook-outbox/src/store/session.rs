@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use deadpool_postgres::StatementCache;
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -14,7 +15,7 @@ use super::DatabaseError;
 use super::deadline::Traffic;
 use super::guarantees::{self, Autocommit};
 use super::master_keys::MasterKeys;
-use super::pool::Object;
+use super::pool::{Checkout, Object};
 use super::pooler::ParameterTypes;
 pub use crate::compat::in_session::*;
 
@@ -24,11 +25,14 @@ pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
 /// A connection's statement cache is cleared at this size, which only dynamically generated SQL can reach.
 const PREPARED_MAX: usize = 256;
 
+/// A connection that has carried a larger row or payload is closed after its session.
+pub(super) const LARGE_MESSAGE_BYTES: usize = 3 * 1024 * 1024;
+
 /// A pooled connection, returned to the pool when dropped. Each statement is atomic. If the connection fails, the
 /// statement may have committed despite the error.
 #[derive(Debug)]
 pub struct Session {
-    object: Object,
+    object: Checkout,
     types: Option<ParameterTypes>,
     autocommit: Autocommit,
     keys: Option<MasterKeys>,
@@ -79,6 +83,11 @@ pub(super) fn master_keys(client: &impl Sql) -> Option<&MasterKeys> {
     sealed::Spoken::master_keys(client)
 }
 
+/// Records that a statement will have a parameter or a row beyond [`LARGE_MESSAGE_BYTES`].
+pub(super) fn expect_large_message(client: &impl Sql) {
+    sealed::Spoken::executor(client).note_large_message();
+}
+
 mod sealed {
     use super::{Executor, MasterKeys};
 
@@ -94,7 +103,7 @@ mod sealed {
 impl Session {
     pub(super) fn new(object: Object, types: Option<ParameterTypes>) -> Self {
         let autocommit = Autocommit::new(types.as_ref().and_then(|types| types.schema.clone()));
-        Self { object, types, autocommit, keys: None, _quota: None }
+        Self { object: object.into(), types, autocommit, keys: None, _quota: None }
     }
 
     pub(super) fn with_keys(self, keys: Option<MasterKeys>) -> Self {
@@ -299,19 +308,32 @@ impl Executor<'_> {
     }
 
     async fn query(self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        dispatch!(self, sql, params, query, query_typed)
+        dispatch!(self, sql, params, query, query_typed).inspect(|rows| self.note_sizes(rows))
     }
 
     async fn query_one(self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
         dispatch!(self, sql, params, query_one, query_typed_one)
+            .inspect(|row| self.note_sizes(std::slice::from_ref(row)))
     }
 
     async fn query_opt(self, sql: &str, params: Params<'_>) -> Result<Option<Row>, DatabaseError> {
-        dispatch!(self, sql, params, query_opt, query_typed_opt)
+        dispatch!(self, sql, params, query_opt, query_typed_opt).inspect(|row| self.note_sizes(row.as_slice()))
     }
 
     async fn execute(self, sql: &str, params: Params<'_>) -> Result<u64, DatabaseError> {
         dispatch!(self, sql, params, execute, execute_typed)
+    }
+
+    fn note_sizes(self, rows: &[Row]) {
+        if rows.iter().any(|row| row.raw_size_bytes() > LARGE_MESSAGE_BYTES) {
+            self.note_large_message();
+        }
+    }
+
+    fn note_large_message(self) {
+        if let Some(traffic) = self.traffic {
+            traffic.was_large.store(true, Ordering::Relaxed);
+        }
     }
 }
 

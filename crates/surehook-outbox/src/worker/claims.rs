@@ -200,7 +200,8 @@ impl Claimer<'_> {
             only_native: self.workload.endpoints.values().all(|known| known.target.format == NATIVE),
         };
         point("claim.chosen");
-        let claimed = claim::claim(session, self.shared.id, &quotas, reading).await;
+        let bytes_max = self.shared.bytes_per_read(quotas.iter().map(|quota| quota.lanes).sum());
+        let claimed = claim::claim_of(session, self.shared.id, &quotas, reading, false, bytes_max).await;
         let claim::Claimed { lanes: claimed, some_changed } =
             claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
         let mut is_more = some_changed;
@@ -270,8 +271,7 @@ impl Claimer<'_> {
         state.isolation.begin(Instant::now());
         let claimed_at = Instant::now();
         let endpoint_id = known.target.endpoint_id;
-        let not_before = feed::recent(self.shared);
-        let mut claimed = claim::claim_suspect(session, self.shared.id, endpoint_id, known.version, not_before).await;
+        let mut claimed = contended::claim_one_suspect(self.shared, session, known).await;
         if matches!(claimed, Ok(None)) {
             let locked = contention::skipped_lanes(session, &[(endpoint_id, 1)], true).await?;
             if !locked.is_empty() {
@@ -329,8 +329,7 @@ impl Claimer<'_> {
         if ranges.is_empty() {
             return Ok(());
         }
-        let mut found = claim::read(session, &ranges, feed::recent(self.shared)).await?;
-        feed::reread_gaps(session, &ranges, &mut found).await?;
+        let mut found = feed::read_ranges(self.shared, session, &ranges).await?;
         for lane in claimed {
             if let Some(deliveries) = found.remove(&lane.lane_id) {
                 lane.deliveries = deliveries;

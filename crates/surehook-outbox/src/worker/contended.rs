@@ -11,7 +11,7 @@ use super::poller::{PolledEndpoint, Workload};
 use super::{Shared, feed};
 use crate::error::error_chain;
 use crate::store::claim::{ClaimedLane, Quota, Reading, claim_of};
-use crate::store::{DatabaseError, contention};
+use crate::store::{DatabaseError, Sql, contention};
 
 /// How often to check while some lane is due.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -48,9 +48,19 @@ pub(super) async fn claim_suspect(
 ) -> Result<Option<ClaimedLane>, DatabaseError> {
     let mut permit = shared.lock_wait.acquire(&shared.database).await?;
     let Some((transaction, _)) = permit.lock_one(lanes).await? else { return Ok(None) };
-    let mut claimed = in_time(claim_of(&transaction, shared.id, &[quota(known, 1)], reading(shared), true)).await?;
+    let claimed = in_time(claim_one_suspect(shared, &transaction, known)).await?;
     in_time(transaction.commit()).await?;
-    Ok(claimed.lanes.pop())
+    Ok(claimed)
+}
+
+/// Claims a lane under suspicion that no other transaction has locked.
+pub(super) async fn claim_one_suspect(
+    shared: &Shared,
+    client: &impl Sql,
+    known: &PolledEndpoint,
+) -> Result<Option<ClaimedLane>, DatabaseError> {
+    let reading = Reading { deliveries_max: 1, ..reading(shared) };
+    Ok(claim_of(client, shared.id, &[quota(known, 1)], reading, true, shared.bytes_per_read(1)).await?.lanes.pop())
 }
 
 /// Claims a skipped lane, if there is one. Returns how long to pause.
@@ -83,7 +93,9 @@ async fn claim(shared: &Shared, link: &WorkerLink, workload: &Workload, lanes: &
     };
     let free = capacity(shared, known, shared.limiter.active());
     let claimed_at = Instant::now();
-    let claimed = in_time(claim_of(&transaction, shared.id, &[quota(known, free)], reading(shared), false)).await?;
+    let quotas = [quota(known, free)];
+    let bytes_max = shared.bytes_per_read(free);
+    let claimed = in_time(claim_of(&transaction, shared.id, &quotas, reading(shared), false, bytes_max)).await?;
     let has_claimed = !claimed.lanes.is_empty();
     let handover = open.hold(claimed.lanes, claimed_at);
     in_time(transaction.commit()).await?;

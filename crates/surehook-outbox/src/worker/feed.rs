@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Shared;
+use super::held::Unbuffered;
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::store::claim::{self, Range};
@@ -38,7 +39,14 @@ impl WeakFeed {
 
 pub(super) struct ReadRequest {
     range: Range,
-    reply: oneshot::Sender<Vec<Delivery>>,
+    reply: oneshot::Sender<Prefetched>,
+}
+
+/// The reply to a request.
+#[derive(Default)]
+pub(super) struct Prefetched {
+    pub(super) deliveries: Vec<Delivery>,
+    _counted: Unbuffered,
 }
 
 impl Feed {
@@ -48,7 +56,7 @@ impl Feed {
 
     /// Requests a range of deliveries. The reply starts with the first of the range, unless that row is missing. The
     /// channel closes without a reply if the database is unavailable or the worker stops.
-    pub(super) fn request(&self, range: Range) -> oneshot::Receiver<Vec<Delivery>> {
+    pub(super) fn request(&self, range: Range) -> oneshot::Receiver<Prefetched> {
         let (reply, answer) = oneshot::channel();
         // If the feed has ended, the lane sees the closed channel.
         let _ = self.0.send(ReadRequest { range, reply });
@@ -71,8 +79,10 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiv
         match read(&shared, &ranges).await {
             Ok(mut found) => {
                 for (range, reply) in ranges.iter().zip(replies) {
+                    let deliveries = found.remove(&range.lane_id).unwrap_or_default();
+                    let counted = shared.held.count_unbuffered(&deliveries);
                     // The lane may have ended meanwhile.
-                    let _ = reply.send(found.remove(&range.lane_id).unwrap_or_default());
+                    let _ = reply.send(Prefetched { deliveries, _counted: counted });
                 }
             }
             // Dropping the replies releases the lanes. The poller logs the database failure.
@@ -90,7 +100,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiv
 /// deliveries.
 fn latest_per_lane(
     requests: impl Iterator<Item = ReadRequest>,
-) -> impl Iterator<Item = (Range, oneshot::Sender<Vec<Delivery>>)> {
+) -> impl Iterator<Item = (Range, oneshot::Sender<Prefetched>)> {
     let last: HashMap<i64, ReadRequest> = requests.map(|request| (request.range.lane_id, request)).collect();
     last.into_values().map(|request| (request.range, request.reply))
 }
@@ -102,23 +112,23 @@ async fn read(shared: &Shared, ranges: &[Range]) -> Result<HashMap<i64, Vec<Deli
     } else {
         shared.database.worker_session().await?
     };
-    let mut found = claim::read(&session, ranges, recent(shared)).await?;
-    reread_gaps(&session, ranges, &mut found).await?;
-    Ok(found)
+    read_ranges(shared, &session, ranges).await
 }
 
-/// Rereads ranges that start with a gap, across all partitions and by event id.
-pub(super) async fn reread_gaps(
+/// Reads ranges. Those that start with a gap are read again, across all partitions and by event id.
+pub(super) async fn read_ranges(
+    shared: &Shared,
     session: &Session,
     ranges: &[Range],
-    found: &mut HashMap<i64, Vec<Delivery>>,
-) -> Result<(), DatabaseError> {
+) -> Result<HashMap<i64, Vec<Delivery>>, DatabaseError> {
+    let bytes_max = shared.bytes_per_read(ranges.len());
+    let mut found = claim::read_within(session, ranges, recent(shared), bytes_max).await?;
     let gaps: Vec<Range> =
         ranges.iter().filter(|range| begins_with_gap(range, found.get(&range.lane_id))).cloned().collect();
     if !gaps.is_empty() {
-        found.extend(claim::read_anywhere(session, &gaps).await?);
+        found.extend(claim::read_anywhere_within(session, &gaps, bytes_max).await?);
     }
-    Ok(())
+    Ok(found)
 }
 
 fn begins_with_gap(range: &Range, found: Option<&Vec<Delivery>>) -> bool {
@@ -148,7 +158,7 @@ mod tests {
         let mut requested = Vec::new();
         for (range, reply) in latest_per_lane(batch.into_iter()) {
             requested.push((range.lane_id, range.after_seq));
-            reply.send(Vec::new()).unwrap();
+            assert!(reply.send(Prefetched::default()).is_ok());
         }
         requested.sort_unstable();
         assert_eq!(requested, [(7, 20), (8, 0)]);

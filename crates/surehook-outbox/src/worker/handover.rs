@@ -70,7 +70,7 @@ impl WorkerLink {
     pub(super) fn open(&self) -> Option<Open> {
         let mut open = self.open_without_targets()?;
         let shared = &open.shared;
-        if shared.is_buffer_full() || shared.limiter.active() >= shared.settings.lanes_in_flight_max {
+        if !shared.has_room_for_handover() || shared.limiter.active() >= shared.settings.lanes_in_flight_max {
             return None;
         }
         let workload = shared.poller.follow().borrow().clone();

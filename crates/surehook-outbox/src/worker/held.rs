@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Instant;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::model::delivery::Delivery;
 use crate::store::claim::ClaimedLane;
 
 /// The lanes, by their ids.
@@ -17,6 +19,20 @@ pub(super) struct Held {
     set_draining: AtomicBool,
     alone: AtomicBool,
     body_bytes: AtomicUsize,
+    unbuffered_bytes: Arc<AtomicUsize>,
+}
+
+/// Counts bodies that were read but are in no lane's buffer, until it is dropped: they are on their way to it, or being sent.
+#[derive(Debug, Default)]
+pub(super) struct Unbuffered {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Unbuffered {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// The state of a claim, shared by the lane's task and the recorder.
@@ -113,6 +129,17 @@ impl Held {
     /// Bytes of bodies that were read and not sent yet.
     pub(super) fn body_bytes(&self) -> usize {
         self.body_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of all bodies that claims and reads have returned, and that are still in memory.
+    pub(super) fn read_bytes(&self) -> usize {
+        self.body_bytes() + self.unbuffered_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_unbuffered(&self, deliveries: &[Delivery]) -> Unbuffered {
+        let bytes = deliveries.iter().filter_map(|delivery| delivery.body.as_ref()).map(Bytes::len).sum();
+        self.unbuffered_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Unbuffered { total: Arc::clone(&self.unbuffered_bytes), bytes }
     }
 
     pub(super) fn add_body_bytes(&self, bytes: usize) {

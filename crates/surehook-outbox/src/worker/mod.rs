@@ -5,6 +5,7 @@
 //! lane, the feed, the recorder and the heartbeat. [`Worker::stop`] joins them all.
 
 mod assess;
+mod bodies;
 mod claims;
 mod concurrency;
 mod contended;

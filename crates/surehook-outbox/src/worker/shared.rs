@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use super::bodies::Bodies;
 use super::fence::Fence;
 use super::held::Held;
 use super::limiter::Limiter;
@@ -18,6 +19,7 @@ use super::settings::WorkerSettings;
 use super::signals::Signals;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
+use crate::store::claim::READ_BYTES_MAX;
 use crate::store::workers::{self, Freed};
 use crate::store::{Database, DatabaseError};
 use crate::supervision::liveness::LoopLiveness;
@@ -27,6 +29,12 @@ const READ_SHRINKS_ABOVE: usize = 16 * 1024 * 1024;
 
 /// Above this many buffered body bytes, nothing is claimed.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Even when memory is scarce, a read returns this many bytes of each lane, which is enough for an alert.
+const READ_BYTES_MIN: i64 = 8 * 1024;
+
+/// With less room than this for bodies, producers hand over no lanes.
+const HANDOVER_ROOM_MIN: usize = 16 * 1024 * 1024;
 
 pub(super) struct Shared {
     pub(super) id: Uuid,
@@ -38,6 +46,7 @@ pub(super) struct Shared {
     pub(super) stops: Stops,
     pub(super) fence: Fence,
     pub(super) held: Held,
+    pub(super) bodies: Bodies,
     pub(super) orphans: Orphans,
     pub(super) limiter: Limiter,
     pub(super) poller: Poller,
@@ -62,6 +71,7 @@ impl Shared {
             stops: Stops::default(),
             fence: Fence::default(),
             held: Held::default(),
+            bodies: Bodies::default(),
             orphans: Orphans::default(),
             limiter: Limiter::new(settings.window_start),
             poller: Poller::default(),
@@ -82,6 +92,22 @@ impl Shared {
     pub(super) fn deliveries_per_read(&self) -> usize {
         let usual = self.settings.deliveries_per_read;
         if self.held.body_bytes() > READ_SHRINKS_ABOVE { usual.div_ceil(4) } else { usual }
+    }
+
+    /// How many bytes of each of `lanes` one statement may read. Its rows and their copies then fit in the room that is
+    /// left, whatever the fan-out is. Lanes load larger bodies through [`Bodies`].
+    pub(super) fn bytes_per_read(&self, lanes: usize) -> i64 {
+        let share = self.room() / lanes.max(1).saturating_mul(2);
+        i64::try_from(share).unwrap_or(i64::MAX).clamp(READ_BYTES_MIN, READ_BYTES_MAX)
+    }
+
+    /// Whether a producer may hand over lanes together with their bodies.
+    pub(super) fn has_room_for_handover(&self) -> bool {
+        self.room() >= HANDOVER_ROOM_MIN
+    }
+
+    fn room(&self) -> usize {
+        BODY_BYTES_MAX.saturating_sub(self.held.read_bytes())
     }
 
     /// Abandons a claim without recording more. The lane is free immediately, and its next claim counts a crash.

@@ -6,6 +6,7 @@ pub mod members;
 pub mod pull_requests;
 pub mod pushers;
 pub mod silence;
+pub mod unselected_hooks;
 
 use std::collections::BTreeMap;
 

@@ -10,13 +10,14 @@ use axum::middleware::Next;
 use axum::response::Response;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use surehook_app::{App, AppError, Caller, PageRequest, access};
 use surehook_core::listener::BodyLimit;
 use utoipa::ToSchema;
 
 use super::Problem;
+use super::json_check::check_object;
 use crate::WebState;
+use crate::large_bodies::UploadLimit;
 
 /// Twice the largest event payload, to leave room for whitespace and escapes.
 const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 2 * 1024 * 1024, timeout: Duration::from_secs(30) };
@@ -124,7 +125,8 @@ impl<T: DeserializeOwned> FromRequest<WebState> for Body<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &WebState) -> Result<Self, Problem> {
-        let body = BODY_LIMIT.read(request.into_body()).await?;
+        let (head, body) = request.into_parts();
+        let body = UploadLimit::for_api(BODY_LIMIT).read(body).await?.keep_with(&head.extensions);
         let body = if body.is_empty() { b"{}" } else { &body[..] };
         check_object(body)?;
         let parsed = axum::Json::from_bytes(body);
@@ -137,23 +139,4 @@ fn parse_query<T: DeserializeOwned>(query: &str) -> Result<T, Problem> {
     let uri = format!("/?{query}").parse().map_err(|_| Problem::malformed("The query string is malformed."))?;
     let parsed = axum::extract::Query::try_from_uri(&uri);
     parsed.map(|query| query.0).map_err(|rejection| Problem::malformed(rejection.body_text()))
-}
-
-fn check_object(body: &[u8]) -> Result<(), Problem> {
-    let problem = match serde_json::from_slice::<Value>(body) {
-        Err(error) => format!("The body is not valid JSON: {error}."),
-        Ok(value) if !value.is_object() => "The body must be a JSON object.".into(),
-        Ok(value) if contains_nul(&value) => "The body contains \\u0000, which PostgreSQL cannot store.".into(),
-        Ok(_) => return Ok(()),
-    };
-    Err(Problem::malformed(problem))
-}
-
-fn contains_nul(value: &Value) -> bool {
-    match value {
-        Value::String(text) => text.contains('\0'),
-        Value::Array(items) => items.iter().any(contains_nul),
-        Value::Object(fields) => fields.iter().any(|(name, value)| name.contains('\0') || contains_nul(value)),
-        _ => false,
-    }
 }

@@ -24,6 +24,7 @@ mod extract;
 mod forges;
 pub mod identity;
 mod jobs;
+mod json_check;
 mod manifest;
 mod problem;
 mod remotes;

@@ -1,5 +1,8 @@
 //! Successful responses. Credentials are masked here, by field name, so that no handler can forget it.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
@@ -7,7 +10,9 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use surehook_app::mask::Mask;
-use surehook_core::model::json;
+use surehook_core::model::json::{self, Document};
+use surehook_outbox::internal::memory::Reservation;
+use uuid::Uuid;
 
 use super::{Problem, REVEAL_HEADER};
 
@@ -50,6 +55,21 @@ pub(super) fn created<T>(view: T) -> Created<T> {
     Ok((StatusCode::CREATED, View(view)))
 }
 
+/// Sends a view whose `document` may have many megabytes. It bypasses [`encode`], which would copy it several times.
+pub(super) fn with_document<T: Serialize>(
+    mut view: T,
+    document: impl FnOnce(&mut T) -> Option<&mut Document>,
+    memory: Arc<Reservation>,
+) -> Response {
+    let marker = Document::or_base64(format!("\"{}\"", Uuid::new_v4()).as_bytes());
+    let document = document(&mut view).map(|document| std::mem::replace(document, marker.clone()));
+    let body = encode(&view).map(|outline| match (outline.split_once(marker.as_str()), &document) {
+        (Some((before, after)), Some(document)) => [before, document.as_str(), after].concat(),
+        _ => outline.clone(),
+    });
+    (Extension(memory), respond(body)).into_response()
+}
+
 /// Applies the reveal header. It needs no permission, because only an administrator's views contain credentials.
 pub(super) async fn select_mask(request: Request, next: Next) -> Response {
     let reveals = request.headers().get(REVEAL_HEADER).is_some_and(|value| value == "true");
@@ -63,18 +83,20 @@ pub(super) fn mask() -> Mask {
 
 impl<T: Serialize> IntoResponse for View<T> {
     fn into_response(self) -> Response {
-        let headers = [
-            (header::CONTENT_TYPE, "application/json"),
-            (header::CACHE_CONTROL, "no-store"),
-            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        ];
-        match encode(&self.0) {
-            Ok(body) => (headers, body).into_response(),
-            Err(error) => {
-                Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("Cannot encode the response: {error}."))
-                    .into_response()
-            }
-        }
+        respond(encode(&self.0))
+    }
+}
+
+fn respond(body: serde_json::Result<String>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    match body {
+        Ok(body) => (headers, body).into_response(),
+        Err(error) => Problem::new(StatusCode::INTERNAL_SERVER_ERROR, format!("Cannot encode the response: {error}."))
+            .into_response(),
     }
 }
 

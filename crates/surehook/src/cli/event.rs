@@ -120,7 +120,7 @@ fn list_row(event: &EventView, now: Timestamp) -> Row {
     ]
 }
 
-fn detail_text(EventDetail { event, endpoints, payload }: &EventDetail, now: Timestamp) -> String {
+fn detail_text(EventDetail { event, endpoints, payload, .. }: &EventDetail, now: Timestamp) -> String {
     let rows = [
         ("event", event.event_id.to_string()),
         ("type", event.event_type.clone()),

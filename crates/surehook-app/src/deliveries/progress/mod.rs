@@ -10,9 +10,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing;
+use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::store::audience::{self, EndpointMatch};
 use surehook_outbox::store::history::{self, EventSelection};
-use surehook_outbox::store::operate::{self, Event};
+use surehook_outbox::store::operate::Event;
 use surehook_store::pull_request_changes;
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
@@ -125,7 +126,7 @@ async fn pull_requests_of(
     let mut found = Vec::new();
     for head in pull_request_changes::of_commit(&app.database, commit, aggregate_ids, PUSHES_MAX).await? {
         if ref_name.is_none_or(|name| head.ref_name == name || head.ref_name == format!("refs/{name}"))
-            && let Some((event, _)) = operate::show_event(&app.database, head.event_id).await?
+            && let Some(event) = find_event(&app.database, head.event_id).await?
             && event.deliveries > 0
         {
             let summary =
@@ -160,8 +161,8 @@ fn overall_result(pushes: &[PushProgress]) -> ProgressResult {
 }
 
 pub(crate) async fn of_event(app: &App, event_id: Uuid) -> Result<Vec<EndpointProgress>, AppError> {
-    match operate::show_event(&app.database, event_id).await? {
-        Some((event, _)) if filters::is_visible(app, &event.aggregate_id) => lines(app, &event).await,
+    match find_event(&app.database, event_id).await? {
+        Some(event) if filters::is_visible(app, &event.aggregate_id) => lines(app, &event).await,
         _ => Err(events::not_found(event_id)),
     }
 }

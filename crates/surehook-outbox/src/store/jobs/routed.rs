@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 
 use super::backfill_step::{Lane, MOVE_END, events_per_step};
-use super::scan::{Cursor, Scanned, Scanner};
+use super::scan::{Cursor, MissingWebhook, Scanned, Scanner};
 use super::step::Progress;
 use super::{BackfillCount, Job};
 use crate::store::{DatabaseError, Transaction};
@@ -127,10 +127,13 @@ pub(super) async fn release_lane(
 }
 
 /// Another endpoint of the format may have stored the body already. Stored bytes win, because they may have been sent.
+/// A body that is NULL stands for the event's payload.
 const APPEND: &str = "
     WITH body AS (
         INSERT INTO outbox_bodies (event_id, created_at, webhook_name, format, headers, body)
-        SELECT $1::uuid, $2::timestamptz, $3::text, $4::text, $5::text::jsonb, $6::bytea WHERE $4::text <> 'native'
+        SELECT $1::uuid, $2::timestamptz, $3::text, $4::text, $5::text::jsonb,
+               coalesce($6::bytea, (SELECT payload FROM outbox_events WHERE event_id = $1 AND created_at = $2))
+         WHERE $4::text <> 'native'
         ON CONFLICT DO NOTHING
     )
     INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
@@ -146,7 +149,7 @@ async fn append(
     event: &Scanned,
 ) -> Result<i64, DatabaseError> {
     let mut added = 0;
-    for webhook in &event.missing {
+    for MissingWebhook { webhook, sends_payload } in &event.missing {
         let headers = scanner.subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
         let values: [&(dyn tokio_postgres::types::ToSql + Sync); 9] = [
             &event.cursor.event_id,
@@ -154,7 +157,7 @@ async fn append(
             &webhook.name,
             &scanner.subscription.format,
             &headers,
-            &&webhook.body[..],
+            &(!sends_payload).then_some(&webhook.body[..]),
             &lane.lane_id,
             &(lane.last_seq + appended + added + 1),
             &scanner.subscription.endpoint_id,

@@ -1,18 +1,27 @@
 //! Scans the stored events of one ordering key and asks a router which webhooks a routed endpoint still lacks.
 
+use bytes::Bytes;
 use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::fragments;
+use crate::model::memory::{Reservation, Share};
 use crate::model::routing::{Decision, Event, Subscription, Webhook};
+use crate::store::bodies::length;
 use crate::store::routing::Router;
+use crate::store::session::Params;
 use crate::store::{DatabaseError, Transaction, read_row, routing};
 
 /// The most events per page. It bounds the time for which a lane stays locked.
 const PAGE_EVENTS: usize = 50;
 /// A page also ends with the event at which payloads and renderings reach this size.
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
+
+/// A larger payload has a page of its own, and is read within the memory budget.
+const PAYLOAD_BYTES_MAX: i32 = 2 * 1024 * 1024;
+/// The row, and the router's copy.
+const COPIES: usize = 2;
 
 /// A position in the order of events. Filtered events leave no delivery behind, so a time alone cannot mark progress.
 #[derive(Clone, Copy)]
@@ -35,9 +44,16 @@ pub(super) struct Scanned {
     pub(super) event_type: String,
     pub(super) aggregate_id: String,
     /// The webhooks that have no delivery yet.
-    pub(super) missing: Vec<Webhook>,
+    pub(super) missing: Vec<MissingWebhook>,
     /// The router skipped the event, and the endpoint has no delivery of it.
     pub(super) is_filtered: bool,
+}
+
+/// A webhook that has no delivery yet.
+pub(super) struct MissingWebhook {
+    pub(super) webhook: Webhook,
+    /// The body is the event's payload, so `webhook` holds no copy of it.
+    pub(super) sends_payload: bool,
 }
 
 /// Consecutive events of one ordering key.
@@ -60,11 +76,11 @@ macro_rules! next_events {
     };
 }
 
-/// Payloads beyond `$7` bytes are not fetched.
+/// Payloads beyond the first `$7` bytes are not fetched, nor one that is larger than `$8`.
 const PAGE: &str = concat!(
-    "SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id,
+    "SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, octet_length(e.payload) AS payload_bytes,
             CASE WHEN sum(octet_length(e.payload)) OVER (ORDER BY e.created_at, e.position_in_call, e.event_id ROWS UNBOUNDED PRECEDING)
-                      - octet_length(e.payload) < $7::bigint THEN e.payload END AS payload, ",
+                      - octet_length(e.payload) < $7::bigint AND octet_length(e.payload) <= $8::integer THEN e.payload END AS payload, ",
     fragments::enqueued_webhooks!(),
     " AS enqueued FROM (",
     next_events!("e.aggregate_id = $2::text AND e.ordering_key = e.aggregate_id"),
@@ -103,13 +119,7 @@ impl<'a> Scanner<'a> {
         ordering_key: &str,
         after: Cursor,
     ) -> Result<Page, DatabaseError> {
-        let endpoint_id = self.subscription.endpoint_id;
-        let limit = PAGE_EVENTS as i64;
-        let bytes = PAGE_BYTES as i64;
-        let Cursor { created_at, position, event_id } = after;
-        let rows = transaction
-            .query(PAGE, &[&endpoint_id, &ordering_key, &created_at, &position, &event_id, &limit, &bytes])
-            .await?;
+        let (rows, _memory) = self.read(transaction, ordering_key, after).await?;
         let events = rows.iter().map_while(|row| read_event(row).transpose()).collect::<Result<Vec<_>, _>>()?;
         let subscriptions = std::slice::from_ref(&self.subscription);
         let decisions = self.router.route_within(transaction, &events, subscriptions, PAGE_BYTES).await?;
@@ -121,6 +131,29 @@ impl<'a> Scanner<'a> {
         let events = scanned.collect::<Result<Vec<_>, _>>()?;
         Ok(Page { is_last: rows.len() < PAGE_EVENTS && events.len() == rows.len(), events })
     }
+
+    /// Reads the rows of a page. At least the first has its payload.
+    async fn read(
+        &self,
+        transaction: &Transaction<'_>,
+        ordering_key: &str,
+        after: Cursor,
+    ) -> Result<(Vec<Row>, Reservation), DatabaseError> {
+        let endpoint_id = self.subscription.endpoint_id;
+        let Cursor { created_at, position, event_id } = after;
+        let limit = PAGE_EVENTS as i64;
+        let page: Params<'_> = &[&endpoint_id, &ordering_key, &created_at, &position, &event_id, &limit];
+        let bytes = PAGE_BYTES as i64;
+        let rows = transaction.query(PAGE, &[page, &[&bytes, &PAYLOAD_BYTES_MAX]].concat()).await?;
+        let first_bytes: i32 = rows.first().map_or(Ok(0), |row| row.try_get("payload_bytes"))?;
+        if first_bytes <= PAYLOAD_BYTES_MAX {
+            return Ok((rows, Reservation::default()));
+        }
+        drop(rows);
+        let memory = Share::Routing.reserve(length(first_bytes).saturating_mul(COPIES)).await;
+        let rows = transaction.query(PAGE, &[page, &[&1_i64, &i32::MAX]].concat()).await?;
+        Ok((rows, memory))
+    }
 }
 
 /// Returns `None` if the payload was not fetched.
@@ -131,10 +164,19 @@ fn read_event(row: &Row) -> Result<Option<Event<'_>>, DatabaseError> {
 
 fn read_scanned(row: &Row, decision: Decision) -> Result<Scanned, DatabaseError> {
     let enqueued: Vec<String> = row.try_get("enqueued")?;
-    let missing = match decision {
-        Decision::Send(webhooks) => webhooks.into_iter().filter(|webhook| !enqueued.contains(&webhook.name)).collect(),
+    let payload: &[u8] = row.try_get("payload")?;
+    let webhooks = match decision {
+        Decision::Send(webhooks) => webhooks,
         Decision::Skip(_) => Vec::new(),
     };
+    let mut missing = Vec::new();
+    for mut webhook in webhooks.into_iter().filter(|webhook| !enqueued.contains(&webhook.name)) {
+        let sends_payload = webhook.body[..] == *payload;
+        if sends_payload {
+            webhook.body = Bytes::new();
+        }
+        missing.push(MissingWebhook { webhook, sends_payload });
+    }
     let cursor = read_row!(row => Cursor { created_at, event_id; position: row.try_get("position_in_call")? });
     let is_filtered = missing.is_empty() && enqueued.is_empty();
     Ok(read_row!(row => Scanned { event_type, aggregate_id; cursor, is_filtered, missing }))

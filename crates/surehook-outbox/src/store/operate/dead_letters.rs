@@ -178,17 +178,15 @@ pub async fn show_dead_letter(
     database: &Database,
     delivery_id: Uuid,
 ) -> Result<Option<(DeadLetter, Option<Vec<u8>>)>, DatabaseError> {
-    find_dead_letter(&database.session().await?, delivery_id).await
+    let sql = format!("SELECT {COLUMNS}, body FROM outbox_dlq WHERE delivery_id = $1");
+    let row = database.session().await?.query_opt(&sql, &[&delivery_id]).await?;
+    row.map(|row| Ok((from_row(&row)?, row.try_get("body")?))).transpose()
 }
 
-/// Like [`show_dead_letter`], on a given connection or transaction.
-pub(in crate::store) async fn find_dead_letter(
-    client: &impl Sql,
-    delivery_id: Uuid,
-) -> Result<Option<(DeadLetter, Option<Vec<u8>>)>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS}, body FROM outbox_dlq WHERE delivery_id = $1");
-    let row = client.query_opt(&sql, &[&delivery_id]).await?;
-    row.map(|row| Ok((from_row(&row)?, row.try_get("body")?))).transpose()
+/// Like [`show_dead_letter`], without the body, on a given connection or transaction.
+pub async fn find_dead_letter(client: &impl Sql, delivery_id: Uuid) -> Result<Option<DeadLetter>, DatabaseError> {
+    let sql = format!("SELECT {COLUMNS} FROM outbox_dlq WHERE delivery_id = $1");
+    client.query_opt(&sql, &[&delivery_id]).await?.as_ref().map(from_row).transpose()
 }
 
 pub(super) fn from_row(row: &Row) -> Result<DeadLetter, DatabaseError> {

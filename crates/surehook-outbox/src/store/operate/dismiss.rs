@@ -34,8 +34,8 @@ pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed
     }
     Ok(match find_dead_letter(&session, delivery_id).await? {
         None => Dismissed::Unknown,
-        Some((letter, _)) if letter.state == DeadLetterState::Dead => Dismissed::StopsItsLane,
-        Some((letter, _)) => Dismissed::Settled(letter.state),
+        Some(letter) if letter.state == DeadLetterState::Dead => Dismissed::StopsItsLane,
+        Some(letter) => Dismissed::Settled(letter.state),
     })
 }
 

@@ -40,23 +40,28 @@ pub struct EventFilter {
 /// The maximum number of payloads that one search reads.
 pub const SCANNED_MAX: i64 = 20_000;
 
+/// A stored or staged event, with its payload if `$2`.
+const EVENT: &str = "
+    SELECT e.event_id, e.event_type, e.aggregate_id, e.aggregate_name, e.ordering_key, e.created_at,
+           octet_length(e.payload) AS payload_bytes, CASE WHEN $2 THEN e.payload END AS payload,
+           (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = e.event_id AND NOT d.replay) AS deliveries
+      FROM outbox_events AS e WHERE e.event_id = $1
+    UNION ALL
+    SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, staged_at, octet_length(payload),
+           CASE WHEN $2 THEN payload END, 0
+      FROM outbox_staged_events WHERE event_id = $1 AND NOT EXISTS (SELECT FROM outbox_events WHERE event_id = $1)
+    ORDER BY created_at DESC LIMIT 1";
+
 /// Returns an event and its payload, or `None` if the id is unknown or expired.
 pub async fn show_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, Vec<u8>)>, DatabaseError> {
-    let session = database.session().await?;
-    let row = session
-        .query_opt(
-            "SELECT e.event_id, e.event_type, e.aggregate_id, e.aggregate_name, e.ordering_key, e.created_at,
-                    octet_length(e.payload) AS payload_bytes, e.payload,
-                    (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = e.event_id AND NOT d.replay) AS deliveries
-               FROM outbox_events AS e WHERE e.event_id = $1
-             UNION ALL
-             SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, staged_at, octet_length(payload), payload, 0
-               FROM outbox_staged_events WHERE event_id = $1 AND NOT EXISTS (SELECT FROM outbox_events WHERE event_id = $1)
-             ORDER BY created_at DESC LIMIT 1",
-            &[&event_id],
-        )
-        .await?;
+    let row = database.session().await?.query_opt(EVENT, &[&event_id, &true]).await?;
     row.map(|row| Ok((from_row(&row)?, row.try_get("payload")?))).transpose()
+}
+
+/// Like [`show_event`], without the payload.
+pub async fn find_event(database: &Database, event_id: Uuid) -> Result<Option<Event>, DatabaseError> {
+    let row = database.session().await?.query_opt(EVENT, &[&event_id, &false]).await?;
+    row.as_ref().map(from_row).transpose()
 }
 
 /// Returns the payloads of those events that still exist, in no particular order.

@@ -5,10 +5,10 @@
 
 mod blocker;
 pub(crate) mod causes;
-mod dead_letters;
+pub(crate) mod dead_letters;
 pub(crate) mod deliveries;
 mod dismiss;
-pub(super) mod events;
+pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod head;
 mod ids;

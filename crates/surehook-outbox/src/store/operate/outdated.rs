@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::dead_letters::DeadLetter;
 use super::replay::{Replayed, SubjectOf};
+use crate::store::bodies::is_inspected;
 use crate::store::{DatabaseError, Sql, column};
 
 /// A replay is compared with at most this many of the lane's newest deliveries. In a surehook server's database, a push
@@ -26,6 +27,33 @@ const OF_SAME_REF: &str = r#"
        AND (e.aggregate_id || ' ' || surehook_push_field(e.payload, 'ref')) COLLATE "C" = (
            SELECT aggregate_id || ' ' || surehook_push_field(payload, 'ref') FROM outbox_events WHERE event_id = $2 AND created_at = $3)
      ORDER BY e.created_at DESC LIMIT 100"#;
+
+/// The payload, the position, and whether pushes are indexed by ref.
+const EVENT: &str = concat!(
+    "SELECT CASE WHEN ",
+    is_inspected!("payload", "event_type"),
+    " THEN payload END, position_in_call,
+            event_type = 'RepositoryPushed' AND to_regclass('outbox_events_by_repository_ref') IS NOT NULL
+       FROM outbox_events WHERE event_id = $1 AND created_at = $2"
+);
+
+/// The columns of [`EVENT`], from a dead letter. It counts as the last of its enqueue call.
+const LETTER_OF_EXPIRED_EVENT: &str = concat!(
+    "SELECT CASE WHEN ",
+    is_inspected!("body", "event_type"),
+    " THEN body END, 2147483647, false FROM outbox_dlq WHERE delivery_id = $1"
+);
+
+/// Those of the given deliveries that are published or pending, and whose event is newer than `$4` and `$5`.
+const NEWER_PAYLOADS: &str = concat!(
+    "SELECT u.delivery_id, e.payload, s.status = 'published'
+       FROM unnest($1::uuid[], $2::uuid[], $3::timestamptz[]) WITH ORDINALITY AS u (delivery_id, event_id, created_at, nth)
+       JOIN outbox_events AS e ON e.event_id = u.event_id AND e.created_at = u.created_at
+       JOIN outbox_status AS s ON s.delivery_id = u.delivery_id AND s.status IN ('published', 'pending')
+      WHERE (e.created_at > $4 OR e.position_in_call > $5) AND ",
+    is_inspected!("e.payload", "e.event_type"),
+    " ORDER BY u.nth"
+);
 
 /// The delivery that is about to be sent again.
 #[derive(Clone)]
@@ -60,22 +88,16 @@ impl Topic {
     pub(super) async fn read(
         client: &impl Sql,
         letter: Original,
-        body: &[u8],
         subject_of: SubjectOf,
     ) -> Result<Option<Self>, DatabaseError> {
-        let event = client
-            .query_opt(
-                "SELECT payload, position_in_call,
-                        event_type = 'RepositoryPushed' AND to_regclass('outbox_events_by_repository_ref') IS NOT NULL
-                   FROM outbox_events WHERE event_id = $1 AND created_at = $2",
-                &[&letter.event_id, &letter.event_created_at],
-            )
-            .await?;
-        let (payload, position, is_indexed): (Option<Vec<u8>>, i32, bool) = match event {
-            Some(event) => (Some(event.try_get(0)?), event.try_get(1)?, event.try_get(2)?),
-            None => (None, i32::MAX, false),
+        let row = match client.query_opt(EVENT, &[&letter.event_id, &letter.event_created_at]).await? {
+            Some(event) => Some(event),
+            None => client.query_opt(LETTER_OF_EXPIRED_EVENT, &[&letter.delivery_id]).await?,
         };
-        let subject = subject_of(payload.as_deref().unwrap_or(body));
+        let Some(row) = row else { return Ok(None) };
+        let subject = row.try_get::<_, Option<&[u8]>>(0)?.and_then(subject_of);
+        let position = row.try_get(1)?;
+        let is_indexed = row.try_get(2)?;
         Ok(subject.map(|subject| Self { letter, subject_of, subject, position, is_indexed }))
     }
 
@@ -126,15 +148,7 @@ impl Topic {
             let events: Vec<Uuid> = column(page, |row| row.get("event_id"));
             let created: Vec<jiff::Timestamp> = column(page, |row| row.get("event_created_at"));
             let rows = client
-                .query(
-                    "SELECT u.delivery_id, e.payload, s.status = 'published'
-                       FROM unnest($1::uuid[], $2::uuid[], $3::timestamptz[]) WITH ORDINALITY AS u (delivery_id, event_id, created_at, nth)
-                       JOIN outbox_events AS e ON e.event_id = u.event_id AND e.created_at = u.created_at
-                       JOIN outbox_status AS s ON s.delivery_id = u.delivery_id AND s.status IN ('published', 'pending')
-                      WHERE e.created_at > $4 OR e.position_in_call > $5
-                      ORDER BY u.nth",
-                    &[&deliveries, &events, &created, &letter.event_created_at, &self.position],
-                )
+                .query(NEWER_PAYLOADS, &[&deliveries, &events, &created, &letter.event_created_at, &self.position])
                 .await?;
             for row in rows {
                 if (self.subject_of)(row.try_get(1)?).as_deref() == Some(self.subject.as_str()) {

@@ -13,7 +13,7 @@ use super::replay::{Replayed, SubjectOf};
 use crate::store::session::Params;
 use crate::store::{Database, DatabaseError, Sql};
 
-/// Dead letters read per query. Their bodies are read too, so this bounds memory use.
+/// Dead letters read per query.
 const BATCH: i64 = 50;
 
 /// The counts that a replay job would report if nothing else changed while it ran.
@@ -83,7 +83,7 @@ pub async fn replay_refusal(
 
 fn select(condition: &str) -> String {
     format!(
-        "SELECT {COLUMNS}, body, {BLOCKS_LANE} AS blocks_lane,
+        "SELECT {COLUMNS}, {BLOCKS_LANE} AS blocks_lane,
                 NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = q.endpoint_id AND p.state <> 'removed') AS is_removed
            FROM outbox_dlq AS q WHERE {condition}"
     )
@@ -103,12 +103,14 @@ impl Simulation {
         letter: DeadLetter,
         row: &Row,
     ) -> Result<Option<Replayed>, DatabaseError> {
-        let Some(body) = row.try_get::<_, Option<&[u8]>>("body")? else { return Ok(Some(Replayed::BodyMissing)) };
+        if letter.body_bytes.is_none() {
+            return Ok(Some(Replayed::BodyMissing));
+        }
         if row.try_get("is_removed")? {
             return Ok(Some(Replayed::EndpointRemoved));
         }
         let Some(subject_of) = self.subject_of else { return Ok(None) };
-        let Some(topic) = Topic::read(client, Original::from(&letter), body, subject_of).await? else {
+        let Some(topic) = Topic::read(client, Original::from(&letter), subject_of).await? else {
             return Ok(None);
         };
         let key = (letter.endpoint_id, letter.ordering_key, topic.subject.clone());

@@ -21,8 +21,8 @@ pub async fn redeliver(
     // Read before the dead letter: if the delivery has finished here, its dead letter is visible below.
     let entry = newest_entry(&transaction, delivery_id).await?;
     let outcome = match (find_dead_letter(&transaction, delivery_id).await?, entry) {
-        (Some((letter, Some(body))), _) if letter.state == DeadLetterState::Delivered => {
-            let topic = topic(&transaction, Original::from(&letter), &body, settings).await?;
+        (Some(letter), _) if letter.state == DeadLetterState::Delivered && letter.body_bytes.is_some() => {
+            let topic = topic(&transaction, Original::from(&letter), settings).await?;
             match outdated(&transaction, topic.as_ref(), 0).await? {
                 Some(outdated) => outdated,
                 None => replay_in(&transaction, delivery_id, &ReplaySettings { subject_of: None, ..*settings }).await?,
@@ -72,7 +72,7 @@ async fn append(
         return Ok(Replayed::BodyMissing);
     }
     // Most payloads are compared before the lane is locked, because producers wait for that lock.
-    let topic = topic(transaction, original.clone(), &[], settings).await?;
+    let topic = topic(transaction, original.clone(), settings).await?;
     if let Some(outdated) = outdated(transaction, topic.as_ref(), 0).await? {
         return Ok(outdated);
     }
@@ -119,11 +119,10 @@ async fn retain_event(transaction: &Transaction<'_>, original: &Original) -> Res
 async fn topic(
     transaction: &Transaction<'_>,
     original: Original,
-    body: &[u8],
     settings: &ReplaySettings,
 ) -> Result<Option<Topic>, DatabaseError> {
     let Some(subject_of) = settings.subject_of else { return Ok(None) };
-    Topic::read(transaction, original, body, subject_of).await
+    Topic::read(transaction, original, subject_of).await
 }
 
 async fn outdated(

@@ -104,10 +104,12 @@ pub(in crate::store) async fn replay_in(
     delivery_id: Uuid,
     settings: &ReplaySettings,
 ) -> Result<Replayed, DatabaseError> {
-    let Some((letter, body)) = find_dead_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
-    let Some(body) = body else { return Ok(Replayed::BodyMissing) };
+    let Some(letter) = find_dead_letter(transaction, delivery_id).await? else { return Ok(Replayed::Unknown) };
+    if letter.body_bytes.is_none() {
+        return Ok(Replayed::BodyMissing);
+    }
     let topic = match settings.subject_of {
-        Some(subject_of) => Topic::read(transaction, Original::from(&letter), &body, subject_of).await?,
+        Some(subject_of) => Topic::read(transaction, Original::from(&letter), subject_of).await?,
         None => None,
     };
     // Comparing payloads is slow, so only deliveries added from now on are compared under the lane's lock.

@@ -1,8 +1,10 @@
 //! The task of one claimed lane: sends its deliveries in order until one fails, and reports to the recorder.
 
+mod body;
 mod report;
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::assess::Assessment;
-use super::feed::Feed;
+use super::feed::{Feed, Prefetched};
 use super::fence::Generation;
 use super::held::Lease;
 use super::log::log;
@@ -84,7 +86,7 @@ struct LaneRun {
     /// Read and not sent yet.
     buffer: VecDeque<Delivery>,
     /// The read in progress.
-    prefetch: Option<oneshot::Receiver<Vec<Delivery>>>,
+    prefetch: Option<oneshot::Receiver<Prefetched>>,
     /// Everything up to here was read, or is being read.
     read_to: i64,
     /// The maximum number of deliveries per read.
@@ -147,7 +149,9 @@ impl LaneRun {
                 NextItem::Missing => None,
                 NextItem::Nothing => break,
             };
-            if found.is_some() && !self.may_send().await {
+            let _counted = self.shared.held.count_unbuffered(found.as_slice());
+            // A delivery without a body waits for its turn once that has been loaded.
+            if found.as_ref().is_some_and(|delivery| delivery.body.is_some()) && !self.may_send().await {
                 break;
             }
             match self.step(done + 1, found, &mut head).await {
@@ -230,7 +234,7 @@ impl LaneRun {
             && let Some(prefetch) = self.prefetch.take()
         {
             let Ok(read) = prefetch.await else { return NextItem::Nothing };
-            self.extend_buffer(read);
+            self.extend_buffer(read.deliveries);
         }
         let Some(delivery) = self.buffer.pop_front() else { return NextItem::Missing };
         self.shared.held.take_body_bytes(size(&delivery));
@@ -279,9 +283,9 @@ impl LaneRun {
         self.read_to += i64::try_from(joined).unwrap_or(0);
     }
 
-    /// Handles one delivery. Returns `None` if a hard stop abandoned it, which counts no attempt.
+    /// Handles one delivery. Returns `None` if it was abandoned, which counts no attempt.
     async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
-        let Some(delivery) = found else {
+        let Some(mut delivery) = found else {
             return Some(self.dead_letter_unsent(
                 missing(seq),
                 seq,
@@ -290,9 +294,6 @@ impl LaneRun {
                 "its row is missing",
             ));
         };
-        if delivery.body.is_none() {
-            return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::RowMissing, "its body is missing"));
-        }
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
             let message = "three workers crashed while handling it";
             return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message));
@@ -300,8 +301,28 @@ impl LaneRun {
         if let Some(error) = rendering_error(&delivery) {
             return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::MaxAttempts, &error));
         }
+        let mut loaded = None;
+        if delivery.body.is_none() {
+            // Boxed so that this rare path does not enlarge the task of every lane.
+            let body = match Box::pin(self.load_body(&delivery, *head)).await {
+                ControlFlow::Continue(body) => body,
+                ControlFlow::Break(step) => return Some(step),
+            };
+            delivery.body = loaded.insert(body).bytes();
+            if delivery.body.is_none() {
+                let message = "its body is missing";
+                return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::RowMissing, message));
+            }
+            if !self.may_send().await {
+                return None;
+            }
+        }
         point("send.ready");
         let (mut sent, details) = self.attempt(&delivery, head).await?;
+        if loaded.take().is_some() {
+            // The body must not outlive its reservation. A dead letter copies it inside the database.
+            delivery.body = None;
+        }
         point("send.answered");
         let assessment = Assessment {
             shared: &self.shared,

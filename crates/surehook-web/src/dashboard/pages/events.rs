@@ -93,8 +93,8 @@ async fn search(visit: Visit) -> PageResult {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let EventDetail { event, payload, .. } = visit.caller().event(visit.id()?).await?;
-    let lines = visit.caller().event_progress(event.event_id).await?;
+    let lines = visit.caller().event_progress(visit.id()?).await?;
+    let EventDetail { event, payload, memory: _memory, .. } = visit.caller().event(visit.id()?).await?;
     let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
     let screen = Screen::new(status::title(&event.push, &event.event_type))
         .parent("events", "Events")

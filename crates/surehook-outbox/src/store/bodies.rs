@@ -1,0 +1,219 @@
+//! Reads stored bodies that may be large: within the memory budget, in pages, or only their start.
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::claim::{self, Range};
+use super::operate::events::{Event, find_event, show_event};
+use super::operate::{DeadLetter, show_dead_letter};
+use super::session::{LARGE_MESSAGE_BYTES, expect_large_message};
+use super::{Database, DatabaseError, Plan, Session, Sql};
+use crate::model::delivery::Delivery;
+use crate::model::memory::{Reservation, Share};
+use crate::model::routing;
+
+/// The most copies of a body that exist while it is read, and then routed or encoded for a response.
+const COPIES: usize = 3;
+/// A page of payloads has at most this many events, and ends with the one that reaches [`PAGE_BYTES`].
+const PAGE_EVENTS: usize = 64;
+const PAGE_BYTES: i64 = 2 * 1024 * 1024;
+
+/// The body of a delivery: that of its dead letter, or else its event's payload or rendering.
+macro_rules! stored_body {
+    (letter: $letter:literal, event: $event:literal, created_at: $at:literal, format: $format:literal, name: $name:literal) => {
+        concat!(
+            "coalesce((SELECT q.body FROM outbox_dlq AS q WHERE q.delivery_id = ",
+            $letter,
+            "),
+                      CASE WHEN ",
+            $format,
+            " = 'native'
+                           THEN (SELECT v.payload FROM outbox_events AS v WHERE v.event_id = ",
+            $event,
+            " AND v.created_at = ",
+            $at,
+            ")
+                           ELSE (SELECT b.body FROM outbox_bodies AS b WHERE b.event_id = ",
+            $event,
+            " AND b.created_at = ",
+            $at,
+            "
+                                    AND b.format = ",
+            $format,
+            " AND b.webhook_name = ",
+            $name,
+            ") END)"
+        )
+    };
+}
+
+/// Whether a payload is read to find its ref or subject. A forge's webhook can have 25 MiB, but none that large is a push
+/// or an alert.
+macro_rules! is_inspected {
+    ($payload:literal, $event_type:literal) => {
+        concat!("(octet_length(", $payload, ") <= 1048576 OR NOT starts_with(", $event_type, ", 'surehook.relay.'))")
+    };
+}
+
+pub(super) use {is_inspected, stored_body};
+
+macro_rules! body_of_key {
+    () => {
+        stored_body!(letter: "$1::uuid", event: "$2::uuid", created_at: "$3::timestamptz", format: "$4::text", name: "$5::text")
+    };
+}
+
+const SIZE: &str = concat!("SELECT octet_length(", body_of_key!(), ")");
+const LOAD: &str = concat!("SELECT substr(", body_of_key!(), ", 1, $6)");
+
+/// Payloads beyond the first `$2` bytes are left to the next page.
+const PAYLOADS: &str = concat!(
+    "SELECT e.event_id, e.event_type, e.aggregate_id, e.created_at,
+            CASE WHEN sum(octet_length(e.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(e.payload) < $2::bigint
+                 THEN e.payload END AS payload
+       FROM unnest($1::uuid[]) AS id,
+            LATERAL (SELECT event_id, event_type, aggregate_id, created_at, payload FROM outbox_events WHERE event_id = id LIMIT 1) AS e
+      WHERE ",
+    is_inspected!("e.payload", "e.event_type")
+);
+
+/// Identifies a stored body. The deliveries of one event to endpoints of one format have the same key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct BodyKey {
+    /// Set for a replay, whose body is in its dead letter.
+    letter: Option<Uuid>,
+    event_id: Uuid,
+    event_created_at: Timestamp,
+    format: String,
+    webhook_name: String,
+}
+
+impl BodyKey {
+    pub(crate) fn new(delivery: &Delivery, format: &str) -> Self {
+        Self {
+            letter: delivery.replay.then_some(delivery.delivery_id),
+            event_id: delivery.event_id,
+            event_created_at: delivery.event_created_at,
+            format: format.to_owned(),
+            webhook_name: delivery.webhook_name.clone(),
+        }
+    }
+
+    /// `None` if the body is no longer stored.
+    pub(crate) async fn size(&self, client: &impl Sql) -> Result<Option<usize>, DatabaseError> {
+        let Self { letter, event_id, event_created_at, format, webhook_name } = self;
+        let row = client.query_one(SIZE, &[letter, event_id, event_created_at, format, webhook_name]).await?;
+        Ok(row.try_get::<_, Option<i32>>(0)?.map(length))
+    }
+
+    /// The whole body, which may have been replaced since it had `expected_bytes`. If this is cancelled, a connection that
+    /// is still receiving a large body is not reused.
+    pub(crate) async fn load_whole(
+        &self,
+        client: &impl Sql,
+        expected_bytes: usize,
+    ) -> Result<Option<Vec<u8>>, DatabaseError> {
+        if expected_bytes > LARGE_MESSAGE_BYTES {
+            expect_large_message(client);
+        }
+        self.load(client, usize::MAX).await
+    }
+
+    /// The first `bytes_max` bytes. It takes two copies of them while it runs.
+    pub(crate) async fn load(&self, client: &impl Sql, bytes_max: usize) -> Result<Option<Vec<u8>>, DatabaseError> {
+        let Self { letter, event_id, event_created_at, format, webhook_name } = self;
+        let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX - 1);
+        let row =
+            client.query_one(LOAD, &[letter, event_id, event_created_at, format, webhook_name, &bytes_max]).await?;
+        Ok(row.try_get(0)?)
+    }
+}
+
+/// A body with the memory for its copies. Keep `memory` until they are all freed.
+#[derive(Debug)]
+pub struct LoadedBody {
+    /// The exact bytes.
+    pub bytes: Vec<u8>,
+    /// From [`Share::Api`].
+    pub memory: Reservation,
+}
+
+/// A delivery whose body may be cut.
+#[derive(Debug)]
+pub struct DeliveryExcerpt {
+    /// The delivery.
+    pub delivery: Delivery,
+    /// The size of its whole body.
+    pub body_bytes: usize,
+}
+
+/// Waits for memory and reads an event's payload; `None` if it has expired. The caller must hold no connection, and no
+/// other [`LoadedBody`].
+pub async fn load_payload(database: &Database, event: &Event) -> Result<Option<LoadedBody>, DatabaseError> {
+    let memory = reserve(event.payload_bytes).await?;
+    Ok(show_event(database, event.event_id).await?.map(|(_, bytes)| LoadedBody { bytes, memory }))
+}
+
+/// Like [`load_payload`], for an event that is known only by its id.
+pub async fn load_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, LoadedBody)>, DatabaseError> {
+    let Some(event) = find_event(database, event_id).await? else { return Ok(None) };
+    Ok(load_payload(database, &event).await?.map(|payload| (event, payload)))
+}
+
+/// Like [`load_payload`], for the body of a dead letter.
+pub async fn load_letter_body(database: &Database, letter: &DeadLetter) -> Result<Option<LoadedBody>, DatabaseError> {
+    let memory = reserve(letter.body_bytes.unwrap_or(0)).await?;
+    let body = show_dead_letter(database, letter.delivery_id).await?.and_then(|(_, body)| body);
+    Ok(body.map(|bytes| LoadedBody { bytes, memory }))
+}
+
+/// Reads the first delivery of a range, with at most `bytes_max` bytes of its body. `None` if either has expired.
+pub async fn read_excerpt(
+    session: &Session,
+    range: Range,
+    bytes_max: usize,
+) -> Result<Option<DeliveryExcerpt>, DatabaseError> {
+    let found = claim::read_anywhere_within(session, std::slice::from_ref(&range), 1).await?;
+    let Some(mut delivery) = found.into_values().flatten().next() else { return Ok(None) };
+    let key = BodyKey::new(&delivery, &range.format);
+    let Some(body_bytes) = key.size(session).await? else { return Ok(None) };
+    delivery.body = key.load(session, bytes_max).await?.map(Into::into);
+    Ok(Some(DeliveryExcerpt { delivery, body_bytes }))
+}
+
+/// Passes those of the events that still exist to `inspect`, in no particular order, and holds only a page of them at a
+/// time. Omits the webhooks of forges that are larger than any push.
+pub async fn inspect_payloads(
+    database: &Database,
+    event_ids: &[Uuid],
+    mut inspect: impl FnMut(Uuid, routing::Event<'_>),
+) -> Result<(), DatabaseError> {
+    for page in event_ids.chunks(PAGE_EVENTS) {
+        let mut unread = page.to_vec();
+        while !unread.is_empty() {
+            let rows = Plan::Indexed.query(database, PAYLOADS, &[&unread, &PAGE_BYTES]).await?;
+            unread.clear();
+            for row in &rows {
+                let event_id = row.try_get("event_id")?;
+                let Some(payload) = row.try_get("payload")? else {
+                    unread.push(event_id);
+                    continue;
+                };
+                let event_type = row.try_get("event_type")?;
+                let aggregate_id = row.try_get("aggregate_id")?;
+                inspect(event_id, routing::Event::new(event_type, aggregate_id, payload, row.try_get("created_at")?));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn reserve(body_bytes: i32) -> Result<Reservation, DatabaseError> {
+    let reserved = Share::Api.reserve_copies(length(body_bytes), COPIES).await;
+    reserved.map_err(|busy| DatabaseError::Unsuitable(busy.to_string()))
+}
+
+/// Converts the result of `octet_length`.
+pub(super) fn length(bytes: i32) -> usize {
+    usize::try_from(bytes).unwrap_or(0)
+}

@@ -1,0 +1,56 @@
+//! Gets a lane the body that its claim or read left in the database.
+
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::time::Duration;
+
+use super::{LaneRun, Step};
+use crate::error::error_chain;
+use crate::model::delivery::Delivery;
+use crate::model::retry::Head;
+use crate::store::bodies::BodyKey;
+use crate::store::record::Release;
+use crate::worker::bodies::SharedBody;
+use crate::worker::recorder::Report;
+
+/// How often a waiting lane renews its lease, and checks whether it must yield.
+const RENEW_EVERY: Duration = Duration::from_secs(2);
+/// The pause of a lane whose body could not be read.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+impl LaneRun {
+    /// Waits for the body of the lane's next delivery. Releases the lane if that fails, or if the lane must yield.
+    ///
+    /// The claim has been committed, so it counts as a crash if loading the body kills the process.
+    pub(super) async fn load_body(&self, delivery: &Delivery, head: Head) -> ControlFlow<Step, SharedBody> {
+        let shared = &self.shared;
+        let done = delivery.seq - 1;
+        let key = BodyKey::new(delivery, &self.target.format);
+        let mut loading = pin!(shared.bodies.get(&shared.database, &key));
+        let release = loop {
+            tokio::select! {
+                loaded = &mut loading => match loaded {
+                    Ok(body) => return ControlFlow::Continue(body),
+                    Err(error) => {
+                        tracing::warn!(
+                            endpoint = %self.target.name, delivery_id = %delivery.delivery_id, error = %error_chain(&error),
+                            "cannot read the body of a delivery; retrying"
+                        );
+                        break Release::After(RETRY_AFTER);
+                    }
+                },
+                () = tokio::time::sleep(RENEW_EVERY) => {}
+                () = shared.stops.graceful.cancelled() => {}
+            }
+            if self.should_release(0) {
+                break Release::Now;
+            }
+            // The lane keeps its place in the queue for memory, which it would lose with its claim.
+            self.report(done, head, None, Report::default(), None);
+        };
+        if !self.lease.is_lost() {
+            self.report(done, head, None, Report::default(), Some(release));
+        }
+        ControlFlow::Break(Step::Released)
+    }
+}
